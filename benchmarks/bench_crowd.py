@@ -21,8 +21,9 @@ from benchmarks.peers.models import MODELS
 from benchmarks.peers.pictures import coloured
 from benchmarks.torch_loop import load_users
 from fedbus.agents.core.learning.augment import default_augmentation
-from fedbus.agents.core.learning.task import TaskInputs, TaskResult, run_task, run_tasks
+from fedbus.agents.core.learning.task import TaskInputs, TaskResult, run_task
 from fedbus.agents.core.learning.task_types import open_task_type
+from fedbus.agents.core.learning.tasks_together import run_tasks
 from fedbus.agents.core.schemas.events import TaskAssigned
 from fedbus.agents.core.schemas.run_config import LEARNING_RATE
 from fedbus.agents.core.schemas.task_spec import TaskSpec

@@ -8,7 +8,7 @@ from functools import cached_property
 from pathlib import Path
 from typing import Any, Literal
 
-from fedbus.agents.core.learning.scores import EvaluationDetails
+from fedbus.agents.core.learning.evaluation import EvaluationDetails
 from fedbus.agents.core.schemas.attacks import AttackSpec
 from fedbus.agents.core.strategies.registry import name_of
 from fedbus.agents.core.strategies.strategy import Strategy

@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from datetime import datetime
 from typing import Any
 
-from fedbus.agents.core.learning.scores import EvaluationDetails
+from fedbus.agents.core.learning.evaluation import EvaluationDetails
 from fedbus.agents.core.views.run import RunView
 from fedbus.agents.core.views.user_results import NoUserResultsError, user_results
 from fedbus.agents.tools.analysis import report

@@ -16,7 +16,8 @@ import numpy as np
 from numpy.typing import NDArray
 from pydantic import ValidationError
 
-from fedbus.agents.core.learning.scores import EvaluationDetails, ModelScores, details_of, evaluation_of, scores_in
+from fedbus.agents.core.learning.evaluation import EvaluationDetails, details_of, evaluation_of, scores_in
+from fedbus.agents.core.learning.scores import ModelScores
 from fedbus.agents.core.learning.task_types import TaskTypeUnknownError, open_task_type
 from fedbus.agents.core.schemas.events import (
     EvaluationFailed,

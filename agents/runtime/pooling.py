@@ -9,8 +9,9 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from fedbus.agents.core.fits.calibration import pooled_calibration
+from fedbus.agents.core.learning.evaluation import details_of, evaluation_of
+from fedbus.agents.core.learning.ranges import MAX_RANGES
 from fedbus.agents.core.learning.score_sums import PooledSums, with_training
-from fedbus.agents.core.learning.scores import MAX_RANGES, details_of, evaluation_of
 from fedbus.agents.core.learning.task_types import traits_of
 from fedbus.agents.core.schemas.criterion import Criterion
 from fedbus.agents.core.schemas.events import EvaluationFailed, ModelEvaluated, RunStarted, UserEvaluated

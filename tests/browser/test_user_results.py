@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 from playwright.async_api import Browser, expect
 
-from fedbus.agents.core.learning.scores import EvaluationDetails
+from fedbus.agents.core.learning.evaluation import EvaluationDetails
 from fedbus.agents.core.views.run import RunView
 from fedbus.agents.core.views.user_results import UserResults, summary_of, user_results
 from fedbus.agents.tools.analysis.report.write import render_html

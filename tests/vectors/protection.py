@@ -16,7 +16,8 @@ from cryptography.hazmat.primitives.asymmetric.x25519 import X25519PrivateKey
 
 from fedbus.agents.core.learning.augment import default_augmentation
 from fedbus.agents.core.privacy.accounting import epsilon_of
-from fedbus.agents.core.privacy.client_rules import ClientPolicy, check_task, masked_bytes
+from fedbus.agents.core.privacy.client_rules import ClientPolicy, check_task
+from fedbus.agents.core.privacy.client_uploads import masked_bytes
 from fedbus.agents.core.privacy.masks import key_stream
 from fedbus.agents.core.privacy.seals import SealContext, open_seal, public_key_of, sign, to_text
 from fedbus.agents.core.schemas.events import TaskAssigned

@@ -128,14 +128,16 @@ def _warp(
     y = (cos * dy + (((height - 1) - 2 * down_by) << 16))[:, :, None] - (sin * dx)[:, None, :]
     left, right = _neighbours(x >> 17, width)
     top, bottom = (image[:, None, None] * (height * width) + rows * width for rows in _neighbours(y >> 17, height))
-    fx, fy = ((x >> 9) & 255)[..., None], ((y >> 9) & 255)[..., None]
+    fx = ((x >> 9) & 255)[..., None]
+    fy = ((y >> 9) & 255)[..., None]
     pixels = images.reshape(-1, channels)
 
     def at(rows: NDArray[np.int64], columns: NDArray[np.int32]) -> NDArray[np.int32]:
         # All positions are inside the image. This mode skips the check.
         return pixels.take(rows + columns, axis=0, mode="clip").astype(np.int32)
 
-    upper_left, lower_left = at(top, left), at(bottom, left)
+    upper_left = at(top, left)
+    lower_left = at(bottom, left)
     upper = (upper_left << 8) + (at(top, right) - upper_left) * fx
     lower = (lower_left << 8) + (at(bottom, right) - lower_left) * fx
     blended: NDArray[np.int32] = ((upper << 8) + (lower - upper) * fy + (1 << 15)) >> 16

@@ -32,8 +32,11 @@ class ClassMeasures(NamedTuple):
 
     def means(self) -> dict[str, float | None]:
         """Return the mean of each measure over the classes that have it, by the name of its field in ``Score``."""
-        known = {name: [value for value in values if value is not None] for name, values in self._asdict().items()}
-        return {name: math.fsum(values) / len(values) if values else None for name, values in known.items()}
+        means = {}
+        for name, values in self._asdict().items():
+            defined = [value for value in values if value is not None]
+            means[name] = math.fsum(defined) / len(defined) if defined else None
+        return means
 
     def of(self, measure: str, index: int) -> float | None:
         """Return one measure of the class with this index."""
@@ -69,14 +72,19 @@ def aucs(
     sizes = [len(labels), *map(len, parts)]
     labels_by_part = [labels[part] for part in parts]
     for label in np.flatnonzero(np.bincount(labels)).tolist():
+        # Each part has a column with the class's probability for all its examples.
         columns = list(map(probabilities[:, label].copy().take, parts))
-        own = [np.sort(column.compress(of == label)) for column, of in zip(columns, labels_by_part, strict=True)]
-        # Probabilities below all of the class's own need no order. For a trained model, these are most.
-        lowest = min(values[0] for values in own if len(values))
+        positives = [
+            np.sort(column.compress(part_labels == label))
+            for column, part_labels in zip(columns, labels_by_part, strict=True)
+        ]
+        # Probabilities below those of all positives need no order. For a trained model, these are most.
+        lowest = min(values[0] for values in positives if len(values))
         upper = [(np.sort(column.compress(column >= lowest)), len(column)) for column in columns]
-        ranks = [[_doubled_ranks(values, *column) for column in upper] for values in own]
-        doubled = [sum(map(sum, ranks)), *(row[at] for at, row in enumerate(ranks))]
-        counts = [sum(map(len, own)), *map(len, own)]
+        # ``ranks[i][j]`` ranks the positives of part i in part j. The diagonal ranks each part by itself.
+        ranks = [[_doubled_ranks(values, *column) for column in upper] for values in positives]
+        doubled = [sum(map(sum, ranks)), *(row[part] for part, row in enumerate(ranks))]
+        counts = [sum(map(len, positives)), *map(len, positives)]
         for result, total, count, size in zip(results, doubled, counts, sizes, strict=True):
             if 0 < count < size:
                 # The comparisons of the class's examples with each other contribute count².

@@ -307,7 +307,8 @@ class _Parts(LazyParts):
             if self._largest is not None and square > self._largest * self._largest:
                 check_magnitude(values, self._largest)
             total += square
-        self._check, self._largest = False, None
+        self._check = False
+        self._largest = None
         return math.sqrt(total)
 
     def keep_decoded(self) -> None:
@@ -316,7 +317,8 @@ class _Parts(LazyParts):
             whole = np.empty(self._count, np.float32)
             for where, values in map(self._decoded, range(len(self))):
                 whole[where] = values
-            self._kind, self._raw = "float32", whole.view(np.uint8)
+            self._kind = "float32"
+            self._raw = whole.view(np.uint8)
 
     def _part(self, index: int) -> UpdatePart:
         where, values = self._decoded(index)
@@ -327,7 +329,8 @@ class _Parts(LazyParts):
         return where, values if self.factor is None else values * self.factor
 
     def _decoded(self, index: int) -> UpdatePart:
-        start, stop = index * _PART, min(self._count, (index + 1) * _PART)
+        start = index * _PART
+        stop = min(self._count, (index + 1) * _PART)
         raw = self._raw
         match self._kind:
             case "float32":
@@ -359,7 +362,8 @@ def measured_part(parts: Sequence[UpdatePart], index: int) -> tuple[UpdatePart, 
 @np.errstate(all="ignore")
 def _sum_of_squares(values: NDArray[np.float32]) -> float:
     """Return the sum in float64, computed by one thread, so that the number of threads does not change its order."""
-    wide, whole = values.astype(np.float64), len(values) // _ROW * _ROW
+    wide = values.astype(np.float64)
+    whole = len(values) // _ROW * _ROW
     rest = wide[whole:]
     total = np.vecdot(rest, rest)
     if whole:

@@ -52,9 +52,12 @@ class RememberedFeatures:
     """
 
     def __init__(self, engine: Engine, frozen: FrozenLayers | None) -> None:
-        self._engine, self._frozen = engine, frozen
-        self.begin, self.predict = engine.begin, engine.predict
-        self.train_step, self.parameters = engine.train_step, engine.parameters
+        self._engine = engine
+        self._frozen = frozen
+        self.begin = engine.begin
+        self.predict = engine.predict
+        self.train_step = engine.train_step
+        self.parameters = engine.parameters
         self.train_summed = getattr(engine, "train_summed", None)
         self.has_frozen_layers = frozen is not None
 
@@ -62,7 +65,7 @@ class RememberedFeatures:
         """Return the inputs of the trainable layers for the model's inputs [n, ...]."""
         if self._frozen is None:
             return self._engine.features(inputs)
-        return np.concatenate([self._of_example(inputs[at : at + 1]) for at in range(len(inputs))])
+        return np.concatenate([self._of_example(inputs[start : start + 1]) for start in range(len(inputs))])
 
     def _of_example(self, example: Tensor) -> Tensor:
         return self.recall(Copies(hashlib.sha256(np.ascontiguousarray(example).data).digest(), lambda: example))
@@ -72,13 +75,13 @@ class RememberedFeatures:
         if self._frozen is None:
             return self._engine.features(copies.make())
         key = self._frozen.digest + copies.key
-        if (known := self._frozen.store.find(key)) is not None:
-            return np.frombuffer(known, np.float32).reshape(-1, *self._frozen.shape)
+        if (stored := self._frozen.store.find(key)) is not None:
+            return np.frombuffer(stored, np.float32).reshape(-1, *self._frozen.shape)
         inputs = copies.make()
         compute = self._engine.features
         if copies.are_thinned:
             compute = getattr(self._engine, "thinned_features", compute)
-        features = np.concatenate([compute(inputs[at : at + 1]) for at in range(len(inputs))])
+        features = np.concatenate([compute(inputs[start : start + 1]) for start in range(len(inputs))])
         self._frozen.store.keep(key, features.tobytes())
         return features
 
@@ -92,10 +95,12 @@ class UserFeatures:
     """
 
     def __init__(self, task_type: TaskType, engine: Predictor, examples: Tensor) -> None:
-        self._task_type, self._engine, self._examples = task_type, engine, examples
+        self._task_type = task_type
+        self._engine = engine
+        self._examples = examples
         self.count = len(examples)
         size = max(1, _KEPT_VALUES // examples[0].size) if len(examples) else 1
-        parts = (task_type.inputs(examples[at : at + size]) for at in range(0, len(examples), size))
+        parts = (task_type.inputs(examples[start : start + size]) for start in range(0, len(examples), size))
         first = next(parts, np.zeros(0, np.float32))
         computed = engine.features(first) if len(examples) else first
         # An engine returns its argument if the model has no frozen layers.
@@ -109,7 +114,8 @@ class UserFeatures:
 
     def of(self, batch: Batch) -> Tensor:
         """Return the features of a batch: those of the user's own examples, then those of the augmented copies."""
-        own, made = self.at(batch.own), batch.made
+        own = self.at(batch.own)
+        made = batch.made
         if isinstance(made, Copies):
             return np.concatenate([own, _features_of(self._engine, made)])
         return np.concatenate([own, self._engine.features(made)]) if len(made) else own

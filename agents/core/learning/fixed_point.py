@@ -39,6 +39,8 @@ _MIN_PARTS_PER_THREAD = 2
 """With fewer parts per thread, waking the threads costs more than it saves."""
 _ROUNDER = 1.5 * 2.0**52
 """Adding this to a float64 between -2**51 and 2**51 rounds it to an integer, ties to even, in the lowest bits."""
+_ROUNDER_LIMIT = 2.0**51
+"""``_ROUNDER`` rounds only values of a smaller magnitude."""
 _ROUNDER_BITS = int(np.float64(_ROUNDER).view(np.int64))
 """The bits of ``_ROUNDER`` as an integer. Subtracting them from the bits of the sum leaves the rounded integer."""
 
@@ -92,8 +94,9 @@ class FixedPointSum:
         self._magnitude_of(0.0, weight)
         results = self._add_in_threads(parts, weight)
         try:
-            if failed := [(result.end, result.error) for result in results if result.error is not None]:
-                raise min(failed, key=lambda failure: failure[0])[1]
+            errors_by_part = {result.end: result.error for result in results if result.error is not None}
+            if errors_by_part:
+                raise errors_by_part[min(errors_by_part)]
             magnitude = self._magnitude_of(max(result.largest for result in results), weight)
             self._check_bound(self._magnitude + magnitude)
         except Exception:
@@ -122,7 +125,8 @@ class FixedPointSum:
             return False
         factors = np.array(weights, np.float64)[:, None] * 2.0**FRACTION_BITS
         magnitude = self._magnitude + sum(largest * factor + 1.0 for factor in factors[:, 0].tolist())
-        if magnitude >= _SUM_LIMIT or largest * factors.max(initial=0.0) >= 2.0**51 or min(weights, default=0) < 0:
+        can_round = largest * factors.max(initial=0.0) < _ROUNDER_LIMIT
+        if magnitude >= _SUM_LIMIT or not can_round or min(weights, default=0) < 0:
             return False
         with np.errstate(invalid="ignore"):
             # A comparison with NaN is false.
@@ -231,16 +235,18 @@ class FixedPointSum:
     def _add_in_threads(self, parts: Sequence[UpdatePart], weight: int) -> list[_ThreadResult]:
         """Add all parts, split among several threads if there are enough."""
         threads = max(1, min(_THREADS, len(parts) // _MIN_PARTS_PER_THREAD))
-        own, *shares = (range(first, len(parts), threads) for first in range(threads))
+        callers_share, *shares = (range(first, len(parts), threads) for first in range(threads))
         others = [self._pool.submit(self._add_parts, parts, indices, weight) for indices in shares]
-        return [self._add_parts(parts, own, weight), *(each.result() for each in others)]
+        return [self._add_parts(parts, callers_share, weight), *(future.result() for future in others)]
 
     def _add_parts(self, parts: Sequence[UpdatePart], indices: range, weight: int) -> _ThreadResult:
         """Add the parts at these indices, up to the first that is invalid.
 
         The first index is also the number of the thread, which selects its scratch array.
         """
-        largest, index, scratch = 0.0, indices.start, self._scratch[indices.start]
+        largest = 0.0
+        index = indices.start
+        scratch = self._scratch[indices.start]
         try:
             for index in indices:
                 largest = max(largest, self._add_part(*measured_part(parts, index), weight, 1, scratch))
@@ -268,6 +274,7 @@ class FixedPointSum:
         largest: float,
         scratch: NDArray[np.float64],
     ) -> None:
+        """Add ``round(weight * values * 2**32)`` to the sum at ``where``. ``largest`` bounds the values' magnitude."""
         factor = float(weight) * 2.0**FRACTION_BITS
         for start in range(0, len(values), _BLOCK):
             block = values[start : start + _BLOCK]
@@ -275,7 +282,7 @@ class FixedPointSum:
             rounded = product.view(np.int64)
             np.copyto(product, block)
             product *= factor
-            if largest * abs(factor) < 2.0**51:
+            if largest * abs(factor) < _ROUNDER_LIMIT:
                 product += _ROUNDER
                 if isinstance(where, slice):
                     self._rounders[where.start + start, where.start + start + len(block)] += 1

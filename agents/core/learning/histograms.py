@@ -3,6 +3,8 @@
 All users have the same coarse bins. A model for a rare class can put all its outputs into one or two of them, which
 would say nothing about their order. So each user also halves its crowded bins, again and again. The AUC takes the
 examples of each part to be evenly spread over it, and is exact but for the order within a part.
+
+The parts of a bin are numbered as in a binary heap: 1 is the whole bin, and the halves of part p are 2p and 2p + 1.
 """
 
 from __future__ import annotations
@@ -35,7 +37,8 @@ def histogram(label: int, odds: NDArray[np.float64], is_own: NDArray[np.bool_]) 
     """
     indices = _EDGES.searchsorted(odds)
     most = max(FEW_EXAMPLES, len(odds) // ENOUGH_PARTS)
-    bins, parts = list[Bin](), list[BinPart]()
+    bins = list[Bin]()
+    parts = list[BinPart]()
     by_bin = np.argsort(indices.astype(np.uint16), kind="stable")
     filled, firsts = np.unique(indices[by_bin], return_index=True)
     for index, inside in zip(filled.tolist(), np.split(by_bin, firsts)[1:], strict=True):
@@ -82,9 +85,11 @@ class PooledHistograms:
     def add(self, sums: ScoreSums) -> None:
         """Add the histograms of one user. The parts of a bin take its place."""
         halved = {(label, index) for label, index, *_ in sums.parts_of_bins}
-        whole = [(label, index, 1, own, others) for label, index, own, others in sums.bins]
-        for part in (*sums.parts_of_bins, *(part for part in whole if part[:2] not in halved)):
+        for part in sums.parts_of_bins:
             self._add_part(*part)
+        for label, index, own, others in sums.bins:
+            if (label, index) not in halved:
+                self._add_part(label, index, 1, own, others)
 
     def _add_part(self, label: int, index: int, part: int, own: int, others: int) -> None:
         siblings = 1 << _halvings(part)
@@ -102,7 +107,8 @@ class PooledHistograms:
         for start, end in pairwise(sorted(own_changes)):
             own_density += own_changes[start]
             other_density += other_changes[start]
-            own, others = own_density * (end - start), other_density * (end - start)
+            own = own_density * (end - start)
+            others = other_density * (end - start)
             # Half of the pairs within one stretch are in the right order.
             twice_ordered += own * (2 * others_below + others)
             own_below += own

@@ -119,9 +119,14 @@ def outliers_among(updates: Mapping[int, tuple[float, int]]) -> tuple[int, ...]:
     """
     if not updates:
         return ()
-    norm, examples = (max(1, statistics.median_low(values)) for values in zip(*updates.values(), strict=True))
-    limit = OUTLIER_NORM * norm
-    return tuple(sorted(key for key, (own, count) in updates.items() if own > limit * max(1, count / examples)))
+    usual_norm = max(1, statistics.median_low(norm for norm, _ in updates.values()))
+    usual_examples = max(1, statistics.median_low(examples for _, examples in updates.values()))
+    outliers = []
+    for key, (norm, examples) in updates.items():
+        limit = OUTLIER_NORM * usual_norm * max(1, examples / usual_examples)
+        if norm > limit:
+            outliers.append(key)
+    return tuple(sorted(outliers))
 
 
 def round_limit(norms: Iterable[float], most: float | None, multiple: float | None) -> float | None:

@@ -37,8 +37,10 @@ class StepCorrection:
 
     def __init__(self, spec: TaskSpec, strength: float, anchor: Vector, drift: Vector | None = None) -> None:
         rate = spec.learning_rate
-        self._decay, self._pull = np.float32(rate * spec.weight_decay), np.float32(rate * strength)
-        self._momentum, self._anchor = np.float32(spec.momentum), anchor
+        self._decay = np.float32(rate * spec.weight_decay)
+        self._pull = np.float32(rate * strength)
+        self._momentum = np.float32(spec.momentum)
+        self._anchor = anchor
         self._shift = None if drift is None else np.float32(rate) * drift
         self._velocity: Vector | np.float32 = np.float32(0)
         self._statistics = slice(len(anchor) - spec.statistics, None)
@@ -62,7 +64,10 @@ class CorrectedEngine:
     """An engine whose steps are corrected. It begins with ``start``, which the engine must have as parameters."""
 
     def __init__(self, engine: Engine, spec: TaskSpec, start: Vector, correction: StepCorrection) -> None:
-        self._engine, self._rate, self._correction, self._parameters = engine, spec.learning_rate, correction, start
+        self._engine = engine
+        self._rate = spec.learning_rate
+        self._correction = correction
+        self._parameters = start
 
     def train_step(self, features: Tensor, targets: Tensor, /) -> float:
         """Take a corrected step on a batch, and return the batch's mean loss before the step."""
@@ -116,8 +121,11 @@ class LocalMethod:
     """
 
     def __init__(self, spec: TaskSpec, base: Vector, vectors: UserVectors) -> None:
-        self._spec, self._base, self._vectors = spec, base, vectors
-        self.start, self.drift = base, None
+        self._spec = spec
+        self._base = base
+        self._vectors = vectors
+        self.start = base
+        self.drift = None
         if vectors.personal is not None and vectors.state is not None:
             self.start = np.where(vectors.personal, vectors.state, base)
         if spec.has_control:
@@ -138,7 +146,8 @@ class LocalMethod:
 
         The state is None if the run has none, and for Ditto, whose state comes from ``train_personal_model``.
         """
-        delta, personal = (end - self._base).astype(np.float32, copy=False), self._vectors.personal
+        delta = (end - self._base).astype(np.float32, copy=False)
+        personal = self._vectors.personal
         if personal is not None:
             return np.where(personal, np.float32(0), delta), np.where(personal, end, np.float32(0))
         if self._spec.has_control:
@@ -160,9 +169,11 @@ class LocalMethod:
         It begins as the user's state, or else as the round's model, and a proximal term keeps it near the latter.
         Source: Li et al., Ditto (2021, arXiv 2012.04221), algorithm 1.
         """
-        own = self._base if self._vectors.state is None else self._vectors.state
-        engine.begin(own, self._spec.learning_rate)
-        trainer = CorrectedEngine(engine, self._spec, own, StepCorrection(self._spec, self._spec.ditto, self._base))
+        personal = self._base if self._vectors.state is None else self._vectors.state
+        engine.begin(personal, self._spec.learning_rate)
+        trainer = CorrectedEngine(
+            engine, self._spec, personal, StepCorrection(self._spec, self._spec.ditto, self._base)
+        )
         for features, targets in steps:
             trainer.train_step(features, targets)
         return trainer.parameters()

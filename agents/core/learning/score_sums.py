@@ -1,6 +1,8 @@
-"""Reduce a real user's results to sums, and compute scores from the sums of several users.
+"""Compute the scores of several sites from sums that each takes over its own held-out examples.
 
 Pooled scores equal those on the joined examples. Only the AUC is approximate, because it comes from histograms.
+
+A site sends its sums in two *halves*: one selects the best round, and the other reports that round's score.
 """
 
 from __future__ import annotations
@@ -14,16 +16,9 @@ from typing import Any
 import numpy as np
 from numpy.typing import NDArray
 
+from fedbus.agents.core.learning.confusion import MAX_DENSE_CLASSES
 from fedbus.agents.core.learning.histograms import PooledHistograms, histogram
-from fedbus.agents.core.learning.scores import (
-    MAX_DENSE_CLASSES,
-    Fit,
-    Indices,
-    ModelScores,
-    log_odds,
-    losses,
-    scores_of_counts,
-)
+from fedbus.agents.core.learning.scores import GoodnessOfFit, Indices, ModelScores, log_odds, losses, scores_of_counts
 from fedbus.agents.core.schemas.criterion import CRITERIA
 from fedbus.agents.core.schemas.fits import CalibrationGroup
 from fedbus.agents.core.schemas.measures import MEAN_ERROR
@@ -35,6 +30,8 @@ _LONGEST_NAME = 64
 LABEL, SQUARED_LABEL = "label", "squared_label"
 """Names of the means of a standardised quantity and of its square, from which R² follows."""
 _MEANS_OF_QUANTITY = {"loss", LABEL, SQUARED_LABEL, MEAN_ERROR.key}
+_LEAST_VARIANCE = 1e-12
+"""A smaller variance of the labels is a rounding error: all labels are equal."""
 
 
 def cells_of(true: Indices, predicted: Indices) -> tuple[tuple[int, int, int], ...]:
@@ -46,7 +43,8 @@ def cells_of(true: Indices, predicted: Indices) -> tuple[tuple[int, int, int], .
 def classifier_sums(logits: NDArray[np.float32], labels: Indices) -> ScoreSums:
     """Return the sums of logits [n, classes] for labels [n], n >= 1."""
     classes = logits.shape[1]
-    bins, parts = list[Bin](), list[BinPart]()
+    bins = list[Bin]()
+    parts = list[BinPart]()
     if classes <= MAX_DENSE_CLASSES:
         above_guess = log_odds(logits) + math.log(classes - 1)
         for label in range(classes):
@@ -82,7 +80,9 @@ class _Total:
         self._histograms = PooledHistograms()
 
     def add(self, part: ScoreSums) -> None:
-        names = [name for name in part.means if not self.examples or name in self._sums]
+        names = set(part.means)
+        if self.examples:
+            names &= self._sums.keys()
         self._sums = {name: self._sums.get(name, 0.0) + part.examples * part.means[name] for name in sorted(names)}
         self.examples += part.examples
         for true, predicted, count in part.cells:
@@ -98,7 +98,8 @@ class _Total:
         means = self.means
         if self._cells.total() != self.examples or "loss" not in means:
             return None
-        confusion, loss = [[0] * classes for _ in range(classes)], max(0.0, means["loss"])
+        confusion = [[0] * classes for _ in range(classes)]
+        loss = max(0.0, means["loss"])
         for (true, predicted), count in self._cells.items():
             confusion[true][predicted] = count
         if fit := _fit_of(means):
@@ -107,14 +108,14 @@ class _Total:
         return scores_of_counts(confusion, loss, auc=auc)
 
 
-def _fit_of(means: dict[str, float]) -> Fit | None:
+def _fit_of(means: dict[str, float]) -> GoodnessOfFit | None:
     """Return R² and the mean error, if these are the means of a quantity."""
     if not means.keys() >= _MEANS_OF_QUANTITY:
         return None
     loss = max(0.0, means["loss"])
     variance = means[SQUARED_LABEL] - means[LABEL] ** 2
-    r2 = 1 - loss / variance if variance > 1e-12 else float(loss == 0)
-    return Fit(r2, max(0.0, means[MEAN_ERROR.key]))
+    r2 = 1 - loss / variance if variance > _LEAST_VARIANCE else float(loss == 0)
+    return GoodnessOfFit(r2, max(0.0, means[MEAN_ERROR.key]))
 
 
 def with_training(score: Score, training: Iterable[ScoreSums]) -> Score:
@@ -142,7 +143,9 @@ class PooledSums:
     """
 
     def __init__(self, classes: int, users: Iterable[UserSums] = ()) -> None:
-        self._classes, self._all, self._halves = classes, _Total(), (_Total(), _Total())
+        self._classes = classes
+        self._all = _Total()
+        self._halves = (_Total(), _Total())
         self.training: list[ScoreSums] = []
         self.calibration: list[CalibrationGroup] = []
         for sums in users:
@@ -167,7 +170,9 @@ class PooledSums:
         """Return the scores by class, with halves if all users have them. Return None if a user has only means."""
         whole = self._all.scores(self._classes)
         selection, report = (half.scores(self._classes) for half in self._halves)
-        if not (whole and selection and report and selection.examples + report.examples == whole.examples):
+        if not (whole and selection and report):
+            return whole
+        if selection.examples + report.examples != whole.examples:
             return whole
         measures = selection.by_class.measures, report.by_class.measures
         return replace(
@@ -189,9 +194,9 @@ class PooledSums:
             others = {name: mean for name, mean in means.items() if name not in _MEANS_OF_QUANTITY}
             score = fit.score(max(0.0, means["loss"])).model_copy(update={"metrics": others})
             return with_training(score, self.training)
-        known: dict[str, Any] = {
-            name: means.pop(name)
-            for name in CRITERIA
-            if 0 <= means.get(name, -1) <= (math.inf if name == "loss" else 1)
-        }
-        return with_training(Score(**known, metrics=means), self.training)
+        measures: dict[str, Any] = {}
+        for name in CRITERIA:
+            highest = math.inf if name == "loss" else 1
+            if name in means and 0 <= means[name] <= highest:
+                measures[name] = means.pop(name)
+        return with_training(Score(**measures, metrics=means), self.training)

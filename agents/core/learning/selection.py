@@ -40,9 +40,10 @@ def choose(predictions: Sequence[int] | NDArray[np.int64], labels: Sequence[int 
     If ``select`` is ``all``, these are all examples with a label. Otherwise, they are those whose label differs from
     the prediction.
     """
-    return [
-        at for at, label in enumerate(labels) if label is not None and (select == "all" or predictions[at] != label)
-    ]
+    labelled = [index for index, label in enumerate(labels) if label is not None]
+    if select == "all":
+        return labelled
+    return [index for index in labelled if predictions[index] != labels[index]]
 
 
 def shuffled_batches(chosen: Sequence[int], size: int, seed: int) -> list[NDArray[np.int64]]:
@@ -53,7 +54,7 @@ def shuffled_batches(chosen: Sequence[int], size: int, seed: int) -> list[NDArra
     """
     indices = np.array(chosen, np.int64)
     order = indices[np.argsort(drawn(seed, indices))]
-    return [order[at : at + size] for at in range(0, len(order), size)]
+    return [order[start : start + size] for start in range(0, len(order), size)]
 
 
 def account(
@@ -73,7 +74,8 @@ def account(
     trained = selected * epochs
     if stopped_after is not None and 0 < stopped_after < trained:
         # The last batch of an epoch may be smaller.
-        in_epoch, step = stopped_after % selected, steps.batch_size or 1 + steps.augmentations
+        in_epoch = stopped_after % selected
+        step = steps.batch_size or 1 + steps.augmentations
         trained = stopped_after if in_epoch % step == 0 else trained
     return ExampleCounts(
         labelled=len(choose(predictions, labels, "all")),

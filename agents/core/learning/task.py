@@ -4,7 +4,7 @@ A task that trains on misclassified images also *repeats* those that were predic
 them. They are not ``counted`` as trained. With fast corrections, an engine's ``train_summed`` takes many in one step.
 
 The browser client implements the same steps, so that all engines train on the same batches in the same order.
-Simulations train the tasks of many users at once (``run_tasks``), with the same results except for rounding.
+Simulations train the tasks of many users at once (``tasks_together.py``).
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from functools import partial
 from itertools import groupby, islice
-from typing import Literal, NamedTuple, Protocol, TypeVar
+from typing import Literal, NamedTuple, TypeVar
 
 import numpy as np
 from numpy.typing import NDArray
@@ -26,9 +26,7 @@ from fedbus.agents.core.learning.interfaces import Batch, Engine, Predictor, Ten
 from fedbus.agents.core.learning.local_method import (
     NO_VECTORS,
     LocalMethod,
-    StepCorrection,
     UserVectors,
-    corrects_steps,
 )
 from fedbus.agents.core.learning.selection import choose
 from fedbus.agents.core.learning.task_type import TaskType
@@ -42,8 +40,6 @@ MAX_JOINED = 20
 """Most repeated examples in one step. Their gradients add up, so many similar ones would overshoot."""
 _PREDICTED_VALUES = 1 << 22
 """Largest number of values for which several users' examples are predicted together: 16 MB as float32."""
-_GROUP_VALUES = 1 << 25
-"""Largest number of values in the model's inputs of all users that are trained one after the other: 128 MB."""
 
 
 def _never(trained: int) -> bool:
@@ -151,40 +147,50 @@ def run_task(
         TaskInputError: the numbers of examples and labels differ.
         FedbusError: the examples or the parameters do not fit the model.
     """
-    started, method = clock(), LocalMethod(inputs.spec, inputs.base, inputs.vectors)
+    started = clock()
+    method = LocalMethod(inputs.spec, inputs.base, inputs.vectors)
     engine.begin(method.start, inputs.spec.learning_rate)
     (predicted,) = predict_tasks([inputs], task_type, engine)
-    count, predicted_at = len(inputs.examples), clock()
+    count = len(inputs.examples)
+    predicted_at = clock()
     progress(TaskProgress("predict", count, predicted.mismatched))
     if inputs.spec.sums:
         sums = _class_sums(inputs, predicted, engine)
-        metrics = _metrics(inputs, predicted, [], len(predicted.chosen), predicted_at - started, clock() - predicted_at)
+        metrics = task_metrics(
+            inputs, predicted, [], len(predicted.chosen), predicted_at - started, clock() - predicted_at
+        )
         return TaskResult(NO_DELTA, metrics, sums=sums)
     trainer = method.trainer(engine)
     losses: list[float] = []
     trained = 0
     may_sum = inputs.spec.corrections == "fast" and not inputs.spec.ditto
     train_summed = getattr(trainer, "train_summed", None) if may_sum else None
-    planned = _training_steps(inputs, predicted, task_type)
-    for features, targets, counted in _with_joined_repetitions(planned) if train_summed else planned:
-        losses.append((train_summed if train_summed and not counted else trainer.train_step)(features, targets))
+    planned = training_steps(inputs, predicted, task_type)
+    if train_summed:
+        planned = _with_joined_repetitions(planned)
+    for features, targets, counted in planned:
+        if train_summed and not counted:
+            losses.append(train_summed(features, targets))
+        else:
+            losses.append(trainer.train_step(features, targets))
         trained += counted
         progress(TaskProgress("train", count, predicted.mismatched, trained, _finite_or_none(losses[-1])))
     delta, state = method.result(trainer.parameters() if losses else method.start, len(losses))
     train_s = clock() - predicted_at
     if inputs.spec.ditto:
-        again = islice(_training_steps(replace(inputs, is_over=_never), predicted, task_type), len(losses))
+        # The personal model takes as many steps as the shared one, on the same batches.
+        again = islice(training_steps(replace(inputs, is_over=_never), predicted, task_type), len(losses))
         latest = TaskProgress("train", count, predicted.mismatched, trained)
         steps = ((features, targets) for features, targets, _ in _reporting(again, lambda: progress(latest)))
         state = method.train_personal_model(engine, steps)
-    metrics = _metrics(inputs, predicted, losses, trained, predicted_at - started, train_s)
+    metrics = task_metrics(inputs, predicted, losses, trained, predicted_at - started, train_s)
     return TaskResult(delta, metrics, state)
 
 
 def _class_sums(inputs: TaskInputs, predicted: Predicted, engine: Predictor) -> NDArray[np.int64]:
     """Return the class sums of the labelled examples. Raise TaskInputError if the task asks for other sums."""
     features = predicted.features.at(np.array(predicted.chosen, np.int64))
-    labels = np.array([inputs.task.labels[at] for at in predicted.chosen], np.int64)
+    labels = np.array([inputs.task.labels[index] for index in predicted.chosen], np.int64)
     classes = engine.predict(predicted.features.at(slice(1))).shape[-1]
     shape = HeadShape(classes, features.shape[-1])
     with_gram = inputs.spec.sums == shape.sums(with_gram=True)
@@ -245,8 +251,8 @@ def predict_tasks(tasks: Sequence[TaskInputs], task_type: TaskType, engine: Pred
     none = np.zeros(0, np.int64)
     if not any(task.predicts or task.spec.select != "all" for task in tasks):
         return [
-            Predicted(own, none, mismatched=0, chosen=choose(none, task.task.labels, "all"))
-            for task, own in zip(tasks, features, strict=True)
+            Predicted(own_features, none, mismatched=0, chosen=choose(none, task.task.labels, "all"))
+            for task, own_features in zip(tasks, features, strict=True)
         ]
     labels = np.concatenate([none, *_predictions(task_type, engine, features)])
     ends = np.cumsum([len(task.examples) for task in tasks])
@@ -269,7 +275,7 @@ class StepBatch(NamedTuple):
     counted: int
 
 
-def _training_steps(inputs: TaskInputs, predicted: Predicted, task_type: TaskType) -> Iterator[StepBatch]:
+def training_steps(inputs: TaskInputs, predicted: Predicted, task_type: TaskType) -> Iterator[StepBatch]:
     """Yield the training steps of a user, in all epochs or until the task is over.
 
     The caller takes each step before it asks for the next one.
@@ -295,7 +301,7 @@ def _with_joined_repetitions(steps: Iterable[StepBatch]) -> Iterator[StepBatch]:
             yield StepBatch(np.concatenate(features), np.concatenate(targets), 0)
 
 
-def _metrics(
+def task_metrics(
     inputs: TaskInputs, predicted: Predicted, losses: Sequence[float], trained: int, predict_s: float, train_s: float
 ) -> UpdateMetrics:
     """Return the metrics of a task from the loss of each step, the examples in all steps, and the times in seconds."""
@@ -314,15 +320,17 @@ def _metrics(
 
 def _predictions(task_type: TaskType, engine: Predictor, users: Sequence[UserFeatures]) -> Iterator[NDArray[np.int64]]:
     """Yield the predicted labels of all users' examples in order, for several users at a time if they have few."""
-    parts, count = list[Tensor](), 0
+    parts = list[Tensor]()
+    count = 0
     for features in users:
-        for at in range(0, features.count, task_type.at_once):
-            part = features.at(slice(at, at + task_type.at_once))
-            if parts and (
-                count + len(part) > task_type.at_once or (count + len(part)) * part[0].size > _PREDICTED_VALUES
-            ):
+        for start in range(0, features.count, task_type.at_once):
+            part = features.at(slice(start, start + task_type.at_once))
+            joined = count + len(part)
+            is_too_large = joined > task_type.at_once or joined * part[0].size > _PREDICTED_VALUES
+            if parts and is_too_large:
                 yield task_type.predictions(engine.predict(np.concatenate(parts)))
-                parts, count = [], 0
+                parts = []
+                count = 0
             parts.append(part)
             count += len(part)
     if parts:
@@ -333,7 +341,7 @@ def spread(values: Sequence[T], most: int) -> list[T]:
     """Return all values. If there are more than ``most``, return that many at even intervals, with both ends."""
     if len(values) <= most:
         return list(values)
-    return [values[at * (len(values) - 1) // (most - 1)] for at in range(most)]
+    return [values[step * (len(values) - 1) // (most - 1)] for step in range(most)]
 
 
 def _finite_or_none(loss: float) -> float | None:
@@ -359,124 +367,3 @@ def _steps(features: UserFeatures, batches: Callable[[], Iterable[Batch]], epoch
         yield step
     for _ in range(epochs - 1):
         yield from steps if features.are_kept else map(step_of, batches())
-
-
-class ManyUsersTrainer(Predictor, Protocol):
-    """A model, and a trainable copy of it for each of several users. It need not be thread-safe.
-
-    It predicts with the parameters that all users start from.
-    """
-
-    def most_users(self, batch: int, /) -> int:
-        """Return how many users to train at once, with batches of this size. At least 1."""
-
-    def begin(self, base: NDArray[np.float32], learning_rate: float | None, users: int, /) -> None:
-        """Set the trainable parameters of all users, float32 [n], and reset their optimizers."""
-
-    def train_step(
-        self, users: Sequence[int], features: Sequence[Tensor], targets: Sequence[Tensor], /
-    ) -> NDArray[np.float32]:
-        """Take an optimizer step on a batch of each of the users, and return the mean losses before it."""
-
-    def parameters(self) -> NDArray[np.float32]:
-        """Return the trainable parameters of all users, float32 [users, n]."""
-
-    def set_parameters(self, parameters: NDArray[np.float32], /) -> None:
-        """Replace the trainable parameters of all users by a copy of these, float32 [users, n]."""
-
-
-def run_tasks(
-    tasks: Sequence[TaskInputs], task_type: TaskType, engine: ManyUsersTrainer, clock: Callable[[], float]
-) -> list[TaskResult]:
-    """Do the work of ``run_task`` for several users of a round, and return their results in the same order.
-
-    The times in the metrics are equal shares of the time for all users.
-
-    Args:
-        tasks: the tasks. They have the same settings and base parameters.
-        task_type: the task type.
-        engine: the model.
-        clock: returns a time in seconds, such as ``time.monotonic``.
-
-    Raises:
-        TaskInputError: the numbers of examples and labels of a user differ, the tasks belong to different rounds, or
-            each user has a personal model.
-        FedbusError: the examples or the parameters do not fit the model.
-    """
-    if any(task.spec != tasks[0].spec or task.base is not tasks[0].base for task in tasks):
-        raise TaskInputError("the tasks have different settings or base models, so they cannot be trained together")
-    if tasks and tasks[0].spec.has_personal_models:
-        raise TaskInputError("users with personal models cannot be trained together", hint="call run_task for each")
-    return [result for group in _groups(tasks) for result in _run_group(group, task_type, engine, clock)]
-
-
-def _groups(tasks: Sequence[TaskInputs]) -> Iterator[list[TaskInputs]]:
-    """Split the tasks so that the model's inputs for a group fit into memory."""
-    group, values = list[TaskInputs](), 0
-    for task in tasks:
-        if group and values + task.examples.size > _GROUP_VALUES:
-            yield group
-            group, values = [], 0
-        group.append(task)
-        values += task.examples.size
-    if group:
-        yield group
-
-
-def _run_group(
-    tasks: Sequence[TaskInputs], task_type: TaskType, engine: ManyUsersTrainer, clock: Callable[[], float]
-) -> list[TaskResult]:
-    spec, base, started = tasks[0].spec, tasks[0].base, clock()
-    engine.begin(base, spec.learning_rate, 0)
-    predicted = predict_tasks(tasks, task_type, engine)
-    predict_s = (clock() - started) / len(tasks)
-    # Users with similar numbers of steps are trained together.
-    order = sorted(range(len(tasks)), key=lambda place: -len(predicted[place].chosen))
-    size = spec.batch_size or 1 + spec.augmentations
-    results: dict[int, TaskResult] = {}
-    while order:
-        at_once = engine.most_users(size)
-        places, order = order[:at_once], order[at_once:]
-        began = clock()
-        methods = [LocalMethod(spec, base, tasks[place].vectors) for place in places]
-        ends, losses, trained = _train(
-            [(tasks[place], predicted[place]) for place in places], methods, task_type, engine
-        )
-        train_s = (clock() - began) / len(places)
-        for at, place in enumerate(places):
-            delta, state = methods[at].result(ends[at], len(losses[at]))
-            metrics = _metrics(tasks[place], predicted[place], losses[at], trained[at], predict_s, train_s)
-            results[place] = TaskResult(delta, metrics, state)
-    return [results[place] for place in range(len(tasks))]
-
-
-def _train(
-    users: Sequence[tuple[TaskInputs, Predicted]],
-    methods: Sequence[LocalMethod],
-    task_type: TaskType,
-    engine: ManyUsersTrainer,
-) -> tuple[NDArray[np.float32], list[list[float]], list[int]]:
-    """Train users together. Return their parameters, float32 [users, n], losses and numbers of trained examples."""
-    spec, base = users[0][0].spec, users[0][0].base
-    losses: list[list[float]] = [[] for _ in users]
-    trained = [0] * len(users)
-    engine.begin(base, spec.learning_rate, len(users))
-    correction = None
-    if corrects_steps(spec):
-        drifts = [method.drift for method in methods if method.drift is not None]
-        correction = StepCorrection(spec, spec.proximal, base, np.stack(drifts) if drifts else None)
-    steps = {at: _training_steps(task, predicted, task_type) for at, (task, predicted) in enumerate(users)}
-    while steps:
-        batches = {at: batch for at, batches in steps.items() if (batch := next(batches, None)) is not None}
-        steps = {at: steps[at] for at in batches}
-        if batches:
-            before = engine.parameters() if correction else None
-            features, targets, counted = zip(*batches.values(), strict=True)
-            for at, loss, count in zip(batches, engine.train_step([*batches], features, targets), counted, strict=True):
-                losses[at].append(float(loss))
-                trained[at] += count
-            if correction and before is not None:
-                # Users without a further step keep their parameters. They do not need their momentum any more.
-                before[[*batches]] = correction.correct(before, engine.parameters())[[*batches]]
-                engine.set_parameters(before)
-    return engine.parameters(), losses, trained

@@ -100,5 +100,5 @@ class TaskType(ABC):
         """
         # The value of the other labels does not matter.
         labels = np.array([label or 0 for label in task.labels], np.int64)
-        for own in shuffled_batches(chosen, spec.batch_size or 1, task.seed):
-            yield Batch(own, NO_INPUTS, self.targets(examples[own], labels[own]))
+        for indices in shuffled_batches(chosen, spec.batch_size or 1, task.seed):
+            yield Batch(indices, NO_INPUTS, self.targets(examples[indices], labels[indices]))

@@ -1,5 +1,6 @@
 """Compute the ε of a protected run, and the noise that a budget needs.
 
+*Helpers* add Gaussian noise to the sum of each round's clipped updates.
 Neighbouring runs differ in one user: in one of them, all of this user's uploads are zeros. Each sum with this user is a
 Gaussian mechanism. k of them with the noise multiplier z are exactly one with the multiplier ``z / sqrt(k)`` (Dong et
 al. 2019, arXiv 1905.02383), whose ε follows from Balle and Wang 2018 (arXiv 1805.06530), theorem 8. The noise is
@@ -83,6 +84,7 @@ def terms_of(config: RunConfig) -> Terms:
 
 @functools.lru_cache(maxsize=256)
 def _terms(spec: ProtectionSpec, rounds: int, needed: int, sensitivity: int = 1) -> Terms:
+    """Complete the noise from the budget, or lower a user's rounds until the chosen noise keeps the budget."""
     most = spec.max_participations or (rounds if spec.noise == 0 else needed)
     if spec.noise is None:
         noise = DEFAULT_NOISE if spec.epsilon is None else sensitivity * noise_for(spec.epsilon, most, spec.delta)
@@ -145,10 +147,15 @@ def _normal_cdf(x: float) -> float:
 
 def _smallest(is_enough: Callable[[float], bool]) -> float:
     """Return the smallest positive number with three decimals that is enough. Every larger one must be enough, too."""
-    low, high = 0, 1
+    low = 0
+    high = 1
     while not is_enough(high / 1000):
-        low, high = high, 2 * high
+        low = high
+        high *= 2
     while high - low > 1:
         middle = (low + high) // 2
-        low, high = (low, middle) if is_enough(middle / 1000) else (middle, high)
+        if is_enough(middle / 1000):
+            high = middle
+        else:
+            low = middle
     return high / 1000

@@ -29,6 +29,8 @@ from fedbus.bus.schemas.values import Frozen
 
 MAX_SHOWN_IMAGES = 5
 """Most images of a user that an audit shows."""
+MAX_NAMED_CLASSES = 10
+"""Most revealed classes that the verdict names, so that it stays one sentence."""
 NO_PROOF_NOTE = "This proves nothing: a stronger attack may find more."
 METHOD_NOTES = (
     "The attack reads only the recorded updates and the model's description. It gets one candidate from each neuron of "
@@ -133,21 +135,18 @@ class Evidence:
 
 def audit_of(evidence: Evidence) -> Audit:
     """Attack each source, and return the pictures, scores and verdict."""
-    manifest, images, spec = evidence.manifest, evidence.images, evidence.manifest.images
+    manifest = evidence.manifest
+    images = evidence.images
+    spec = evidence.manifest.images
     layer = first_layer(manifest)
-    attacked = [
-        best_matches(candidates(source.values, manifest, layer), images, evidence.strangers)
-        if layer is not None and source.values is not None
-        else ([], [])
-        for source in evidence.sources
-    ]
-    scored = [own for own, _ in attacked if own]
+    attacked = [_attack(source, evidence) for source in evidence.sources]
+    scored = [of_user for of_user, _ in attacked if of_user]
     baselines = [match.baseline for match in scored[0]] if scored else []
-    closest = np.max([[match.correlation for match in own] for own in scored], axis=0) if scored else np.zeros(0)
-    shown = sorted(np.argsort(-closest, kind="stable")[:MAX_SHOWN_IMAGES].tolist())
+    shown = _best_rebuilt(scored)
     columns = [_column(source, *matches, shown) for source, matches in zip(evidence.sources, attacked, strict=True)]
     upload = evidence.sources[0].values
     raised = None if evidence.is_protected or upload is None else raised_classes(upload, manifest, evidence.rates)
+    # The sums of a plain run are only computed for comparison. The verdict is about what the server has.
     seen = columns if evidence.is_protected else columns[:1]
     has_pixels = any(column.has_leak for column in seen)
     verdict = [_pixels_verdict(evidence, seen) if layer else _NO_LAYER_VERDICT, _labels_verdict(evidence, raised)]
@@ -164,7 +163,7 @@ def audit_of(evidence: Evidence) -> Audit:
         round=evidence.round,
         user=evidence.user,
         is_protected=evidence.is_protected,
-        has_leak=has_pixels or 2 * len({*(raised or ())} & {*evidence.labels}) > len(raised or ()),
+        has_leak=has_pixels or _are_mostly_right(raised or (), evidence.labels),
         verdict=" ".join(filter(None, [*verdict, "" if has_pixels else NO_PROOF_NOTE])),
         settings=(
             ("model", f"{manifest.name}, {manifest.trainable_count:,} trained parameters"),
@@ -177,9 +176,11 @@ def audit_of(evidence: Evidence) -> Audit:
         baseline=_median(baselines) if baselines else None,
         images=tuple(
             AuditImage(
-                label=spec.classes[evidence.labels[at]], baseline=round(baselines[at], 3), pixels=_as_base64(images[at])
+                label=spec.classes[evidence.labels[index]],
+                baseline=round(baselines[index], 3),
+                pixels=_as_base64(images[index]),
             )
-            for at in shown
+            for index in shown
         ),
         columns=tuple(columns) if layer else (),
         labels=None if raised is None else tuple(spec.classes[index] for index in raised),
@@ -192,31 +193,55 @@ _NO_LAYER_VERDICT = (
 )
 
 
-def _column(source: Source, own: Sequence[Match], strangers: Sequence[Match], shown: Sequence[int]) -> AuditColumn:
-    if not own:
+def _attack(source: Source, evidence: Evidence) -> tuple[Sequence[Match], Sequence[Match]]:
+    """Return the best match for each image of the user and of the strangers, or none if there is nothing to attack."""
+    layer = first_layer(evidence.manifest)
+    if layer is None or source.values is None:
+        return [], []
+    return best_matches(candidates(source.values, evidence.manifest, layer), evidence.images, evidence.strangers)
+
+
+def _best_rebuilt(matches_by_source: Sequence[Sequence[Match]]) -> list[int]:
+    """Return the indices of the images that any source reveals best, in ascending order."""
+    if not matches_by_source:
+        return []
+    correlations = [[match.correlation for match in matches] for matches in matches_by_source]
+    best_first = np.argsort(-np.max(correlations, axis=0), kind="stable")
+    return sorted(best_first[:MAX_SHOWN_IMAGES].tolist())
+
+
+def _are_mostly_right(guessed: Sequence[int], labels: Sequence[int]) -> bool:
+    """Return whether the user has more than half of the guessed classes."""
+    return 2 * len(set(guessed) & set(labels)) > len(guessed)
+
+
+def _column(source: Source, of_user: Sequence[Match], strangers: Sequence[Match], shown: Sequence[int]) -> AuditColumn:
+    if not of_user:
         return AuditColumn(title=source.title, origin=source.origin)
-    rebuilt, traces = (sum(match.finding == finding for match in own) for finding in ("rebuilt", "traces"))
+    rebuilt, traces = (sum(match.finding == finding for match in of_user) for finding in ("rebuilt", "traces"))
     usual = _median([match.correlation for match in strangers])
     false_alarms = sum(match.finding != "no match" for match in strangers)
-    has_leak = rebuilt > 0 or exceeds_chance(traces, len(own), false_alarms, len(strangers))
-    some = f", traces of {traces}{'' if has_leak else ' (may be chance)'}" if traces else ""
+    has_leak = rebuilt > 0 or exceeds_chance(traces, len(of_user), false_alarms, len(strangers))
+    some = f", traces of {traces}" if traces else ""
+    if traces and not has_leak:
+        some += " (may be chance)"
     return AuditColumn(
         title=source.title,
         origin=source.origin,
         has_leak=has_leak,
-        result=f"{rebuilt} of {len(own)} rebuilt{some}",
+        result=f"{rebuilt} of {len(of_user)} rebuilt{some}",
         control=f"median of strangers: {usual:.2f}; {false_alarms} of {len(strangers):,} match",
         pictures=tuple(
             AuditPicture(
-                correlation=round(own[at].correlation, 3),
-                finding=own[at].finding,
-                pixels="" if source.is_withheld else _as_base64(own[at].picture),
+                correlation=round(of_user[index].correlation, 3),
+                finding=of_user[index].finding,
+                pixels="" if source.is_withheld else _as_base64(of_user[index].picture),
             )
-            for at in shown
+            for index in shown
         ),
         rebuilt=rebuilt,
         traces=traces,
-        correlation=_median([match.correlation for match in own]),
+        correlation=_median([match.correlation for match in of_user]),
         strangers=usual,
         false_alarms=false_alarms,
     )
@@ -225,7 +250,8 @@ def _column(source: Source, own: Sequence[Match], strangers: Sequence[Match], sh
 def _pixels_verdict(evidence: Evidence, seen: Sequence[AuditColumn]) -> str:
     """Describe the worst of the columns that the server has in this run."""
     worst = max(seen, key=lambda column: (column.has_leak, column.rebuilt, column.traces))
-    images, source = number_of(len(evidence.images), "images"), worst.title.removeprefix("From ")
+    images = number_of(len(evidence.images), "images")
+    source = worst.title.removeprefix("From ")
     if worst.rebuilt:
         return f"The attack rebuilt {worst.rebuilt} of the user's {images} from {source}."
     if worst.has_leak:
@@ -236,8 +262,11 @@ def _pixels_verdict(evidence: Evidence, seen: Sequence[AuditColumn]) -> str:
 def _labels_verdict(evidence: Evidence, raised: Sequence[int] | None) -> str:
     if not raised:
         return ""
-    names = ", ".join(evidence.manifest.model.classes[index] for index in raised[:10]) + ", …" * (len(raised) > 10)
-    right, classes = len({*raised} & {*evidence.labels}), len({*evidence.labels})
+    names = ", ".join(evidence.manifest.model.classes[index] for index in raised[:MAX_NAMED_CLASSES])
+    if len(raised) > MAX_NAMED_CLASSES:
+        names += ", …"
+    right = len({*raised} & {*evidence.labels})
+    classes = len({*evidence.labels})
     if right < len(raised):
         return f"The head's bias suggests the classes {names}. The user has {right} of them."
     return f"The head's bias reveals {right} of the user's {number_of(classes, 'classes')}: {names}."

@@ -1,24 +1,19 @@
-"""The client's part of a protected run: decide whether to train, and mask the update.
+"""Decide whether a run protects updates well enough for a client to train for it.
 
-The client believes only what helpers have signed, and its own ``ClientPolicy``. The browser client has the same rules.
+*Helpers* remove the masks from each round's sum and add noise. Each signs a *statement* with its terms. The client
+believes only these statements and its own ``ClientPolicy``. The browser client has the same rules.
 """
 
 from __future__ import annotations
 
 import math
-from collections.abc import Mapping, Sequence
+from collections.abc import Mapping
 from dataclasses import dataclass, field
 
-import numpy as np
-from numpy.typing import NDArray
-
-from fedbus.agents.core.learning.encodings import REPORT_LENGTH
 from fedbus.agents.core.privacy.accounting import epsilon_of, is_within
-from fedbus.agents.core.privacy.masks import LARGEST_REPORTED_LOSS, add_masks, to_integers
 from fedbus.agents.core.privacy.seals import StatementError, verified
 from fedbus.agents.core.schemas.events import TaskAssigned
 from fedbus.agents.core.schemas.protection import DEFAULT_DELTA, Statement
-from fedbus.agents.core.schemas.results import UpdateMetrics
 from fedbus.agents.core.schemas.task_spec import TaskSpec
 from fedbus.bus.errors import FedbusError
 
@@ -75,11 +70,11 @@ def check_task(task: TaskAssigned, spec: TaskSpec, policy: ClientPolicy) -> tupl
         raise StatementError("the task's settings are those of another round, or name a helper twice")
     if spec.keeps_user_state:
         raise ProtectionRefusedError(f"the run {task.run} asks for the user's state, which no mask would hide")
-    terms = {"helper": True, "seal_key": True}
+    may_differ = {"helper": True, "seal_key": True}
     for statement in statements:
         if (statement.run, statement.config) != (task.run, protection.config):
             raise StatementError(f"the statement of the helper {statement.helper} is for another run")
-        if statement.model_dump(exclude=terms) != statements[0].model_dump(exclude=terms):
+        if statement.model_dump(exclude=may_differ) != statements[0].model_dump(exclude=may_differ):
             raise StatementError(f"the helpers {statements[0].helper} and {statement.helper} promise different things")
     _check_policy(task.run, keys, statements[0], policy)
     return statements
@@ -111,18 +106,3 @@ def _check_policy(run: str, keys: Mapping[str, str], promised: Statement, policy
             f"the run {run} has too little noise for ε = {most:g} at δ = {DEFAULT_DELTA:g}, which this client "
             f"requires: its ε is {has:g}, compared with updates of zeros"
         )
-
-
-def masked_bytes(delta: NDArray[np.float32], metrics: UpdateMetrics, clip_norm: float, seeds: Sequence[bytes]) -> bytes:
-    """Return an update and the report of its metrics in the encoding ``masked``."""
-    accuracy = 1 - metrics.mismatched_images / max(1, metrics.examples)
-    values = to_integers(delta, clip_norm, accuracy, (metrics.loss_last or 0.0) / LARGEST_REPORTED_LOSS)
-    add_masks(values, seeds)
-    return values.astype("<u8", copy=False).tobytes()
-
-
-def masked_sums(sums: NDArray[np.int64], seeds: Sequence[bytes]) -> bytes:
-    """Return the sums of a fit in the encoding ``masked``. They are not clipped, and their report is zeros."""
-    values = np.pad(sums, (0, REPORT_LENGTH)).view(np.uint64)
-    add_masks(values, seeds)
-    return values.astype("<u8", copy=False).tobytes()

@@ -1,6 +1,7 @@
 """Choose what leaves a client for its tasks: plain updates with their details, or only masked updates.
 
-The native client and the simulation call the object that ``uploads_for`` returns.
+A masked update has one random mask for each *helper*, and a *seal* with the mask's seed that only this helper
+can open. The native client and the simulation call the object that ``uploads_for`` returns.
 """
 
 from __future__ import annotations
@@ -9,10 +10,13 @@ import os
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 
-from fedbus.agents.core.learning.encodings import encode_update, update_norm
+import numpy as np
+from numpy.typing import NDArray
+
+from fedbus.agents.core.learning.encodings import REPORT_LENGTH, encode_update, update_norm
 from fedbus.agents.core.learning.task import TaskProgress, TaskResult, encode_upload
-from fedbus.agents.core.privacy.client_rules import ProtectionRefusedError, masked_bytes, masked_sums
-from fedbus.agents.core.privacy.masks import SEED_BYTES, blank_metrics
+from fedbus.agents.core.privacy.client_rules import ProtectionRefusedError
+from fedbus.agents.core.privacy.masks import LARGEST_REPORTED_LOSS, SEED_BYTES, add_masks, blank_metrics, to_integers
 from fedbus.agents.core.privacy.seals import SealContext, seal
 from fedbus.agents.core.schemas.events import TaskAssigned
 from fedbus.agents.core.schemas.protection import Statement, TaskProtection
@@ -90,14 +94,19 @@ class _MaskedUploads(RoundUploads):
 
     def __init__(self, spec: TaskSpec, terms: TaskProtection, statements: Sequence[Statement]) -> None:
         super().__init__(spec)
-        self._terms, self._statements = terms, statements
+        self._terms = terms
+        self._statements = statements
 
     def encode(self, task: TaskAssigned, result: TaskResult) -> TaskUpload:
         # Two uploads must never share a seed, because their difference would have no mask.
         seeds = [os.urandom(SEED_BYTES) for _ in self._terms.helpers]
         seals = tuple(
-            seal(seed, each.seal_key, SealContext(task.run, task.round, task.user, each.helper, task.spec.sha256))
-            for seed, each in zip(seeds, self._statements, strict=True)
+            seal(
+                seed,
+                statement.seal_key,
+                SealContext(task.run, task.round, task.user, statement.helper, task.spec.sha256),
+            )
+            for seed, statement in zip(seeds, self._statements, strict=True)
         )
         data = self._masked(result, seeds)
         return TaskUpload(data, blank_metrics(result.metrics.platform), seals)
@@ -127,3 +136,18 @@ def uploads_for(spec: TaskSpec, statements: Sequence[Statement] = ()) -> RoundUp
         statements: the result of ``check_task``. Only ``encode`` needs them.
     """
     return RoundUploads(spec) if spec.protection is None else _MaskedUploads(spec, spec.protection, statements)
+
+
+def masked_bytes(delta: NDArray[np.float32], metrics: UpdateMetrics, clip_norm: float, seeds: Sequence[bytes]) -> bytes:
+    """Return an update and the report of its metrics in the encoding ``masked``."""
+    accuracy = 1 - metrics.mismatched_images / max(1, metrics.examples)
+    values = to_integers(delta, clip_norm, accuracy, (metrics.loss_last or 0.0) / LARGEST_REPORTED_LOSS)
+    add_masks(values, seeds)
+    return values.astype("<u8", copy=False).tobytes()
+
+
+def masked_sums(sums: NDArray[np.int64], seeds: Sequence[bytes]) -> bytes:
+    """Return the sums of a fit in the encoding ``masked``. They are not clipped, and their report is zeros."""
+    values = np.pad(sums, (0, REPORT_LENGTH)).view(np.uint64)
+    add_masks(values, seeds)
+    return values.astype("<u8", copy=False).tobytes()

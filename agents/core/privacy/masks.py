@@ -73,7 +73,9 @@ def to_integers(delta: NDArray[np.float32], clip_norm: float, accuracy: float, l
     try:
         factor = clip_factor(update_norm(delta.view(np.uint8), "float32", len(delta)), clip_norm)
     except NonFiniteUpdateError:
-        delta, factor, loss = np.zeros_like(delta), np.float32(0), 1.0
+        delta = np.zeros_like(delta)
+        factor = np.float32(0)
+        loss = 1.0
     report = np.clip(UserReport(factor is None, accuracy, loss), 0.0, 1.0)
     values = np.empty(len(delta) + REPORT_LENGTH, np.float64)
     values[:-REPORT_LENGTH] = delta if factor is None else delta * factor

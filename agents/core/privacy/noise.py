@@ -31,7 +31,9 @@ def discrete_gaussian(random_bytes: RandomBytes, sigma: int, count: int) -> _Num
     """
     if not 0 <= sigma <= MAX_DEVIATION:
         raise ValueError(f"the standard deviation must be 0 to {MAX_DEVIATION}, not {sigma}")
-    values, done, sampler = np.zeros(count, np.int64), 0, _Sampler(random_bytes, sigma)
+    values = np.zeros(count, np.int64)
+    done = 0
+    sampler = _Sampler(random_bytes, sigma)
     while sigma and done < count:
         # Nearly half of the proposals are accepted.
         drawn = sampler.gaussian(min(_AT_ONCE, 64 + (count - done) * 9 // 4))[: count - done]
@@ -44,7 +46,8 @@ class _Sampler:
     """Draws integers and the outcomes of biased coins. A coin is True with the stated probability."""
 
     def __init__(self, random_bytes: RandomBytes, sigma: int) -> None:
-        self._random_bytes, self._sigma = random_bytes, sigma
+        self._random_bytes = random_bytes
+        self._sigma = sigma
 
     def gaussian(self, proposals: int) -> _Numbers:
         """Propose values x, and return each with the probability ``exp(-(|x| - sigma)**2 / (2 * sigma**2))``."""
@@ -71,7 +74,9 @@ class _Sampler:
 
     def _exp(self, count: int, coins: Callable[[_Numbers], _Flags]) -> _Flags:
         """Toss coins with the probabilities ``exp(-p)``. ``coins`` tosses those with p at the given indices."""
-        result, going, step = np.empty(count, np.bool_), np.arange(count), 1
+        result = np.empty(count, np.bool_)
+        going = np.arange(count)
+        step = 1
         while len(going):
             result[going] = step % 2 == 1
             going = going[coins(going)]
@@ -83,10 +88,12 @@ class _Sampler:
     @staticmethod
     def _repeat(accepted: _Flags, times: _Numbers, coins: Callable[[_Numbers], _Flags]) -> None:
         """Toss the coin of each accepted value so many times. It stays accepted if all outcomes are True."""
-        going, done = np.flatnonzero(accepted), 0
+        going = np.flatnonzero(accepted)
+        done = 0
         while len(going := going[times[going] > done]):
             accepted[going] = outcomes = coins(going)
-            going, done = going[outcomes], done + 1
+            going = going[outcomes]
+            done = done + 1
 
     def _ratio(self, numerators: _Numbers) -> _Flags:
         """Toss coins with the probabilities ``numerators / sigma``."""
@@ -101,7 +108,8 @@ class _Sampler:
         """Return uniform integers from 0 to ``limit - 1``. Larger ones are drawn again, so there is no bias."""
         bits = (1 << (limit - 1).bit_length()) - 1
         kind = np.dtype("<u1" if limit <= 256 else "<i8")
-        values, done = np.empty(count, np.int64), 0
+        values = np.empty(count, np.int64)
+        done = 0
         while done < count:
             drawn = np.frombuffer(self._random_bytes(kind.itemsize * ((count - done) * (bits + 1) // limit + 8)), kind)
             drawn = drawn & bits

@@ -97,10 +97,12 @@ def best_matches(
     baselines = compared @ _unit(strangers.mean(axis=0, keepdims=True))[0]
     by_chance = min(REBUILT_CORRELATION, _DEVIATIONS / math.sqrt(compared.shape[1]))
     needed = np.maximum(correlations[len(images) :].max(axis=0), by_chance)
-    drawn, matches = _stretched(pictures), []
+    drawn = _stretched(pictures)
+    matches = []
     negatives = 255 - drawn
     for index, best in enumerate(correlations.argmax(axis=1)):
-        correlation, baseline = float(correlations[index, best]), float(baselines[index])
+        correlation = float(correlations[index, best])
+        baseline = float(baselines[index])
         finding: Finding = "no match"
         # A stranger's image competes with the other strangers' images. It passes if it is the closest itself.
         if correlations[index, best] >= needed[best]:
@@ -126,6 +128,7 @@ def _unit(pictures: NDArray[np.floating] | NDArray[np.uint8]) -> NDArray[np.floa
 
 
 def _stretched(pictures: Pictures) -> NDArray[np.uint8]:
-    lowest, ranges = pictures.min(axis=(1, 2, 3), keepdims=True), np.ptp(pictures, axis=(1, 2, 3), keepdims=True)
+    lowest = pictures.min(axis=(1, 2, 3), keepdims=True)
+    ranges = np.ptp(pictures, axis=(1, 2, 3), keepdims=True)
     stretched: NDArray[np.uint8] = np.rint(255 * (pictures - lowest) / np.where(ranges > 0, ranges, 1)).astype(np.uint8)
     return stretched

@@ -6,7 +6,7 @@ better than a constant guess, or the checks of the data had *findings*, such as 
 
 from __future__ import annotations
 
-from fedbus.agents.core.learning.scores import EvaluationDetails
+from fedbus.agents.core.learning.evaluation import EvaluationDetails
 from fedbus.agents.core.schemas.events import ModelEvaluated, RunStarted
 from fedbus.agents.core.schemas.measures import ACCURACY, R2
 from fedbus.agents.core.views.contents import contents_of

@@ -17,7 +17,7 @@ from collections.abc import Iterable
 from dataclasses import dataclass, field
 from datetime import datetime
 
-from fedbus.agents.core.learning.scores import EvaluationDetails
+from fedbus.agents.core.learning.evaluation import EvaluationDetails
 from fedbus.agents.core.rounds.round_states import round_state
 from fedbus.agents.core.rounds.router import RoundRouter
 from fedbus.agents.core.schemas.criterion import Criterion

@@ -15,8 +15,9 @@ from numpy.typing import NDArray
 from pydantic import Field
 from safetensors.numpy import load_file
 
+from fedbus.agents.core.learning.evaluation import result_classes
 from fedbus.agents.core.learning.interfaces import Tensor
-from fedbus.agents.core.learning.scores import ClassScores, result_classes
+from fedbus.agents.core.learning.scores import ClassScores
 from fedbus.agents.core.learning.task_type import TaskType
 from fedbus.agents.core.learning.task_types import open_task_type
 from fedbus.agents.core.schemas.results import Score

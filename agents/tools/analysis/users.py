@@ -16,9 +16,9 @@ from typing import TypeVar
 import numpy as np
 
 from fedbus.agents.core.learning.encodings import decode_state
+from fedbus.agents.core.learning.evaluation import EvaluationDetails
 from fedbus.agents.core.learning.interfaces import Tensor
 from fedbus.agents.core.learning.local_method import personal_parameters
-from fedbus.agents.core.learning.scores import EvaluationDetails
 from fedbus.agents.core.learning.task import TaskInputs, predict_tasks
 from fedbus.agents.core.rounds.task_labels import held_back
 from fedbus.agents.core.rounds.user_states import UserStates

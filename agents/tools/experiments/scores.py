@@ -22,7 +22,8 @@ import numpy as np
 from pydantic_core import from_json
 
 from fedbus.agents.core.learning.class_measures import ClassMeasures
-from fedbus.agents.core.learning.scores import MAX_DENSE_CLASSES, EvaluationDetails
+from fedbus.agents.core.learning.confusion import MAX_DENSE_CLASSES
+from fedbus.agents.core.learning.evaluation import EvaluationDetails
 from fedbus.agents.core.learning.task_types import traits_of
 from fedbus.agents.core.schemas.criterion import CLASS_MEASURES, CRITERIA, Criterion
 from fedbus.agents.core.schemas.events import ImagesLabelled, ModelEvaluated, RunFinished, RunStarted

@@ -12,8 +12,9 @@ from typing import Protocol
 
 import numpy as np
 
+from fedbus.agents.core.learning.evaluation import details_of, evaluation_of
 from fedbus.agents.core.learning.score_sums import PooledSums, with_training
-from fedbus.agents.core.learning.scores import ModelScores, details_of, evaluation_of
+from fedbus.agents.core.learning.scores import ModelScores
 from fedbus.agents.core.schemas.events import (
     EvaluationFailed,
     ModelEvaluated,

@@ -11,7 +11,7 @@ from collections.abc import Iterator, Sequence
 from functools import cached_property
 from typing import TYPE_CHECKING
 
-from fedbus.agents.core.learning.task import run_tasks
+from fedbus.agents.core.learning.tasks_together import run_tasks
 from fedbus.agents.core.schemas.events import TaskAssigned
 from fedbus.agents.core.schemas.task_spec import TaskSpec
 from fedbus.agents.tools.simulation.learner import EngineLearner, RunData

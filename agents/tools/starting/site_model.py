@@ -10,7 +10,7 @@ from importlib.metadata import version
 from pathlib import Path
 from typing import Any
 
-from fedbus.agents.core.learning.scores import MAX_DENSE_CLASSES
+from fedbus.agents.core.learning.confusion import MAX_DENSE_CLASSES
 from fedbus.agents.core.schemas import fields
 from fedbus.agents.core.schemas.draft import Draft
 from fedbus.agents.core.schemas.fits import FITS

@@ -8,7 +8,7 @@ from collections.abc import Sequence
 
 import numpy as np
 
-from fedbus.agents.core.learning.scores import EvaluationDetails
+from fedbus.agents.core.learning.evaluation import EvaluationDetails
 from fedbus.agents.core.schemas.events import EvaluationFailed, ModelEvaluated, ModelPublished, RunStarted
 from fedbus.agents.evaluator.service import serve
 from fedbus.agents.runtime.run_control.run_setup import start_run

@@ -26,8 +26,8 @@ from fedbus.agents.client.settings import REFUSED_RUN
 from fedbus.agents.client.trainer import EngineTrainer, SyntheticTrainer, TaskGivenUpError, Trainer
 from fedbus.agents.core.client_protocol.messages import Ready
 from fedbus.agents.core.learning.task import TaskProgress
-from fedbus.agents.core.privacy.client_rules import ClientPolicy, masked_bytes
-from fedbus.agents.core.privacy.client_uploads import TaskUpload
+from fedbus.agents.core.privacy.client_rules import ClientPolicy
+from fedbus.agents.core.privacy.client_uploads import TaskUpload, masked_bytes
 from fedbus.agents.core.privacy.masks import blank_metrics
 from fedbus.agents.core.schemas.events import (
     ModelPublished,

@@ -10,7 +10,8 @@ import pytest
 from typer.testing import CliRunner
 
 import fedbus
-from fedbus.agents.core.learning.scores import ClassScores, EvaluationDetails
+from fedbus.agents.core.learning.evaluation import EvaluationDetails
+from fedbus.agents.core.learning.scores import ClassScores
 from fedbus.agents.core.schemas.results import Score
 from fedbus.agents.core.schemas.run_config import LabellingSpec
 from fedbus.agents.core.views.doubts import advice_on_rounds, model_doubts

@@ -55,32 +55,34 @@ class ImageClassification(TaskType):
         if task.seed == FROM_IMAGES and spec.augmentations:
             # Thinned copies are less like their image, so the image gets half of the step's weight.
             times = spec.augmentations if spec.corrections == "fast" else 1
-            for at in chosen:
-                copies = self._copies_of(np.ascontiguousarray(examples[at]), spec)
-                targets = np.full(times + spec.augmentations, task.labels[at], np.int64)
-                yield Batch(np.full(times, at), copies, targets, repeated=times - 1)
-            for at, label in enumerate(task.labels):
-                if label is not None and at not in chosen:
-                    yield Batch(np.array([at]), NO_INPUTS, np.array([label]), repeated=1)
+            for index in chosen:
+                copies = self._copies_of(np.ascontiguousarray(examples[index]), spec)
+                targets = np.full(times + spec.augmentations, task.labels[index], np.int64)
+                yield Batch(np.full(times, index), copies, targets, repeated=times - 1)
+            for index, label in enumerate(task.labels):
+                if label is not None and index not in chosen:
+                    yield Batch(np.array([index]), NO_INPUTS, np.array([label]), repeated=1)
             return
         batches = augment(
             examples, np.array(chosen, np.int64), copies=spec.augmentations, seed=task.seed, spec=spec.augmentation
         )
-        for at, images in zip(chosen, batches, strict=True):
-            targets = np.full(len(images), task.labels[at], np.int64)
-            yield Batch(np.array([at]), self.inputs(images[1:]), targets)
+        for index, images in zip(chosen, batches, strict=True):
+            targets = np.full(len(images), task.labels[index], np.int64)
+            yield Batch(np.array([index]), self.inputs(images[1:]), targets)
 
     def _copies_of(self, image: NDArray[np.uint8], spec: TaskSpec) -> Copies:
         """Return the copies of an image that are the same in every task."""
 
         def make() -> NDArray[np.float32]:
-            seed, only = zlib.crc32(image.data), np.zeros(1, np.int64)
+            seed = zlib.crc32(image.data)
+            only = np.zeros(1, np.int64)
             (batch,) = augment(image[None], only, copies=spec.augmentations, seed=seed, spec=spec.augmentation)
             return self.inputs(batch[1:])
 
         recipe = f"{spec.augmentations} {spec.augmentation.model_dump_json()} {image.shape}"
         are_thinned = spec.corrections == "fast"
-        recipe += " thinned" * are_thinned
+        if are_thinned:
+            recipe += " thinned"
         return Copies(hashlib.sha256(recipe.encode() + image.tobytes()).digest(), make, are_thinned)
 
 

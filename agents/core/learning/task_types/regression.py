@@ -14,15 +14,9 @@ from dataclasses import replace
 import numpy as np
 from numpy.typing import NDArray
 
+from fedbus.agents.core.learning.ranges import range_indices
 from fedbus.agents.core.learning.score_sums import LABEL, SQUARED_LABEL, cells_of
-from fedbus.agents.core.learning.scores import (
-    MAX_LOSS,
-    Fit,
-    ModelScores,
-    range_indices,
-    scores_of_counts,
-    scores_of_halves,
-)
+from fedbus.agents.core.learning.scores import MAX_LOSS, GoodnessOfFit, ModelScores, scores_of_counts, scores_of_halves
 from fedbus.agents.core.learning.task_types.vectors import Vectors
 from fedbus.agents.core.schemas.measures import MEAN_ERROR
 from fedbus.agents.core.schemas.real_users import ScoreSums
@@ -72,7 +66,8 @@ class Regression(Vectors):
 
         R² is 1 - (sum of squared errors) / (sum of squared differences from the mean label).
         """
-        errors, true = self._errors(outputs, labels), self._levels[labels].astype(np.float64)
+        errors = self._errors(outputs, labels)
+        true = self._levels[labels].astype(np.float64)
         count = self._ranges[-1] + 1
         cells = self._ranges[labels] * count + self._ranges[self.predictions(outputs)]
         return replace(
@@ -86,7 +81,8 @@ class Regression(Vectors):
 
     def sums(self, outputs: NDArray[np.float32], labels: NDArray[np.int64]) -> ScoreSums:
         """Return the means of errors and labels, and the numbers of examples by true and estimated range."""
-        errors, true = self._errors(outputs, labels), self._levels[labels].astype(np.float64)
+        errors = self._errors(outputs, labels)
+        true = self._levels[labels].astype(np.float64)
         values = {
             "loss": errors**2,
             MEAN_ERROR.key: np.abs(errors) * self._deviation,
@@ -95,18 +91,19 @@ class Regression(Vectors):
         }
         return ScoreSums(
             examples=len(labels),
-            means={name: float(each.mean()) for name, each in values.items()},
+            means={name: float(by_example.mean()) for name, by_example in values.items()},
             cells=cells_of(self._ranges[labels], self._ranges[self.predictions(outputs)]),
         )
 
     def _score(self, errors: NDArray[np.float64], true: NDArray[np.float64]) -> Score:
         return self._fit(errors, true).score(float((errors**2).mean()))
 
-    def _fit(self, errors: NDArray[np.float64], true: NDArray[np.float64]) -> Fit:
-        loss, variance = float((errors**2).mean()), float(true.var())
+    def _fit(self, errors: NDArray[np.float64], true: NDArray[np.float64]) -> GoodnessOfFit:
+        loss = float((errors**2).mean())
+        variance = float(true.var())
         # The variance of equal labels can be a rounding error above 0.
         r2 = 1 - loss / variance if np.ptp(true) > 0 else float(loss == 0)
-        return Fit(r2, float(np.abs(errors).mean()) * self._deviation)
+        return GoodnessOfFit(r2, float(np.abs(errors).mean()) * self._deviation)
 
     def _errors(self, outputs: NDArray[np.float32], labels: NDArray[np.int64]) -> NDArray[np.float64]:
         errors = standardised_estimates(outputs, self._levels) - self._levels[labels]

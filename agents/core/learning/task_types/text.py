@@ -24,7 +24,8 @@ class Text(TaskType):
         if not isinstance(model, TextSpec):
             raise UserDatasetError(f"the model {model.architecture} does not take text")
         super().__init__(model.tokens * len(model.classes))
-        self._tokens, self._classes = model.tokens, len(model.classes)
+        self._tokens = model.tokens
+        self._classes = len(model.classes)
 
     def decode(self, dataset: bytes) -> DecodedDataset:
         """Decode windows, and the tokens that follow them if there are any."""

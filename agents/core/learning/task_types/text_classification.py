@@ -22,7 +22,9 @@ class TextClassification(TaskType):
         if not isinstance(model, TextClassifierSpec):
             raise UserDatasetError(f"the model {model.architecture} does not take texts to classify")
         super().__init__(len(model.classes))
-        self._tokens, self._vocabulary, self._padding = model.tokens, model.vocabulary, model.padding
+        self._tokens = model.tokens
+        self._vocabulary = model.vocabulary
+        self._padding = model.padding
 
     def decode(self, dataset: bytes) -> DecodedDataset:
         """Decode texts, and labels if there are any."""

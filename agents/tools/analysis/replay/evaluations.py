@@ -14,7 +14,8 @@ import numpy as np
 from numpy.typing import NDArray
 
 from fedbus.agents.core.learning.class_measures import ClassMeasures
-from fedbus.agents.core.learning.scores import EvaluationDetails, ModelScores, details_of, evaluation_of, scores_in
+from fedbus.agents.core.learning.evaluation import EvaluationDetails, details_of, evaluation_of, scores_in
+from fedbus.agents.core.learning.scores import ModelScores
 from fedbus.agents.core.schemas.criterion import CLASS_MEASURES
 from fedbus.agents.core.schemas.events import (
     ModelEvaluated,

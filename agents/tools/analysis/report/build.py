@@ -10,7 +10,7 @@ import contextlib
 from collections import Counter
 from collections.abc import Mapping, Sequence
 
-from fedbus.agents.core.learning.scores import EvaluationDetails
+from fedbus.agents.core.learning.evaluation import EvaluationDetails
 from fedbus.agents.core.schemas.criterion import Criterion
 from fedbus.agents.core.schemas.engine_kinds import KINDS
 from fedbus.agents.core.schemas.events import ModelEvaluated

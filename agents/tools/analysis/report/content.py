@@ -11,7 +11,7 @@ from typing import Literal
 
 from pydantic import Field
 
-from fedbus.agents.core.learning.scores import ConfusionCounts
+from fedbus.agents.core.learning.confusion import ConfusionCounts
 from fedbus.agents.core.schemas.class_sums import HeadCounts
 from fedbus.agents.core.schemas.criterion import DEFAULT_CRITERION, Criterion
 from fedbus.agents.core.schemas.measures import Measure, ModelFigures

@@ -6,7 +6,8 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from fedbus.agents.core.learning.class_measures import aucs
-from fedbus.agents.core.learning.scores import details_of, evaluation_of, halves_of, scores, scores_in
+from fedbus.agents.core.learning.evaluation import details_of, evaluation_of, scores_in
+from fedbus.agents.core.learning.scores import halves_of, scores
 from fedbus.agents.core.schemas.criterion import Criterion
 from fedbus.agents.core.schemas.run_config import RunConfig
 from fedbus.agents.core.views.classes import rare_classes

@@ -10,7 +10,9 @@ import numpy as np
 import pytest
 from pydantic import ValidationError
 
-from fedbus.agents.core.learning.scores import MAX_DENSE_CLASSES, ClassScores, EvaluationDetails
+from fedbus.agents.core.learning.confusion import MAX_DENSE_CLASSES
+from fedbus.agents.core.learning.evaluation import EvaluationDetails
+from fedbus.agents.core.learning.scores import ClassScores
 from fedbus.agents.core.schemas.events import ModelEvaluated
 from fedbus.agents.core.views.run import RunView
 from fedbus.agents.tools.analysis.report.build import build_report

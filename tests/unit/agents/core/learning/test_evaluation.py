@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from fedbus.agents.core.learning.scores import details_of, evaluation_of, scores_in, scores_of_counts
+from fedbus.agents.core.learning.evaluation import details_of, evaluation_of, scores_in
+from fedbus.agents.core.learning.scores import scores_of_counts
 from tests.builders import ANY_REF
 
 BASE = scores_of_counts([[3, 1], [2, 2]], 0.5)

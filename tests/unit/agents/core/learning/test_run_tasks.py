@@ -15,8 +15,9 @@ from torch import nn
 
 from fedbus.agents.core.learning.augment import default_augmentation
 from fedbus.agents.core.learning.local_method import UserVectors
-from fedbus.agents.core.learning.task import TaskInputError, TaskInputs, run_task, run_tasks
+from fedbus.agents.core.learning.task import TaskInputError, TaskInputs, run_task
 from fedbus.agents.core.learning.task_types import open_task_type
+from fedbus.agents.core.learning.tasks_together import run_tasks
 from fedbus.agents.core.schemas.events import TaskAssigned
 from fedbus.agents.core.schemas.task_spec import TaskSpec
 from fedbus.artifacts.building.build import build_artifacts

@@ -7,7 +7,8 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from fedbus.agents.core.learning.scores import ClassScores, EvaluationDetails
+from fedbus.agents.core.learning.evaluation import EvaluationDetails
+from fedbus.agents.core.learning.scores import ClassScores
 from fedbus.agents.core.rounds.task_labels import with_task_labels
 from fedbus.agents.core.schemas.events import ModelEvaluated, ModelPublished
 from fedbus.agents.core.schemas.results import Score, UpdateMetrics

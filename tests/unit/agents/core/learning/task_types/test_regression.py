@@ -8,7 +8,8 @@ import numpy as np
 import pytest
 from numpy.typing import NDArray
 
-from fedbus.agents.core.learning.scores import details_of, evaluation_of, range_indices, ranges_of, scores_in
+from fedbus.agents.core.learning.evaluation import details_of, evaluation_of, scores_in
+from fedbus.agents.core.learning.ranges import range_indices, ranges_of
 from fedbus.agents.core.learning.task_types import open_task_type
 from fedbus.agents.core.views.run import RunView
 from fedbus.agents.tools.analysis.report.build import build_report

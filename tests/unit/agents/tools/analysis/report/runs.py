@@ -7,7 +7,8 @@ from typing import Any
 
 import numpy as np
 
-from fedbus.agents.core.learning.scores import EvaluationDetails, scores
+from fedbus.agents.core.learning.evaluation import EvaluationDetails
+from fedbus.agents.core.learning.scores import scores
 from fedbus.agents.core.schemas.events import (
     ImagesLabelled,
     ModelEvaluated,

@@ -4,7 +4,8 @@ import numpy as np
 import pytest
 
 import fedbus
-from fedbus.agents.core.learning.scores import details_of, evaluation_of, halves_of, scores
+from fedbus.agents.core.learning.evaluation import details_of, evaluation_of
+from fedbus.agents.core.learning.scores import halves_of, scores
 from fedbus.agents.core.learning.task_types import open_task_type
 from fedbus.agents.core.schemas.events import ModelEvaluated, RunStarted, UpdateSubmitted
 from fedbus.agents.core.schemas.results import Simulated

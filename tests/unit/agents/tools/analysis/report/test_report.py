@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 from rich.console import Console
 
-from fedbus.agents.core.learning.scores import EvaluationDetails
+from fedbus.agents.core.learning.evaluation import EvaluationDetails
 from fedbus.agents.core.schemas.events import RoundFailed, RoundStarted, UpdateSubmitted
 from fedbus.agents.core.views.run import RunView
 from fedbus.agents.tools.analysis.report import (

@@ -1,0 +1,110 @@
+"""Convert the scores of models to the event ``model.evaluated``, and back.
+
+The event has the means over the classes. The results by class are in a stored object, the details, to which it refers.
+
+An evaluation compares a round's model with the run's base model. The base model is evaluated as round 0. The later
+evaluations of the run contain its scores again.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import replace
+
+from fedbus.agents.core.learning.class_measures import ClassMeasures
+from fedbus.agents.core.learning.ranges import ranges_of
+from fedbus.agents.core.learning.scores import ClassScores, GoodnessOfFit, ModelScores, scores_of_counts
+from fedbus.agents.core.schemas.criterion import DEFAULT_CRITERION, Criterion
+from fedbus.agents.core.schemas.events import ModelEvaluated
+from fedbus.agents.core.schemas.results import Halves, Score
+from fedbus.bus.schemas.values import Frozen, Ref, optional
+
+
+class EvaluationDetails(Frozen):
+    """The details object of ``model.evaluated``: the results by class of the base model and of the updated model.
+
+    If the model estimates a quantity, ``classes`` are ranges of the quantity (``ranges_of``).
+
+    ``report_half`` is missing for a quantity, without halves, above ``MAX_DENSE_CLASSES``, and from earlier versions.
+    """
+
+    classes: tuple[str, ...]
+    base: ClassScores
+    updated: ClassScores
+    report_half: ClassMeasures | None = optional(None, "the updated model's measures of each class on the report half")
+
+
+def details_of(classes: tuple[str, ...], base: ModelScores, updated: ModelScores) -> EvaluationDetails:
+    """Return the details object, with the results by class of both models. ``classes`` are those of the model."""
+    names = result_classes(classes, base)
+    return EvaluationDetails(
+        classes=names, base=base.by_class, updated=updated.by_class, report_half=updated.report_half
+    )
+
+
+def result_classes(classes: tuple[str, ...], scores: ModelScores) -> tuple[str, ...]:
+    """Return the names of the classes in ``scores``: the model's classes, or ranges of the quantity it estimates."""
+    return classes if scores.fit is None else ranges_of(classes)
+
+
+def evaluation_of(
+    run: str,
+    number: int,
+    model: str,
+    base: ModelScores,
+    updated: ModelScores,
+    details: Ref,
+    *,
+    best_by: str = DEFAULT_CRITERION,
+    classes: Sequence[str] = (),
+) -> ModelEvaluated:
+    """Return the event with the scores of the model of round ``number``.
+
+    Args:
+        model: the SHA-256 of this model.
+        best_by: the run's criterion.
+        classes: the names of the model's classes, one of which the criterion can name.
+    """
+    criterion = Criterion.parse(best_by)
+    base_score, base_halves = base.for_criterion(criterion, classes)
+    score, halves = updated.for_criterion(criterion, classes)
+    return ModelEvaluated(
+        calibration=updated.calibration,
+        run=run,
+        round=number,
+        model=model,
+        images=updated.examples,
+        base=base_score,
+        updated=score,
+        base_halves=base_halves,
+        updated_halves=halves,
+        details=details,
+        best_by=best_by,
+    )
+
+
+def scores_in(evaluated: ModelEvaluated, details: EvaluationDetails) -> tuple[ModelScores, ModelScores]:
+    """Return the scores of the base model and of the updated model in an evaluation.
+
+    The accuracy and the means over the classes are computed from the details. The others are those of the event.
+
+    Raises:
+        ValueError: a confusion matrix is not square or has no examples.
+    """
+    base = _restored(details.base, evaluated.base, evaluated.base_halves)
+    updated = _restored(details.updated, evaluated.updated, evaluated.updated_halves)
+    return base, replace(updated, report_half=details.report_half)
+
+
+def _restored(by_class: ClassScores, score: Score, halves: Halves | None) -> ModelScores:
+    confusion = by_class.confusion
+    if any(len(row) != len(confusion) for row in confusion) or not any(map(any, confusion)):
+        raise ValueError("a confusion matrix must be square and count at least one image")
+    if len(by_class.auc) not in (0, len(confusion)):
+        raise ValueError("the details must have one AUC for each class")
+    if score.value is None or score.loss is None:
+        raise ValueError("a score with details must have an accuracy and a loss")
+    error = score.mean_absolute_error
+    fit = None if error is None else GoodnessOfFit(score.value, error)
+    restored = scores_of_counts(confusion, score.loss, fit, auc=by_class.auc)
+    return replace(restored, backdoor=score.backdoor, halves=halves)

@@ -1,0 +1,172 @@
+"""Train the tasks of many simulated users at once, which is much faster for small models.
+
+Each user has its own copy of the parameters in one engine, and all take their next step together. The results are those
+of ``run_task`` for each user, except for rounding.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from typing import Protocol
+
+import numpy as np
+from numpy.typing import NDArray
+
+from fedbus.agents.core.learning.interfaces import Predictor, Tensor
+from fedbus.agents.core.learning.local_method import (
+    LocalMethod,
+    StepCorrection,
+    corrects_steps,
+)
+from fedbus.agents.core.learning.task import (
+    Predicted,
+    StepBatch,
+    TaskInputError,
+    TaskInputs,
+    TaskResult,
+    predict_tasks,
+    task_metrics,
+    training_steps,
+)
+from fedbus.agents.core.learning.task_type import TaskType
+
+_GROUP_VALUES = 1 << 25
+"""Largest number of values in the model's inputs of all users that are trained one after the other: 128 MB."""
+
+
+class ManyUsersTrainer(Predictor, Protocol):
+    """A model, and a trainable copy of it for each of several users. It need not be thread-safe.
+
+    It predicts with the parameters that all users start from.
+    """
+
+    def most_users(self, batch: int, /) -> int:
+        """Return how many users to train at once, with batches of this size. At least 1."""
+
+    def begin(self, base: NDArray[np.float32], learning_rate: float | None, users: int, /) -> None:
+        """Set the trainable parameters of all users, float32 [n], and reset their optimizers."""
+
+    def train_step(
+        self, users: Sequence[int], features: Sequence[Tensor], targets: Sequence[Tensor], /
+    ) -> NDArray[np.float32]:
+        """Take an optimizer step on a batch of each of the users, and return the mean losses before it."""
+
+    def parameters(self) -> NDArray[np.float32]:
+        """Return the trainable parameters of all users, float32 [users, n]."""
+
+    def set_parameters(self, parameters: NDArray[np.float32], /) -> None:
+        """Replace the trainable parameters of all users by a copy of these, float32 [users, n]."""
+
+
+def run_tasks(
+    tasks: Sequence[TaskInputs], task_type: TaskType, engine: ManyUsersTrainer, clock: Callable[[], float]
+) -> list[TaskResult]:
+    """Do the work of ``run_task`` for several users of a round, and return their results in the same order.
+
+    The times in the metrics are equal shares of the time for all users.
+
+    Args:
+        tasks: the tasks. They have the same settings and base parameters.
+        task_type: the task type.
+        engine: the model.
+        clock: returns a time in seconds, such as ``time.monotonic``.
+
+    Raises:
+        TaskInputError: the numbers of examples and labels of a user differ, the tasks belong to different rounds, or
+            each user has a personal model.
+        FedbusError: the examples or the parameters do not fit the model.
+    """
+    if any(task.spec != tasks[0].spec or task.base is not tasks[0].base for task in tasks):
+        raise TaskInputError("the tasks have different settings or base models, so they cannot be trained together")
+    if tasks and tasks[0].spec.has_personal_models:
+        raise TaskInputError("users with personal models cannot be trained together", hint="call run_task for each")
+    return [result for group in _groups(tasks) for result in _run_group(group, task_type, engine, clock)]
+
+
+def _groups(tasks: Sequence[TaskInputs]) -> Iterator[list[TaskInputs]]:
+    """Split the tasks so that the model's inputs for a group fit into memory."""
+    group = list[TaskInputs]()
+    values = 0
+    for task in tasks:
+        if group and values + task.examples.size > _GROUP_VALUES:
+            yield group
+            group = []
+            values = 0
+        group.append(task)
+        values += task.examples.size
+    if group:
+        yield group
+
+
+def _run_group(
+    tasks: Sequence[TaskInputs], task_type: TaskType, engine: ManyUsersTrainer, clock: Callable[[], float]
+) -> list[TaskResult]:
+    spec = tasks[0].spec
+    base = tasks[0].base
+    started = clock()
+    engine.begin(base, spec.learning_rate, 0)
+    predicted = predict_tasks(tasks, task_type, engine)
+    predict_s = (clock() - started) / len(tasks)
+    # Users with similar numbers of steps are trained together.
+    order = sorted(range(len(tasks)), key=lambda place: -len(predicted[place].chosen))
+    size = spec.batch_size or 1 + spec.augmentations
+    results: dict[int, TaskResult] = {}
+    while order:
+        at_once = engine.most_users(size)
+        places = order[:at_once]
+        order = order[at_once:]
+        began = clock()
+        methods = [LocalMethod(spec, base, tasks[place].vectors) for place in places]
+        ends, losses, trained = _train(
+            [(tasks[place], predicted[place]) for place in places], methods, task_type, engine
+        )
+        train_s = (clock() - began) / len(places)
+        for user, place in enumerate(places):
+            delta, state = methods[user].result(ends[user], len(losses[user]))
+            metrics = task_metrics(tasks[place], predicted[place], losses[user], trained[user], predict_s, train_s)
+            results[place] = TaskResult(delta, metrics, state)
+    return [results[place] for place in range(len(tasks))]
+
+
+def _train(
+    users: Sequence[tuple[TaskInputs, Predicted]],
+    methods: Sequence[LocalMethod],
+    task_type: TaskType,
+    engine: ManyUsersTrainer,
+) -> tuple[NDArray[np.float32], list[list[float]], list[int]]:
+    """Train users together. Return their parameters, float32 [users, n], losses and numbers of trained examples."""
+    first_task, _ = users[0]
+    spec = first_task.spec
+    base = first_task.base
+    losses: list[list[float]] = [[] for _ in users]
+    trained = [0] * len(users)
+    engine.begin(base, spec.learning_rate, len(users))
+    correction = None
+    if corrects_steps(spec):
+        drifts = [method.drift for method in methods if method.drift is not None]
+        correction = StepCorrection(spec, spec.proximal, base, np.stack(drifts) if drifts else None)
+    steps = [training_steps(task, predicted, task_type) for task, predicted in users]
+    active = list(range(len(users)))
+    while batches := _next_batches(steps, active):
+        active = list(batches)
+        before = engine.parameters() if correction else None
+        features, targets, counted = zip(*batches.values(), strict=True)
+        step_losses = engine.train_step(active, features, targets)
+        for user, loss, count in zip(active, step_losses, counted, strict=True):
+            losses[user].append(float(loss))
+            trained[user] += count
+        if correction and before is not None:
+            # Users without a further step keep their parameters. They do not need their momentum any more.
+            before[active] = correction.correct(before, engine.parameters())[active]
+            engine.set_parameters(before)
+    return engine.parameters(), losses, trained
+
+
+def _next_batches(steps: Sequence[Iterator[StepBatch]], users: Iterable[int]) -> dict[int, StepBatch]:
+    """Return the next batch of each of these users who still has one."""
+    batches = {}
+    for user in users:
+        batch = next(steps[user], None)
+        if batch is not None:
+            batches[user] = batch
+    return batches
