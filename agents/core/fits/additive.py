@@ -1,4 +1,9 @@
-"""Fit a generalised additive model: a curve for each number, a flag for its gaps, and an effect for each category."""
+"""Fit a generalised additive model: a curve for each number, a flag for its gaps, and an effect for each category.
+
+A *gap* is a missing value. ``TableFit`` takes one Newton step in each round, from the sums that the sites send. This
+subclass supplies the terms, the penalty and the rule for the end. A site *refuses* a step whose sums would rest on too
+few of its rows.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,8 @@
-"""Turn the inputs of rows into the columns of a design matrix. A *term* makes the columns of one input."""
+"""Turn the inputs of rows into the columns of a design matrix. A *term* makes the columns of one input.
+
+The server chooses the terms and sends them with the model. So every *owner* of rows, which is a site or a simulated
+user, builds the same columns. A *gap* is a missing value, stored as NaN.
+"""
 
 from __future__ import annotations
 
@@ -82,7 +86,7 @@ class Curve(Frozen):
     @property
     def width(self) -> int:
         """The number of its columns."""
-        return len(self.knots) + self.has_flag
+        return len(self.knots) + (1 if self.has_flag else 0)
 
     @property
     def used(self) -> list[int]:
@@ -121,7 +125,8 @@ class Basis(Frozen):
     @property
     def width(self) -> int:
         """The number of columns."""
-        return self.has_intercept + sum(term.width for term in self.terms)
+        intercept = 1 if self.has_intercept else 0
+        return intercept + sum(term.width for term in self.terms)
 
     def spans(self) -> Iterator[tuple[Term, slice]]:
         """Yield each term with its columns."""
@@ -133,7 +138,8 @@ class Basis(Frozen):
     def design(self, rows: Rows) -> Floats:
         """Return the transposed design matrix [width, n]."""
         design = np.empty((self.width, len(rows)))
-        design[: self.has_intercept] = 1
+        if self.has_intercept:
+            design[0] = 1
         for term, span in self.spans():
             term.fill(design[span], rows.columns[term.input], rows.study.inputs[term.input])
         return design

@@ -1,4 +1,8 @@
-"""Compare predictions with outcomes in groups of held-out rows, and pool the groups of several sites."""
+"""Compare predictions with outcomes in groups of held-out rows, and pool the groups of several sites.
+
+The groups are the points of a calibration plot. ``predictors`` are a model's linear predictors [outputs, rows], and
+``min_count`` is the fewest rows about which a site reveals anything.
+"""
 
 from __future__ import annotations
 
@@ -30,7 +34,8 @@ def calibration_of(rows: Rows, predictors: Floats, min_count: int = 1) -> tuple[
         return tuple(_groups(0, estimates, _mean_of(rows.labels), min_count))
     probabilities = np.exp(log_probabilities(predictors))
     groups: list[CalibrationGroup] = []
-    for outcome in [1] if rows.study.outputs == 1 else range(len(label.levels)):
+    outcomes = [1] if rows.study.outputs == 1 else range(len(label.levels))
+    for outcome in outcomes:
         groups += _groups(outcome, probabilities[outcome], _mean_of(rows.labels == outcome), min_count)
     return tuple(groups)
 
@@ -45,8 +50,11 @@ def _mean_of(outcomes: Floats) -> Observer:
 
 
 def _groups(outcome: int, predicted: Floats, observe: Observer, min_count: int) -> Iterator[CalibrationGroup]:
+    """Yield equally large groups of rows with similar predictions. Each has at least ``min_count`` rows."""
     count = min(CALIBRATION_GROUPS, len(predicted) // max(min_count, _FEWEST_ROWS))
-    for group in np.array_split(np.argsort(predicted, kind="stable"), count) if count else ():
+    if not count:
+        return
+    for group in np.array_split(np.argsort(predicted, kind="stable"), count):
         mean = float(predicted[group].mean())
         yield CalibrationGroup(outcome=outcome, rows=len(group), predicted=mean, observed=observe(group))
 

@@ -1,4 +1,8 @@
-"""Hold the sums of one Newton step, and what an owner learns about the step while it computes them."""
+"""Hold the sums of one Newton step, and what an owner learns about the step while it computes them.
+
+An *owner* is a site or a simulated user. It sends its ``Derivatives``, and the server adds those of all owners. A site
+uses the ``Support`` to refuse a step whose sums would reveal a few single rows.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,9 @@
-"""Describe rows by counts and sums. Each update begins with them, so the aggregator notices when the rows change."""
+"""Describe rows by counts and sums. Each update begins with them, so the aggregator notices when the rows change.
+
+An *owner* is a site or a simulated user. A site has *rules* that protect rare values: it may merge them with frequent
+ones, or send nothing. The sums count the owners that did so, and the report mentions it. Numbers are standardised with
+the schema's centre and spread, and a *gap* is a missing value.
+"""
 
 from __future__ import annotations
 
@@ -19,6 +24,8 @@ _ROUNDING = 1e-9
 """A smaller variance, in squared spreads, comes from the rounding of the sums."""
 _FLAG_TOLERANCE = 1e-6
 """Prepared examples are standardised float32, so their 0 and 1 are only so exact."""
+_SMALL_VARIANCE_FACTOR = 1000
+"""Below a variance of 1 / this, the tolerance shrinks with the variance. Tiny numbers would otherwise pass as flags."""
 LONGEST_NAME = 200
 """Characters of a column or a level that a description keeps, because events contain it."""
 
@@ -75,7 +82,8 @@ class Tally(NamedTuple):
     def is_flag(self) -> bool:
         """Whether all numbers are 0 or 1, as far as sums show that."""
         variance = self.deviation * self.deviation * (self.filled - 1) / max(1, self.filled)
-        has_such_variance = abs(variance - self.mean * (1 - self.mean)) < _FLAG_TOLERANCE * min(1, 1000 * variance)
+        tolerance = _FLAG_TOLERANCE * min(1, _SMALL_VARIANCE_FACTOR * variance)
+        has_such_variance = abs(variance - self.mean * (1 - self.mean)) < tolerance
         return self.variable.is_yes_no or has_such_variance
 
     @property
@@ -122,9 +130,9 @@ class Description:
         totals = Totals(*map(round, sums[:first]))
         tallies = []
         for variable, length in zip(study.variables, count_lengths(study, has_grids=has_grids), strict=True):
-            own = sums[first : first + _SINGLE_SUMS + length]
-            tallies.append(Tally._make([variable, *own[:_SINGLE_SUMS].tolist(), own[_SINGLE_SUMS:]]))
-            first += len(own)
+            packed = sums[first : first + _SINGLE_SUMS + length]
+            tallies.append(Tally._make([variable, *packed[:_SINGLE_SUMS].tolist(), packed[_SINGLE_SUMS:]]))
+            first += len(packed)
         return cls(study, totals, tuple(tallies))
 
     def packed(self) -> Floats:
@@ -162,10 +170,11 @@ class Description:
     def _lines(self, tally: Tally) -> Iterator[Characteristic]:
         variable = tally.variable
         column = variable.name[:LONGEST_NAME]
-        for index in tally.present_levels if variable.levels else ():
-            level = variable.levels[index][:LONGEST_NAME]
-            yield Characteristic(column=column, level=level, rows=round(tally.counts[index]))
-        if tally.filled and not variable.levels:
+        if variable.levels:
+            for index in tally.present_levels:
+                level = variable.levels[index][:LONGEST_NAME]
+                yield Characteristic(column=column, level=level, rows=round(tally.counts[index]))
+        elif tally.filled:
             if tally.is_flag:
                 yield Characteristic(column=column, level=variable.text(1), rows=round(tally.mean * tally.filled))
             else:

@@ -1,4 +1,8 @@
-"""Express the coefficients of a converged model in the units of its columns, with intervals and p-values."""
+"""Express the coefficients of a converged model in the units of its columns, with intervals and p-values.
+
+An *effect* is one line of the table of results, such as the log odds ratio of a category against its reference. The
+model has standardised coefficients, so each effect is a weighted sum of them.
+"""
 
 from __future__ import annotations
 
@@ -54,7 +58,7 @@ class _Normal:
 
 
 class _Student(_Normal):
-    """The same if the standard error is estimated from residuals."""
+    """The distribution of an estimate whose standard error is estimated from residuals."""
 
     def __init__(self, freedom: float) -> None:
         # Imported here, because scipy loads slowly.

@@ -1,4 +1,9 @@
-"""Explain why a fit has no result, and name the column that is the cause. Each message says what to do."""
+"""Explain why a fit has no result, and name the column that is the cause. Each message says what to do.
+
+A *fit* solves a regression by Newton's method from the sums of several sites. The analyst cannot look at their rows, so
+the cause has to be found in the sums. Each site merges or withholds values that fewer than ``--min-count`` of its rows
+have.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,8 @@
-"""Compute the sums of a Newton step for each kind of label. Owners run this, so its last bits may vary."""
+"""Compute the sums of a Newton step for each kind of label. Owners run this, so its last bits may vary.
+
+An *owner* is a site or a simulated user. The ``Basis`` turns its rows into a design matrix. Classes get logistic
+regression, a quantity least squares, and survival times Cox's model.
+"""
 
 from __future__ import annotations
 

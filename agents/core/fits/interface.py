@@ -1,4 +1,8 @@
-"""Define the interface of a fit, and the integers in which its sums travel."""
+"""Define the interface of a fit, and the integers in which its sums travel.
+
+A *fit* computes a statistical model without training steps. In each round, every *owner* of examples, which is a site
+or a simulated user, answers the current model with sums. The aggregator solves for the next model from their total.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,9 @@
-"""Choose the knots of a curve from pooled counts on a grid, so that no owner has to send a number of a row."""
+"""Choose the knots of a curve from pooled counts on a grid, so that no owner has to send a number of a row.
+
+Every site derives the same grid from the column's *centre* and *spread*, which are its rough mean and standard
+deviation in the schema. It sends how many of its values are nearest to each point. The server puts the knots of the
+column's spline at quantiles of the total.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,8 @@
-"""Fit logistic or multinomial regression, least squares or Cox's model, by maximum likelihood without a penalty."""
+"""Fit logistic or multinomial regression, least squares or Cox's model, by maximum likelihood without a penalty.
+
+``TableFit`` takes one Newton step in each round, from the sums that the sites send. This subclass supplies the terms
+and the rule for the end. A ``Description`` has the pooled counts and moments, as one ``Tally`` for each column.
+"""
 
 from __future__ import annotations
 

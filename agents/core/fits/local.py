@@ -1,4 +1,8 @@
-"""Fit the models that an owner scores by itself: the pooled one without its held-out rows, and its own."""
+"""Fit the models that an owner scores by itself: the pooled one without its held-out rows, and its own.
+
+An *owner* is a site. A linear model uses all its rows, so a fair score needs the model that would have resulted without
+the held-out ones. The model of its rows alone shows whether joining has paid. Neither model leaves the site.
+"""
 
 from __future__ import annotations
 
@@ -12,6 +16,7 @@ from fedbus.agents.core.fits.registry import fit_named
 from fedbus.agents.core.fits.study import Rows
 
 _MOST_PASSES = 50
+"""Most Newton steps of a refit. Far fewer are usual, so this only ends one that does not converge."""
 _SMALL_GAIN = 0.01
 """A step with a smaller gain is the last one. The next would gain about its square."""
 _RIDGE_ALONE = 0.1
@@ -37,10 +42,12 @@ def without_held_out(model: TableModel, training: Rows, held_out: Rows, sent: De
     origin = np.array(model.origin.coefficients)
     others = Derivatives.unpacked(np.array(model.origin.derivatives), len(origin)) - sent
     others += _ridge(_RIDGE_WITH_OTHERS, origin)
-    # The rows of a risk set depend on each other. Other rows add up, and the held-out ones are fewer.
-    own = (
-        derivatives_at(model, origin, training) if model.study.event else sent - derivatives_at(model, origin, held_out)
-    )
+    if model.study.event:
+        # The rows of a risk set depend on each other, so their sums cannot be subtracted.
+        own = derivatives_at(model, origin, training)
+    else:
+        # The held-out rows are fewer than the training rows, so subtracting them is faster.
+        own = sent - derivatives_at(model, origin, held_out)
     return _refitted(model, training, origin, own, others, _MOST_PASSES if model.has_converged else 0)
 
 

@@ -1,4 +1,8 @@
-"""Define the model of a fit of a table. It is JSON, and has all that the fit keeps from one round to the next."""
+"""Define the model of a fit of a table. It is JSON, and has all that the fit keeps from one round to the next.
+
+A *fit* solves a regression by Newton's method, with one step in each round. The ``Study`` names its variables, and the
+``Basis`` the columns of its design matrix. Sites download the model and answer it with sums over their rows.
+"""
 
 from __future__ import annotations
 
@@ -71,7 +75,7 @@ class TableModel(Frozen):
         if not 0 < len(self.coefficients) == self.basis.width * self.study.outputs:
             raise ValueError("the basis has another number of coefficients")
         of_numbers = Slope if self.fit == "linear" else Curve
-        unused = {index: Levels if each.levels else of_numbers for index, each in enumerate(self.study.inputs)}
+        unused = {index: Levels if variable.levels else of_numbers for index, variable in enumerate(self.study.inputs)}
         for term in self.basis.terms:
             if unused.pop(term.input, None) is not type(term):
                 raise ValueError(f"input {term.input} has two terms, or one of the wrong kind")

@@ -1,4 +1,8 @@
-"""Fix what each round of a fit with noise asks for, and which share of the study's budget it costs."""
+"""Fix what each round of a fit with noise asks for, and which share of the study's budget it costs.
+
+Such a fit is a regression whose sites add noise to their sums, for the differential privacy of each row. Every answer
+costs privacy budget. So the plan is fixed beforehand, and each site can check a request against it.
+"""
 
 from __future__ import annotations
 

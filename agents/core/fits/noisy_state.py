@@ -1,4 +1,9 @@
-"""Define what a fit with noise keeps in its model. Sites read it, so its limits keep all their arithmetic finite."""
+"""Define what a fit with noise keeps in its model. Sites read it, so its limits keep all their arithmetic finite.
+
+Such a fit is a regression whose sites add noise to their sums, for the differential privacy of each row. Its first
+rounds find a histogram of each variable. The later ones measure a Hessian, and then a series of gradients. A *gap* is a
+missing value.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,8 @@
-"""Say in which ways the result of a fit differs from that of all pooled rows."""
+"""Say in which ways the result of a fit differs from that of all pooled rows.
+
+The sentences become the notes of the report. The causes are missing values (*gaps*), absent sites, and the sites'
+*rules*, which merge or withhold values that fewer than ``--min-count`` rows have.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,9 @@
-"""Answer the models of a fit from one owner's rows. A site adds its rules in a subclass."""
+"""Answer the models of a fit from one owner's rows. A site adds its rules in a subclass.
+
+In each round of a federated regression, the server sends the current model. Every *owner* of rows answers with the
+counts and moments of each column, and with the gradient and the Hessian at that model. A site's *rules* protect values
+that few of its rows have. A *gap* is a missing value.
+"""
 
 from __future__ import annotations
 

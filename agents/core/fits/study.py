@@ -1,4 +1,8 @@
-"""Derive from a table's schema what a fit predicts from which inputs, and hold an owner's rows in that form."""
+"""Derive from a table's schema what a fit predicts from which inputs, and hold an owner's rows in that form.
+
+A *fit* is a regression that the server solves from the sums of several sites. They agree on the schema before the run,
+so all of them derive the same ``Study``.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,9 @@
-"""Lead a fit of a table from the description of its rows, through Newton steps, to its result."""
+"""Lead a fit of a table from the description of its rows, through Newton steps, to its result.
+
+An *owner* is a site or a simulated user. In round 1, the owners send counts and moments of each column, from which the
+server chooses the terms of the model. In each later round, they also send the gradient and the Hessian at the current
+coefficients. A site *refuses* a step whose sums would rest on too few of its rows.
+"""
 
 from __future__ import annotations
 
@@ -152,6 +157,7 @@ class TableFit(Fit[Owner]):
         )
 
     def _stepped(self, parent: TableModel, description: Description, sums: Derivatives) -> Solved:
+        """Return the model after a Newton step. Go back instead if the last one has overshot, or was refused."""
         model = parent.model_copy(update={"steps": parent.steps + 1})
         if description.totals.refusing:
             model = model.model_copy(update={"refusals": model.refusals + 1})

@@ -1,4 +1,8 @@
-"""Guard a head that has trusted examples: leave out what they contradict, and limit the weight of one visitor."""
+"""Guard a head that has trusted examples: leave out what they contradict, and limit the weight of one visitor.
+
+The operator supplies the *trusted examples*. Anonymous visitors send *answers*, which are examples that they have
+labelled. A *part* is the mean of the features of one class in one update.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,9 @@
-"""Remember all class sums of a run. This is its server state, from which each model follows."""
+"""Remember all class sums of a run. This is its server state, from which each model follows.
+
+*Class sums* are the counts and the summed features of examples for each class, from which the server solves for a
+linear head. A *part* has those of one class in one update. If the operator has supplied *trusted examples*, their head
+serves as a *gate*: a part whose label it finds implausible is *doubted*, and does not count.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,8 @@
-"""Keep class sums as parts that can be taken out again. A part is one class of one update, or of one masked round."""
+"""Keep class sums as parts that can be taken out again. A part is one class of one update, or of one masked round.
+
+*Class sums* are the counts and the summed features of examples for each class. With the round and the sender of each
+part, the operator can remove what a hostile visitor has sent.
+"""
 
 from __future__ import annotations
 

@@ -53,19 +53,31 @@ class _Sampler:
         """Propose values x, and return each with the probability ``exp(-(|x| - sigma)**2 / (2 * sigma**2))``."""
         values = self._laplace(proposals)
         whole, rest = np.divmod(np.abs(np.abs(values) - self._sigma), self._sigma)
-        # With f = rest / sigma, the exponent is whole**2 / 2 + whole * f + f**2 / 2.
-        accepted = self._exp(len(values), lambda at: self._ratio(rest[at]) & self._ratio(rest[at]) & self._half(at))
-        self._repeat(accepted, whole, lambda at: self._exp(len(at), lambda inner: self._ratio(rest[at[inner]])))
-        self._repeat(accepted, whole * whole, lambda at: self._exp(len(at), self._half))
+
+        # With f = rest / sigma, the exponent is f**2 / 2 + whole * f + whole**2 / 2. Each summand has its own coins.
+        def half_f_squared(indices: _Numbers) -> _Flags:
+            return self._ratio(rest[indices]) & self._ratio(rest[indices]) & self._half(indices)
+
+        def exp_of_f(indices: _Numbers) -> _Flags:
+            return self._exp(len(indices), lambda inner: self._ratio(rest[indices[inner]]))
+
+        def exp_of_half(indices: _Numbers) -> _Flags:
+            return self._exp(len(indices), self._half)
+
+        accepted = self._exp(len(values), half_f_squared)
+        self._repeat(accepted, whole, exp_of_f)
+        self._repeat(accepted, whole * whole, exp_of_half)
         kept: _Numbers = values[accepted]
         return kept
 
     def _laplace(self, proposals: int) -> _Numbers:
         """Return at most so many integers. The probability of x is proportional to ``exp(-|x| / sigma)``."""
         low = self._below(self._sigma, proposals)
-        values = low[self._exp(proposals, lambda at: self._ratio(low[at]))]
+        values = low[self._exp(proposals, lambda indices: self._ratio(low[indices]))]
         growing = np.arange(len(values))
-        while len(growing := growing[self._exp(len(growing), lambda at: np.ones(len(at), np.bool_))]):
+        while len(growing):
+            # A value grows by another sigma with the probability exp(-1).
+            growing = growing[self._exp(len(growing), lambda indices: np.ones(len(indices), np.bool_))]
             values[growing] += self._sigma
         is_negative = self._below(2, len(values)) == 1
         # Otherwise, 0 would be twice as likely as it should.
@@ -111,7 +123,9 @@ class _Sampler:
         values = np.empty(count, np.int64)
         done = 0
         while done < count:
-            drawn = np.frombuffer(self._random_bytes(kind.itemsize * ((count - done) * (bits + 1) // limit + 8)), kind)
+            # Draw as many as will probably be needed, and a few more.
+            proposals = (count - done) * (bits + 1) // limit + 8
+            drawn = np.frombuffer(self._random_bytes(kind.itemsize * proposals), kind)
             drawn = drawn & bits
             drawn = drawn[drawn <= limit - 1][: count - done]
             values[done : done + len(drawn)] = drawn

@@ -78,10 +78,13 @@ def raised_classes(update: NDArray[np.floating], manifest: ArtifactManifest, rat
     Args:
         rates: the sum of the learning rates of the user's steps.
     """
-    shape = (len(manifest.model.classes),)
-    biases = [tensor for tensor in manifest.trainable if tensor.shape == shape and tensor.name.endswith("bias")]
-    smoothed = rates * manifest.label_smoothing / shape[0]
-    return np.flatnonzero(update[biases[-1].span] > smoothed).tolist() if biases else None
+    classes = len(manifest.model.classes)
+    smoothed = rates * manifest.label_smoothing / classes
+    for tensor in reversed(manifest.trainable):
+        if tensor.shape == (classes,) and tensor.name.endswith("bias"):
+            raised: list[int] = np.flatnonzero(update[tensor.span] > smoothed).tolist()
+            return raised
+    return None
 
 
 def best_matches(
@@ -107,7 +110,8 @@ def best_matches(
         # A stranger's image competes with the other strangers' images. It passes if it is the closest itself.
         if correlations[index, best] >= needed[best]:
             finding = "rebuilt" if correlation >= REBUILT_CORRELATION else "traces"
-        matches.append(Match((drawn if signed[index, best] >= 0 else negatives)[best], correlation, baseline, finding))
+        picture = drawn[best] if signed[index, best] >= 0 else negatives[best]
+        matches.append(Match(picture, correlation, baseline, finding))
     return matches[: len(images)], matches[len(images) :]
 
 

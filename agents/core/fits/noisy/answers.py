@@ -1,6 +1,9 @@
 """Compute the sums with which a site answers a fit with noise. One row moves each answer by at most 1 in the L2 norm.
 
-That holds for any valid model, because a row's part depends on no other row, and is scaled down to its bound. The
+The fit is a regression with differential privacy for each row. A round asks for histogram counts, a Hessian or a
+gradient, and the site then adds Gaussian noise for the sensitivity 1.
+
+The bound holds for any valid model, because a row's part depends on no other row, and is scaled down to its bound. The
 weight of a row does not depend on its label, so it does not bias the estimates.
 """
 

@@ -1,4 +1,9 @@
-"""Derive from the histograms all that the steps of a fit with noise need: its features, its start and its prior."""
+"""Derive from the histograms all that the steps of a fit with noise need: its features, its start and its prior.
+
+The fit is a regression whose sites add noise to their sums. Each row may add at most the norm 1 to a sum, which is its
+*bound*. The features are scaled so that a typical row nearly fills it. The classes lie at the *corners* of a simplex,
+and the *slopes* are the derivatives of the residuals by the outputs.
+"""
 
 from __future__ import annotations
 
@@ -88,7 +93,8 @@ class Design(ABC):
     def first_predictor(self) -> Predictor:
         """Return the model that predicts the same for all rows."""
         coefficients = np.zeros((self.study.outputs, len(self._moments)))
-        centre, deviation = 0.0, 1.0
+        centre = 0.0
+        deviation = 1.0
         if classes := len(self.study.label.levels):
             # Unlike that of a float, the logarithm of a decimal has the same digits on every machine.
             logits = np.array([float(Decimal(share).ln()) for share in self._class_shares()])

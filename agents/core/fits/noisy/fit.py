@@ -1,4 +1,9 @@
-"""Lead a fit with noise through the rounds of its plan. It never begins again, because that would cost budget."""
+"""Lead a fit with noise through the rounds of its plan. It never begins again, because that would cost budget.
+
+The fit is a regression whose sites add noise to their sums, for the differential privacy of each row. Its first rounds
+count the values of each column, to place the knots of the features. Then it twice measures a Hessian, and takes a
+series of gradient steps with it. The result is the average of the second series.
+"""
 
 from __future__ import annotations
 
@@ -109,33 +114,36 @@ class NoisyFit(Fit[Rows]):
         return Solved(model.to_bytes(), answer_length(self.stages[state.stage].kind, state))
 
     def _counted(self, study: Study, state: NoisyState, total: Floats, absent: int) -> NoisyState:
+        """Return the state after a round of counts: with better knots, or after the last one with a first model."""
         counts = histograms.split_counts(total, state.histograms)
         noise = self._noise_in_count(study, absent)
         rows = state.rows + (histograms.rows_in(counts) - state.rows) / state.stage
-        if state.stage == 1 and rows < (fewest := self.fewest_rows(study, absent)):
+        fewest = self.fewest_rows(study, absent)
+        if state.stage == 1 and rows < fewest:
             raise FitFailedError(
                 f"the sites have about {max(0, rows):,.0f} usable training rows, and this noise needs {fewest:,}; "
                 "use fewer columns, a larger ε or shared noise. Most of the budget is left"
             )
         is_last = state.stage == COUNT_ROUNDS
         most_knots = _most_knots(study) if self.exact.has_curves else histograms.MOST_KNOTS
-        found = []
-        for variable, asked, own in zip(study.variables, state.histograms, counts, strict=True):
+        updated = []
+        for variable, asked, counted in zip(study.variables, state.histograms, counts, strict=True):
             if not self.exact.has_curves or variable is study.label:
                 # Rows with such a gap are left out, so this count is only noise.
-                own[-1] = 0
+                counted[-1] = 0
             if histograms.fixed_knots(variable):
-                mean = histograms.averaged(asked, own, state.stage)
-                found.append(histograms.clear_levels(mean, noise / math.sqrt(COUNT_ROUNDS)) if is_last else mean)
+                mean = histograms.averaged(asked, counted, state.stage)
+                updated.append(histograms.clear_levels(mean, noise / math.sqrt(COUNT_ROUNDS)) if is_last else mean)
             else:
-                clear = histograms.clear_knots(asked, own, noise)
-                found.append(clear if is_last else histograms.refined(clear, noise, most_knots))
-        state = state.model_copy(update={"histograms": tuple(found), "rows": max(rows, 1.0)})
+                clear = histograms.clear_knots(asked, counted, noise)
+                updated.append(clear if is_last else histograms.refined(clear, noise, most_knots))
+        state = state.model_copy(update={"histograms": tuple(updated), "rows": max(rows, 1.0)})
         if not is_last:
             return state
         return state.model_copy(update={"predictor": design_of(self.exact.name, study, state).first_predictor()})
 
     def _stepped(self, design: Design, state: NoisyState) -> Solved:
+        """Return the model after a gradient: the next step, or after the last gradient of a series their average."""
         assert state.predictor is not None
         assert state.curvature is not None
         coming = [*takewhile(lambda stage: stage.kind == "gradient", self.stages[state.stage :])]

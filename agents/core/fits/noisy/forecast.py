@@ -1,4 +1,8 @@
-"""Estimate before a fit what its noise will cost. ``benchmarks.fits.coverage`` compares this with simulations."""
+"""Estimate before a fit what its noise will cost. ``benchmarks.fits.coverage`` compares this with simulations.
+
+The sites add noise to their sums, for the differential privacy of each row. The estimate compares the variance of that
+noise with the sampling variance of the rows, so that people can decide before they spend any budget.
+"""
 
 from __future__ import annotations
 

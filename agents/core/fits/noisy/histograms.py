@@ -1,4 +1,9 @@
-"""Find the distribution of each variable from noisy counts. Each round moves a number's knots to its quantiles."""
+"""Find the distribution of each variable from noisy counts. Each round moves a number's knots to its quantiles.
+
+With differential privacy, a site cannot send quantiles. It sends a noisy count for each *knot*, to which the values
+near that knot contribute, and a last count for *gaps*, which are missing values. ``noise`` is the standard deviation of
+one pooled count.
+"""
 
 from __future__ import annotations
 
@@ -55,8 +60,8 @@ def split_counts(total: Floats, asked: Sequence[Histogram]) -> list[Floats]:
 
 def rows_in(counts: Sequence[Floats]) -> float:
     """Return the number of rows. Each variable counts them all, and one with few knots has less noise."""
-    weights = [1 / len(own) for own in counts]
-    return math.fsum(math.fsum(own) / len(own) for own in counts) / math.fsum(weights)
+    weights = [1 / len(of_variable) for of_variable in counts]
+    return math.fsum(math.fsum(of_variable) / len(of_variable) for of_variable in counts) / math.fsum(weights)
 
 
 def averaged(asked: Histogram, counts: Floats, rounds: int) -> Histogram:

@@ -1,4 +1,8 @@
-"""Turn the last state of a fit with noise into a model and a result like those of an exact fit."""
+"""Turn the last state of a fit with noise into a model and a result like those of an exact fit.
+
+A fit with noise is a regression with differential privacy. It works with its own scaled features, which its ``Design``
+defines. Reports and exports need the usual terms, in the units of the columns.
+"""
 
 from __future__ import annotations
 

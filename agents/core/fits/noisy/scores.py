@@ -1,4 +1,9 @@
-"""Score a model from sums over held-out rows that one row moves by at most 1, so that they can get noise."""
+"""Score a model from sums over held-out rows that one row moves by at most 1, so that they can get noise.
+
+A site with a privacy budget calls ``bounded_scores``, adds Gaussian noise, and sends the result of ``scores_in``. A
+*quantity* is a numeric label. It is measured from the predictor's ``centre`` in units of its ``reach``, and cut off at
+1.
+"""
 
 from __future__ import annotations
 

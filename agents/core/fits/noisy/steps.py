@@ -27,6 +27,7 @@ _MOST_DAMPING = 3.0
 _SETTLING_STEPS = 2
 """So many steps after a Hessian weigh less in the average, because they may be far from the optimum."""
 _SMALLEST_DISPERSION = 1e-3
+"""Keeps the penalty above 0 if noise makes the residuals look like 0."""
 
 
 class Steps:
@@ -64,21 +65,24 @@ class Steps:
         mean_square = (max(squares, 0.0) + uncertainty) / self._curvature.rows
         return enlarged * min(max(mean_square, _SMALLEST_DISPERSION), 1.0)
 
-    def _change(self, at: Floats, gradient: Floats) -> Floats:
-        return applied(self._solver, gradient - applied(self._penalty, at))
+    def _change(self, position: Floats, gradient: Floats) -> Floats:
+        return applied(self._solver, gradient - applied(self._penalty, position))
 
     def next_coefficients(self) -> Floats:
         """Return the coefficients at which to measure the next gradient."""
         last = self._gradients[-1]
-        at = np.array(last.at)
-        last_move = at - np.array(self._gradients[-2:][0].at)
-        return np.asarray(at + _MOMENTUM * last_move + _STEP_LENGTH * self._change(at, np.array(last.values)))
+        previous = self._gradients[-2] if len(self._gradients) > 1 else last
+        position = np.array(last.at)
+        last_move = position - np.array(previous.at)
+        return np.asarray(
+            position + _MOMENTUM * last_move + _STEP_LENGTH * self._change(position, np.array(last.values))
+        )
 
     def estimate(self) -> Floats:
         """Return the coefficients after a full step from the mean of the steps, with the mean of their gradients."""
-        at = applied(np.transpose([gradient.at for gradient in self._gradients]), self._weights)
+        position = applied(np.transpose([gradient.at for gradient in self._gradients]), self._weights)
         mean = applied(np.transpose([gradient.values for gradient in self._gradients]), self._weights)
-        return at + self._change(at, mean)
+        return position + self._change(position, mean)
 
     def covariance(self) -> Floats:
         """Return the uncertainty of ``estimate``, from the chance of the rows, the noise and the shrinkage."""

@@ -1,5 +1,8 @@
 """Give each input a few features, and a term of the usual kind in which the result is reported.
 
+This is for a regression with differential privacy, in which each row may add at most the norm 1 to a sum: its *bound*.
+A ``Histogram`` has a noisy count for each knot of an input, and a last one for *gaps*, which are missing values.
+
 Each feature takes a part of a row's bound, and so adds noise to all others. Features are therefore centred, and those
 that probably matter little are small. All their coefficients then have the same prior.
 """
