@@ -19,6 +19,7 @@ help:           ## Say what can be made.
 setup: $(VENV)/installed $(PAGE)/dist/index.html  ## Install what running fedbus needs and build the page.
 
 setup-dev: setup $(VENV)/installed-dev  ## Install what tests and building artifacts need too (torch).
+	@$(PY) .ci/editor_stubs.py
 
 demo:           ## Run one federated run of 100 users in two headless browsers, and write its report.
 	@sh .ci/needs.sh demo "$(ARGS)"

@@ -184,7 +184,8 @@ def _user_class(name: str) -> type[AnyStrategy]:
             hint="add its folder to PYTHONPATH, here and for dispatcher and aggregator",
         ) from None
     if strategy_class is None:
-        strategies = ", ".join(key for key, value in vars(module).items() if _is_strategy(value)) or "none"
+        names = [key for key, value in vars(module).items() if _is_strategy(value)]
+        strategies = ", ".join(names) or "none"
         raise UnknownStrategyError(f"module {match[1]} has no class {match[2]}", hint=f"its strategies: {strategies}")
     return _check_class(name, strategy_class)
 

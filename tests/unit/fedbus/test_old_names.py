@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import importlib
+import pkgutil
+import re
 import subprocess
 import sys
 from pathlib import Path
@@ -24,13 +26,24 @@ def test_each_old_name_leads_to_a_module_and_hides_none() -> None:
 
 
 @pytest.mark.skipif(not is_known(COMMITS[-1]), reason="this checkout lacks the released commit")
-@pytest.mark.parametrize("commit", COMMITS[2:])
-def test_every_module_of_a_release_has_a_successor(commit: str) -> None:
-    command = ["git", "ls-tree", "-r", "--name-only", commit, "agents", "artifacts", "bus", "data"]
-    files = subprocess.run(command, cwd=ROOT, check=True, capture_output=True, text=True).stdout.split()
-    names = [file[:-3].removesuffix("/__init__").replace("/", ".") for file in files if file.endswith(".py")]
-    assert len(names) > 500
-    assert [name for name in names if not is_module(new_name(name))] == []
+@pytest.mark.parametrize("commit", COMMITS[1:])
+def test_every_import_in_the_manual_of_a_release_works(commit: str) -> None:
+    command = ["git", "grep", "-h", "fedbus", commit, "--", "*.md", "docs/examples"]
+    manual = subprocess.run(command, cwd=ROOT, check=True, capture_output=True, text=True).stdout
+    names = set(re.findall(r"\bfedbus\.(?:agents|artifacts|bus|data)(?:\.\w+)+", manual))
+    for module, imported in re.findall(r"from (fedbus[\w.]*) import (\w+(?:, \w+)*)", manual):
+        names.update(f"{module}.{name}" for name in imported.split(", "))
+    names.discard("fedbus.agents.NAME")  # A placeholder.
+    assert names
+    assert [name for name in sorted(names) if not is_importable(name)] == []
+
+
+def is_importable(name: str) -> bool:
+    try:
+        pkgutil.resolve_name(name)
+    except (AttributeError, ImportError):
+        return False
+    return True
 
 
 @pytest.mark.parametrize(

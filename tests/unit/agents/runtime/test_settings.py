@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from fedbus.agents.gateway.settings import GatewaySettings
-from fedbus.agents.runtime import settings as module
+from fedbus.agents.runtime import environment_checks as module
 from fedbus.agents.runtime.environment_checks import check_environment, warn_of_misspelled
 from fedbus.agents.runtime.environment_checks import settings_classes as classes
 from fedbus.agents.runtime.settings import SettingsError, variables
