@@ -18,7 +18,7 @@ from pydantic import BeforeValidator, Field, JsonValue, ValidationError, model_v
 from fedbus.artifacts.errors import ArtifactIntegrityError, ManifestError
 from fedbus.artifacts.model_specs import OMIT_NONE, ImageSpec, ManifestPart, ModelFacts
 from fedbus.artifacts.task_type_names import DEFAULT_TASK_TYPE
-from fedbus.bus.process.files import sha256_of
+from fedbus.bus.process.digests import sha256_of
 from fedbus.bus.schemas.problems import describe_error
 from fedbus.bus.schemas.values import Ref, Sha256
 

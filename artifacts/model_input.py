@@ -17,7 +17,6 @@ from typing import Any
 from pydantic import TypeAdapter, ValidationError
 
 from fedbus.artifacts.errors import ManifestError
-from fedbus.artifacts.label_scale import quantity_of as quantity_of  # MOVED
 from fedbus.artifacts.manifest import MANIFEST_NAME, ArtifactManifest, load_manifest
 from fedbus.artifacts.model_specs import ImageSpec, ModelFacts, TextClassifierSpec, TextSpec, VectorSpec
 from fedbus.bus.schemas.problems import describe_error

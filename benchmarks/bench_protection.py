@@ -32,7 +32,8 @@ from fedbus.agents.runtime.run_control.run_file import resolve_settings
 from fedbus.agents.runtime.run_control.run_setup import start_run
 from fedbus.agents.runtime.run_control.run_sources import RunSources
 from fedbus.agents.tools.system.client_mix import ClientMix
-from fedbus.agents.tools.system.local_system import client_commands, running_system
+from fedbus.agents.tools.system.local_clients import client_commands
+from fedbus.agents.tools.system.local_system import running_system
 from fedbus.bus.client import Bus
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.subjects import events_of

@@ -27,8 +27,8 @@ from fedbus.agents.core.schemas.run_config import RunConfig
 from fedbus.agents.core.schemas.run_dataset import RunDataset, UserShard
 from fedbus.agents.runtime.address import Address
 from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS, DEFAULT_HELD_OUT_DATA, DEFAULT_USERS_DATA
+from fedbus.agents.runtime.run_control.run_data import user_name
 from fedbus.agents.runtime.run_control.run_file import resolve_settings
-from fedbus.agents.runtime.run_control.run_sources import user_name
 from fedbus.agents.tools.analysis.verify import verify_runs
 from fedbus.agents.tools.system.local_system import System, running_system
 from fedbus.artifacts.manifest import load_manifest

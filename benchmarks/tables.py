@@ -30,7 +30,7 @@ from benchmarks.fits.studies import Fitted
 from fedbus.agents.core.schemas.events import ModelPublished
 from fedbus.agents.tools.analysis.fit_graph import graph_of
 from fedbus.agents.tools.sites.learner import SiteProblemError, SiteSetup
-from fedbus.agents.tools.sites.site_data import merged_schema, summary_of
+from fedbus.agents.tools.sites.summaries import merged_schema, summary_of
 from fedbus.artifacts.engines.sessions import InferenceSession
 from fedbus.artifacts.graph_names import INPUTS
 from fedbus.artifacts.sources.suggested_models import suggest_model
@@ -38,8 +38,8 @@ from fedbus.artifacts.suggested_build import build_suggested
 from fedbus.data.dataset import DatasetManifest
 from fedbus.data.preparing.options import SourceOptions
 from fedbus.data.preparing.table_rows import vectors_like
+from fedbus.data.sites.reading import open_source
 from fedbus.data.sites.schema_files import read_schema
-from fedbus.data.sites.source import open_source
 from fedbus.data.sites.split_rule import Split
 from fedbus.data.tables.encode import positions_of
 from fedbus.data.tables.schema import CategoryColumn

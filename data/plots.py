@@ -9,8 +9,7 @@ import numpy as np
 from numpy.typing import NDArray
 from rich.table import Table
 
-from fedbus.data.matplotlib_text import drawable as drawable  # MOVED
-from fedbus.data.matplotlib_text import without_glyph_warnings as without_glyph_warnings  # MOVED
+from fedbus.data.matplotlib_text import drawable, without_glyph_warnings
 
 MAX_COLUMNS = 20
 """Maximum number of classes, and of users in an image, whose names are shown.

@@ -16,13 +16,15 @@ import numpy as np
 from numpy.typing import NDArray
 
 from fedbus.data.errors import PreparationError
-from fedbus.data.owner_groups import TINY_CLASS_SIZE as TINY_CLASS_SIZE  # MOVED
-from fedbus.data.owner_groups import Counts as Counts  # MOVED
-from fedbus.data.owner_groups import Owner as Owner  # MOVED
-from fedbus.data.owner_groups import choose_owners, owners_of
-from fedbus.data.owner_groups import counts_of as counts_of  # MOVED
-from fedbus.data.owner_groups import folds_of as folds_of  # MOVED
-from fedbus.data.owner_groups import total_of as total_of  # MOVED
+from fedbus.data.owner_groups import (
+    TINY_CLASS_SIZE,
+    Counts,
+    Owner,
+    choose_owners,
+    counts_of,
+    owners_of,
+    total_of,
+)
 from fedbus.data.tables.origin import Origin
 from fedbus.data.tables.spellings import folded
 from fedbus.data.wording import Note, count_of, some_of

@@ -42,7 +42,7 @@ from fedbus.agents.runtime.web import listening, serving
 from fedbus.agents.tools.cli.terminal_layout import HOLD, SHOW
 from fedbus.agents.tools.lesson.model_folder import default_folder
 from fedbus.agents.tools.sites.learner import SiteSetup
-from fedbus.agents.tools.sites.site_data import merged_schema, summary_of
+from fedbus.agents.tools.sites.summaries import merged_schema, summary_of
 from fedbus.agents.tools.system.chromium import find_chromium
 from fedbus.data.dataset import load_dataset
 

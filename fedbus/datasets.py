@@ -16,9 +16,9 @@ from html import escape
 from pathlib import Path
 from typing import Any, TypeVar
 
-from fedbus.agents.runtime.run_control.data_defaults import ensure_artifacts
 from fedbus.agents.runtime.run_control.data_preparation import prepare_data
 from fedbus.agents.runtime.run_control.data_summary import DataSummary, summarise
+from fedbus.agents.runtime.run_control.default_model import ensure_artifacts
 from fedbus.artifacts.manifest import SUGGESTED_KEY, load_manifest
 from fedbus.bus.process.files import temporary_folder
 from fedbus.bus.process.logs import escaped

@@ -22,13 +22,18 @@ from fedbus.agents.core.strategies.registry import name_of
 from fedbus.agents.tools.analysis.result_table import ResultTable, as_frame
 from fedbus.agents.tools.analysis.text_tables import as_html, as_latex, as_markdown
 from fedbus.agents.tools.experiments import comparison as comparisons
-from fedbus.agents.tools.experiments.cross_validation import DEFAULT_FOLDS, FoldResults, plan_folds, runs_of
-from fedbus.agents.tools.experiments.execution import ExperimentProgress, RunDone, simulate_runs
+from fedbus.agents.tools.experiments.cross_validation import DEFAULT_FOLDS, plan_folds, runs_of
+from fedbus.agents.tools.experiments.execution import simulate_runs
+from fedbus.agents.tools.experiments.fold_results import FoldResults
 from fedbus.agents.tools.experiments.measures import FINAL, Metrics, measures_of
-from fedbus.agents.tools.experiments.planned_run import PlannedRun, Speed, findings_of, notices_of
+from fedbus.agents.tools.experiments.planned_run import PlannedRun, Speed
 from fedbus.agents.tools.experiments.plotted import Plotted, of_sweep
 from fedbus.agents.tools.experiments.recordings import RunRecordings
-from fedbus.agents.tools.experiments.results import SweepResults, text_table, write_tables
+from fedbus.agents.tools.experiments.result_files import write_tables
+from fedbus.agents.tools.experiments.results import SweepResults
+from fedbus.agents.tools.experiments.results_text import text_table
+from fedbus.agents.tools.experiments.run_notices import findings_of, notices_of
+from fedbus.agents.tools.experiments.run_progress import ExperimentProgress, RunDone
 from fedbus.agents.tools.experiments.shown import choose_measure
 from fedbus.agents.tools.experiments.sides import RUNS
 from fedbus.agents.tools.experiments.sweep_file import read_sweep_file, sweep_of, with_changes

@@ -12,8 +12,10 @@ from fedbus.agents.core.learning.evaluation import EvaluationDetails
 from fedbus.agents.core.views.run import RunView
 from fedbus.agents.core.views.user_results import NoUserResultsError, user_results
 from fedbus.agents.tools.analysis import report
-from fedbus.agents.tools.analysis.report.real_text import pooled_table, real_users_table, visitor_lines
-from fedbus.agents.tools.analysis.report.text import best_in_words, model_headings, model_rows
+from fedbus.agents.tools.analysis.report.real_text import pooled_table, real_users_table
+from fedbus.agents.tools.analysis.report.rounds_text import model_headings, model_rows
+from fedbus.agents.tools.analysis.report.text import best_in_words
+from fedbus.agents.tools.analysis.report.visitor_text import visitor_lines
 from fedbus.agents.tools.analysis.text_tables import NONE, TextTable, as_html
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.process.logs import escaped

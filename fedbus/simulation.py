@@ -24,7 +24,7 @@ from fedbus.agents.tools.analysis.tables import TableName, results_table
 from fedbus.agents.tools.analysis.users import measure_users
 from fedbus.agents.tools.simulation.blocking import run_to_end
 from fedbus.agents.tools.simulation.custom_training import TrainUser
-from fedbus.agents.tools.simulation.devices import Fleet
+from fedbus.agents.tools.simulation.fleet import Fleet
 from fedbus.agents.tools.simulation.simulate import SimulatedBus, SimulationOptions
 from fedbus.agents.tools.simulation.simulate import simulate as simulate_run
 from fedbus.agents.tools.sites.rehearsal import rehearse

@@ -27,18 +27,12 @@ from typing import TYPE_CHECKING, Any
 
 from fedbus.agents.core.schemas.events import TaskAssigned
 from fedbus.agents.core.schemas.run_config import RunConfig
-from fedbus.agents.runtime.run_control.run_sources import RunSources, user_name
+from fedbus.agents.runtime.run_control.run_data import user_name
+from fedbus.agents.runtime.run_control.run_sources import RunSources
 from fedbus.agents.tools.simulation.custom_training import TrainUser
-from fedbus.agents.tools.simulation.devices import (
-    Device,
-    DeviceFault,
-    FaultyFleet,
-    Fleet,
-    LostUpdate,
-    Offline,
-    SlowDevice,
-)
+from fedbus.agents.tools.simulation.device_faults import DeviceFault, FaultyFleet, LostUpdate, Offline, SlowDevice
 from fedbus.agents.tools.simulation.devices_by_name import open_fleet
+from fedbus.agents.tools.simulation.fleet import Device, Fleet
 from fedbus.agents.tools.simulation.run import AGENTS, Agent, Restart
 from fedbus.agents.tools.simulation.simulate import SimulatedBus, SimulationOptions, SimulationRefusedError
 from fedbus.agents.tools.simulation.simulate import simulate as simulate_run

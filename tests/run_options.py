@@ -7,12 +7,12 @@ from typing import Any
 
 from fedbus.agents.core.schemas.run_config import RunConfig
 from fedbus.agents.runtime.run_control.counts import convert_counts
-from fedbus.agents.runtime.run_control.resolving import resolve_and_check
-from fedbus.agents.runtime.run_control.run_file import PreparedRun
+from fedbus.agents.runtime.run_control.resolving import PreparedRun, resolve_and_check
 from fedbus.agents.tools.cli.options import given_options
 from fedbus.agents.tools.cli.run_options import print_defaults, request_of
+from fedbus.agents.tools.starting.listener import PreparationListener
 from fedbus.agents.tools.starting.preparer import RunPreparer
-from fedbus.agents.tools.starting.request import PreparationListener, RunRequest
+from fedbus.agents.tools.starting.request import RunRequest
 from fedbus.run_settings import prepared_run
 
 

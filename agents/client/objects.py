@@ -22,7 +22,7 @@ from fedbus.agents.runtime.gateway_connection import ForeignAnswerError, Request
 from fedbus.agents.runtime.machine import cache_folder
 from fedbus.agents.runtime.network import uses_proxy
 from fedbus.bus.errors import ObjectCorruptError, ObjectMissingError
-from fedbus.bus.process.files import sha256_of
+from fedbus.bus.process.digests import sha256_of
 from fedbus.bus.schemas.values import Ref
 
 READ_S = 30.0

@@ -53,7 +53,7 @@ from fedbus.bus.errors import FedbusError
 from fedbus.bus.process.crash_points import crash_point
 from fedbus.bus.process.logs import ThrottledLog, without_login
 from fedbus.bus.process.tasks import background, raise_first
-from fedbus.bus.schemas.values import Frozen
+from fedbus.bus.schemas.values import MAX_SHORT_TEXT, Frozen
 
 SLOTS = 2
 """Number of untrained tasks that a client tries to hold, so that it can start the next one immediately."""
@@ -341,7 +341,9 @@ class Client:
         elif task.run not in self._refused_runs:
             self._refused_runs.add(task.run)
             self._log_refusal(task.run, error.message)
-        self._outbox.put_nowait(TaskFailed(lease=assignment.lease, reason=error.message[:500], refuses_run=refuses_run))
+        self._outbox.put_nowait(
+            TaskFailed(lease=assignment.lease, reason=error.message[:MAX_SHORT_TEXT], refuses_run=refuses_run)
+        )
         self._drop(assignment.lease)
 
     def _log_refusal(self, run: str, reason: str) -> None:

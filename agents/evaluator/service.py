@@ -40,7 +40,7 @@ from fedbus.bus.process.tasks import run_until
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.problems import describe_error
 from fedbus.bus.schemas.subjects import event_subject, events_of_type, filter_of
-from fedbus.bus.schemas.values import Ref
+from fedbus.bus.schemas.values import MAX_SHORT_TEXT, Ref
 from fedbus.bus.workers.worker import work
 
 MODELS_KEPT = 2
@@ -144,14 +144,19 @@ class Evaluator:
         match stored.event.data:
             case RunStarted() as started:
                 failed = EvaluationFailed(
-                    run=started.run, round=0, model=started.base_model.sha256, reason=reason[:500]
+                    run=started.run, round=0, model=started.base_model.sha256, reason=reason[:MAX_SHORT_TEXT]
                 )
             case ModelPublished() as published:
                 failed = EvaluationFailed(
-                    run=published.run, round=published.round, model=published.model.sha256, reason=reason[:500]
+                    run=published.run,
+                    round=published.round,
+                    model=published.model.sha256,
+                    reason=reason[:MAX_SHORT_TEXT],
                 )
             case UserEvaluated() as answer:
-                failed = EvaluationFailed(run=answer.run, round=answer.round, model=answer.model, reason=reason[:500])
+                failed = EvaluationFailed(
+                    run=answer.run, round=answer.round, model=answer.model, reason=reason[:MAX_SHORT_TEXT]
+                )
             case _:
                 return
         with contextlib.suppress(ConflictingEventError):

@@ -35,9 +35,7 @@ from fedbus.agents.core.schemas.events import (
 from fedbus.agents.core.schemas.protection import MAX_LISTED_RUNS, HelpedRuns
 from fedbus.agents.gateway.access import GRANT, refusal
 from fedbus.agents.gateway.core_driver import CoreDriver
-from fedbus.agents.gateway.party_responses import HelperMessageError as HelperMessageError  # MOVED
-from fedbus.agents.gateway.party_responses import error_response as error_response  # MOVED
-from fedbus.agents.gateway.party_responses import when_changed
+from fedbus.agents.gateway.party_responses import HelperMessageError, error_response, when_changed
 from fedbus.agents.gateway.request_body import read_bytes
 from fedbus.bus.client import Bus
 from fedbus.bus.errors import ConflictingEventError, FedbusError

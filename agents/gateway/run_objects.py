@@ -23,7 +23,8 @@ from fedbus.agents.core.schemas.events import (
 from fedbus.agents.core.schemas.task_spec import ManifestFiles
 from fedbus.bus.errors import ObjectMissingError
 from fedbus.bus.interface import EventBus, stored_events
-from fedbus.bus.schemas.payload import Payload, references
+from fedbus.bus.schemas.object_references import references
+from fedbus.bus.schemas.payload import Payload
 from fedbus.bus.schemas.subjects import events_of, filter_of
 from fedbus.bus.schemas.values import Ref
 

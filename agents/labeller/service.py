@@ -49,7 +49,7 @@ from fedbus.bus.process.tasks import background, gather_or_cancel, run_until
 from fedbus.bus.schemas.envelope import Event, Stored
 from fedbus.bus.schemas.problems import describe_error
 from fedbus.bus.schemas.subjects import events_of_type
-from fedbus.bus.schemas.values import MAX_IMAGES_PER_USER, Ref
+from fedbus.bus.schemas.values import MAX_IMAGES_PER_USER, MAX_SHORT_TEXT, Ref
 from fedbus.bus.workers.worker import work
 from fedbus.data.errors import UserDatasetError
 from fedbus.data.user_dataset import decode_examples
@@ -95,7 +95,8 @@ class Labeller:
             # An operator may have cancelled the run meanwhile. The first run.finished counts.
             with contextlib.suppress(ConflictingEventError):
                 await self._bus.publish(
-                    RunFinished(run=started.run, status="failed", reason=reason[:500], rounds=0), cause=stored.event
+                    RunFinished(run=started.run, status="failed", reason=reason[:MAX_SHORT_TEXT], rounds=0),
+                    cause=stored.event,
                 )
 
     async def help_others(self) -> None:

@@ -24,7 +24,7 @@ from fedbus.agents.runtime.settings import MetricsSettings
 from fedbus.agents.runtime.storage import storage_problem
 from fedbus.agents.runtime.web import listening, serving
 from fedbus.bus.client import Bus
-from fedbus.bus.workers.consumer import Measured
+from fedbus.bus.workers.measuring import Measured
 
 SHOWN_UNREADABLE_EVENTS = 20
 """Maximum number of unreadable events that ``/readyz`` lists, so that its answer stays short."""

@@ -19,6 +19,7 @@ from fedbus.agents.core.schemas.real_users import PROBLEMS, UserSums
 from fedbus.agents.core.schemas.results import Score
 from fedbus.agents.core.schemas.run_config import RunConfig
 from fedbus.bus.interface import Objects, put_document
+from fedbus.bus.schemas.values import MAX_SHORT_TEXT
 
 
 def score_of_sums(config: RunConfig, classes: tuple[str, ...], sums: UserSums) -> Score:
@@ -84,7 +85,9 @@ async def _pool(objects: Objects, classes: int, events: Sequence[UserEvaluated])
 def _failure(answer: UserEvaluated, lack: str, events: Sequence[UserEvaluated]) -> EvaluationFailed:
     """Return the failure of the evaluation that ``answer`` belongs to, with the problem of each of these events."""
     why = "; ".join(f"{event.user}: {PROBLEMS[event.problem]}" for event in _by_user(events) if event.problem)
-    return EvaluationFailed(run=answer.run, round=answer.round, model=answer.model, reason=f"{lack}: {why}"[:500])
+    return EvaluationFailed(
+        run=answer.run, round=answer.round, model=answer.model, reason=f"{lack}: {why}"[:MAX_SHORT_TEXT]
+    )
 
 
 def _has_only_later_scores(of_base: Sequence[UserEvaluated]) -> bool:

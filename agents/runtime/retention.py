@@ -21,7 +21,8 @@ from fedbus.agents.core.schemas.events import (
 )
 from fedbus.agents.core.views.best import ScoredRound, best_round, rounds_in
 from fedbus.bus.schemas.envelope import Stored
-from fedbus.bus.schemas.payload import Payload, references
+from fedbus.bus.schemas.object_references import references
+from fedbus.bus.schemas.payload import Payload
 
 KEPT_ROUNDS = 100
 """Rounds before the newest plan that keep all their objects. With more, existing recordings would lack objects."""

@@ -6,9 +6,6 @@ from PIL import Image
 
 from fedbus.artifacts.exported import table_program
 from fedbus.artifacts.exported.inference import MODEL_SPEC_KEY
-from fedbus.artifacts.exported.table_program import ROWS as ROWS  # MOVED
-from fedbus.artifacts.exported.table_program import has_plain_cells as has_plain_cells  # MOVED
-from fedbus.artifacts.exported.table_program import table_usage as table_usage  # MOVED
 from fedbus.artifacts.graph_names import INPUTS, LOGITS, PIXELS, QUANTITY
 from fedbus.artifacts.manifest import POOLING_KEY, TOKENIZER, ArtifactManifest
 from fedbus.artifacts.model_input import input_of

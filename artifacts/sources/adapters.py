@@ -20,7 +20,7 @@ import transformers
 from fedbus.artifacts.errors import ExportError
 from fedbus.artifacts.exported.pretrained import ADAPTER_CONFIG, CARD, CONFIG, PROCESSOR
 from fedbus.artifacts.sources.hub import check_exists, fetch_file, fetch_json, fetch_tokenizer, loading
-from fedbus.bus.process.files import sha256_of
+from fedbus.bus.process.digests import sha256_of
 from fedbus.data.tokens import TOKENIZER_NAME
 from fedbus.data.wording import some_of
 

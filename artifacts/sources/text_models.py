@@ -30,8 +30,6 @@ from fedbus.artifacts.manifest import FROM_NAMES_KEY, POOLING_KEY
 from fedbus.artifacts.model_specs import TextClassifierSpec
 from fedbus.artifacts.sources.hub import fetch_licence, fetch_tokenizer, load_config, load_pretrained, loading
 from fedbus.artifacts.sources.image_classifier import classes_of, has_classes, saved_names, sort_head
-from fedbus.artifacts.sources.language_models import is_language_model as is_language_model  # MOVED
-from fedbus.artifacts.sources.language_models import load_language_model as load_language_model  # MOVED
 from fedbus.artifacts.sources.mean_pooling import MeanPoolingClassifier
 from fedbus.data.class_names import check_name_lengths, make_unique
 from fedbus.data.tokens import BYTES, MAX_TOKENS, TOKENIZER_NAME, Tokenizer, open_tokenizer

@@ -30,11 +30,11 @@ from fedbus.agents.core.privacy.row_budget import cost_of, with_noise
 from fedbus.agents.tools.sites.budget import Budget
 from fedbus.agents.tools.sites.learner import SiteSetup
 from fedbus.agents.tools.sites.private.summary import pay_for_summary, private_summary
-from fedbus.agents.tools.sites.site_data import merged_schema
+from fedbus.agents.tools.sites.summaries import merged_schema
 from fedbus.data.dataset import DatasetManifest
+from fedbus.data.sites.reading import open_source
 from fedbus.data.sites.schema_files import read_schema
 from fedbus.data.sites.single_cells import cells_of, values_of
-from fedbus.data.sites.source import open_source
 from fedbus.data.sites.split_rule import Split
 
 EPSILONS = (3.0, 8.0)

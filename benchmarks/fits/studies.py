@@ -13,7 +13,7 @@ from fedbus.agents.core.fits.model import TableModel, read_model
 from fedbus.agents.core.schemas.events import ModelPublished
 from fedbus.agents.core.schemas.fits import FitResult
 from fedbus.agents.tools.sites.learner import SiteSetup
-from fedbus.agents.tools.sites.site_data import merged_schema, summary_of
+from fedbus.agents.tools.sites.summaries import merged_schema, summary_of
 from fedbus.simulation import Simulation
 
 

@@ -13,7 +13,7 @@ import fedbus
 from benchmarks.peers.ours import rounds_of
 from benchmarks.peers.task import SETTINGS, Plan
 from fedbus.agents.tools.simulation.custom_training import UserTask
-from fedbus.agents.tools.simulation.learner import Vector
+from fedbus.agents.tools.simulation.round_data import Vector
 
 
 def unchanged(parameters: Vector, task: UserTask) -> Vector:

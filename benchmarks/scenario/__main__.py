@@ -28,7 +28,7 @@ import fedbus
 from benchmarks.scenario.photos import example_photos
 from fedbus.agents.core.learning.task_types import open_task_type
 from fedbus.agents.core.schemas.run_config import EXAMPLE_MODEL, LabellingSpec
-from fedbus.agents.core.schemas.setting_list import Settings, tables_merged
+from fedbus.agents.core.schemas.setting_tables import Settings, tables_merged
 from fedbus.agents.evaluator.scoring import HeldOutScorer
 from fedbus.agents.labeller.label_images import label_dataset
 from fedbus.agents.labeller.settings import LabellerSettings

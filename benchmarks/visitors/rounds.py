@@ -23,7 +23,7 @@ from fedbus.agents.core.schemas.task_spec import TaskSpec
 from fedbus.agents.evaluator.scoring import HeldOutScorer
 from fedbus.agents.runtime.driver import Driver
 from fedbus.agents.runtime.engines import choose, open_remembering
-from fedbus.agents.runtime.run_control.run_file import PreparedRun
+from fedbus.agents.runtime.run_control.resolving import PreparedRun
 from fedbus.agents.runtime.run_control.run_setup import start_run
 from fedbus.agents.tools.starting.preparer import RunPreparer
 from fedbus.artifacts.manifest import artifact_paths, load_manifest

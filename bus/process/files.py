@@ -21,8 +21,6 @@ from pathlib import Path
 from typing import IO
 
 from fedbus.bus.errors import FedbusError
-from fedbus.bus.process.digests import cached_sha256_of as cached_sha256_of  # MOVED
-from fedbus.bus.process.digests import sha256_of as sha256_of  # MOVED
 
 _START_TIME = time.time()
 """About when this process started, in seconds since the epoch."""

@@ -15,7 +15,6 @@ from typing import Annotated, Any, ClassVar, get_args
 from fedbus.bus.errors import FedbusError, MalformedEventError, NoWordsError
 from fedbus.bus.schemas.object_references import BULK as BULK
 from fedbus.bus.schemas.object_references import Document as Document
-from fedbus.bus.schemas.object_references import references as references  # MOVED
 from fedbus.bus.schemas.values import Frozen, Name
 
 OPERATOR = "cli"

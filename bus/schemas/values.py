@@ -32,7 +32,9 @@ SiteName = Annotated[str, StringConstraints(pattern=r"^[A-Za-z0-9][A-Za-z0-9_-]{
 Sha256 = Annotated[str, StringConstraints(pattern=f"^{SHA256_PATTERN.pattern}$")]
 ObjectName = Annotated[str, StringConstraints(pattern=f"^sha256-{SHA256_PATTERN.pattern}$")]
 RoundNumber = Annotated[int, Field(ge=0, le=1_000_000)]
-ShortText = Annotated[str, StringConstraints(max_length=500)]
+MAX_SHORT_TEXT = 500
+"""Most characters of a reason in a message. Senders cut longer ones, so that every event stays small."""
+ShortText = Annotated[str, StringConstraints(max_length=MAX_SHORT_TEXT)]
 ClassName = Annotated[str, StringConstraints(max_length=MAX_CLASS_NAME)]
 
 

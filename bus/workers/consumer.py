@@ -1,17 +1,12 @@
-"""Durable pull consumers, which deliver each event to one worker, and again if it is not acknowledged.
-
-A consumer's *backlog* is the events that it has yet to finish. The agents export backlogs as metrics. A slow broker
-must not block that, so they are measured within a time limit.
-"""
+"""Durable pull consumers, which deliver each event to one worker, and again if it is not acknowledged."""
 
 from __future__ import annotations
 
 import asyncio
 import contextlib
 import time
-from collections.abc import AsyncIterator, Collection, Mapping, Sequence
+from collections.abc import AsyncIterator, Sequence
 from dataclasses import dataclass, field
-from typing import Any, TypeVar
 
 import nats.errors
 from nats.aio.msg import Msg
@@ -19,14 +14,11 @@ from nats.js.api import ConsumerConfig, ConsumerInfo
 from nats.js.errors import APIError, NotFoundError
 
 from fedbus.bus.broker.connection import BrokerConnection
-from fedbus.bus.broker.direct_get import stream_state
 from fedbus.bus.broker.nats_client import DELETING_CODES, cancellable
-from fedbus.bus.broker.topology import DLQ_STREAM
 from fedbus.bus.errors import MalformedEventError
 from fedbus.bus.process.crash_points import crash_point
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.subjects import EVENT_STREAM
-from fedbus.bus.stream.dead_letter_index import count_open
 from fedbus.bus.stream.dead_letters import send_to_dlq
 from fedbus.bus.stream.event_reader import read_event
 from fedbus.bus.stream.pull_reader import ConsumerGone, PullReader, metadata_of
@@ -38,7 +30,6 @@ The first delays are short, to continue soon after a short outage. The later one
 use up all attempts."""
 RECREATE_S = 0.1
 """Seconds between attempts to create a consumer whose predecessor the broker is still deleting."""
-T = TypeVar("T")
 
 
 @dataclass(frozen=True)
@@ -249,69 +240,3 @@ class PullConsumer:
             for message in self.reader.drain():
                 with contextlib.suppress(nats.errors.Error):
                     await message.nak()
-
-
-@dataclass(frozen=True)
-class Measured:
-    """The values that the broker reported in time.
-
-    Attributes:
-        backlogs: the backlog of each durable consumer, by name. Consumers without a reply are missing.
-        dead_letters: the number of dead letters that are still to be handled; ``None`` without a reply.
-    """
-
-    backlogs: Mapping[str, Backlog]
-    dead_letters: int | None
-
-
-async def measure(connection: BrokerConnection, consumers: Collection[PullConsumer], *, within_s: float) -> Measured:
-    """Request all values at once, and return those that arrive within ``within_s`` seconds.
-
-    Nothing is requested while the connection is down.
-    """
-    if not connection.is_up:
-        return Measured({}, None)
-    backlogs = {consumer.name: asyncio.create_task(consumer.backlog()) for consumer in consumers}
-    dead_letters = asyncio.create_task(_count_dead_letters(connection))
-    await _wait_or_cancel({*backlogs.values(), dead_letters}, within_s)
-    replies = {name: _result(task) for name, task in backlogs.items()}
-    answered = {name: backlog for name, backlog in replies.items() if backlog is not None}
-    return Measured(answered, _result(dead_letters))
-
-
-async def measure_all(connection: BrokerConnection, *, within_s: float) -> Measured:
-    """Measure all durable consumers of the event stream, as ``measure`` does. Only the operator has the permission."""
-    if not connection.is_up:
-        return Measured({}, None)
-    consumers = asyncio.create_task(list_consumers(connection, EVENT_STREAM))
-    dead_letters = asyncio.create_task(_count_dead_letters(connection))
-    await _wait_or_cancel({consumers, dead_letters}, within_s)
-    infos = _result(consumers) or []
-    durable = [info for info in infos if info.config.durable_name]
-    return Measured({info.name: backlog_in(info) for info in durable}, _result(dead_letters))
-
-
-async def _wait_or_cancel(running: Collection[asyncio.Task[Any]], within_s: float) -> None:
-    """Wait for the tasks, and cancel those that are still running after ``within_s`` seconds."""
-    try:
-        await asyncio.wait(running, timeout=within_s)
-    finally:
-        for task in running:
-            task.cancel()
-        await asyncio.gather(*running, return_exceptions=True)
-
-
-async def _count_dead_letters(connection: BrokerConnection) -> int:
-    return await count_open(connection, (await stream_state(connection, DLQ_STREAM, ">")).subjects)
-
-
-def _result(task: asyncio.Task[T]) -> T | None:
-    """Return the result of a finished task; ``None`` if it was cancelled or the broker did not reply."""
-    if task.cancelled():
-        return None
-    error = task.exception()
-    if error is None:
-        return task.result()
-    if isinstance(error, nats.errors.Error | TimeoutError):
-        return None
-    raise error

@@ -13,10 +13,7 @@ from fedbus.bus.errors import FedbusError
 from fedbus.bus.process.tasks import raise_first
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.workers.consumer import EventDelivery, PullConsumer
-from fedbus.bus.workers.retry_requests import DeadLetterMalformedError as DeadLetterMalformedError  # MOVED
-from fedbus.bus.workers.retry_requests import DeadLetterUnclaimedError as DeadLetterUnclaimedError  # MOVED
-from fedbus.bus.workers.retry_requests import Retry as Retry  # MOVED
-from fedbus.bus.workers.retry_requests import RetryConsumer as RetryConsumer  # MOVED
+from fedbus.bus.workers.retry_requests import RetryConsumer
 
 FETCH_S = 5.0
 """Seconds that a request for events waits before it is repeated."""

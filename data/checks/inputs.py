@@ -21,7 +21,15 @@ from fedbus.data.checks.survey import (
 )
 from fedbus.data.findings import Finding
 from fedbus.data.tables.columns import NOT_CHOSEN, NOT_WANTED
-from fedbus.data.tables.content import ID, PERSON_COLUMN, ROW_NUMBER, UNIQUE_WORDS, has_sentences, is_id, may_be_id
+from fedbus.data.tables.useless_columns import (
+    ID,
+    PERSON_COLUMN,
+    ROW_NUMBER,
+    UNIQUE_WORDS,
+    has_sentences,
+    is_id,
+    may_be_id,
+)
 from fedbus.data.wording import OTHER_DATA, listed
 
 _LEAST_SHOWN = 0.01

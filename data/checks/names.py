@@ -23,7 +23,7 @@ from fedbus.data.checks.survey import (
     numbered,
 )
 from fedbus.data.findings import Finding
-from fedbus.data.tables.content import ID, UNIQUE_WORDS
+from fedbus.data.tables.useless_columns import ID, UNIQUE_WORDS
 
 _PATTERNS = ("(.+?)[-_]", "(.+?[-_].+?)[-_]", "(.+?[-_].+?[-_].+?)[-_]", "(.+)[-_]")
 """Beginnings of names, the shortest first: a person's name comes before those of visits and images."""

@@ -26,7 +26,7 @@ from fedbus.data.checks.survey import (
 )
 from fedbus.data.findings import Finding
 from fedbus.data.splits import MIN_USERS
-from fedbus.data.tables.content import PERSON_COLUMN, is_id, may_be_id
+from fedbus.data.tables.useless_columns import PERSON_COLUMN, is_id, may_be_id
 
 MIN_GROUPS = 10
 """Fewest persons that are recognised without a telling column name. Fewer values are usually categories."""

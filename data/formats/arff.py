@@ -19,7 +19,8 @@ from typing import NamedTuple
 import numpy as np
 
 from fedbus.data.errors import TableError, incomplete_table_error
-from fedbus.data.tables.table import Table, check_sparse_size
+from fedbus.data.tables.size_limits import check_sparse_size
+from fedbus.data.tables.table import Table
 from fedbus.data.wording import listed, quoted
 
 _START = re.compile(r"(?:\s*%[^\n]*\n)*+\s*@relation\b", re.I)

@@ -30,7 +30,7 @@ from fedbus.data.formats.child_process import read_in_child
 from fedbus.data.formats.conversion_hints import Format, conversion_hint, needs_code_error
 from fedbus.data.formats.part_names import TEST, TRAIN, VALIDATION
 from fedbus.data.formats.pickles import ArrayUnpickler, ForeignObjectError, PickledArray
-from fedbus.data.tables.table import check_shape
+from fedbus.data.tables.size_limits import check_shape
 from fedbus.data.wording import size_text
 
 Arrays = dict[str, NDArray[Any]]

@@ -7,7 +7,8 @@ import re
 import numpy as np
 
 from fedbus.data.errors import TableError
-from fedbus.data.tables.table import Table, check_sparse_size
+from fedbus.data.tables.size_limits import check_sparse_size
+from fedbus.data.tables.table import Table
 from fedbus.data.wording import quoted
 
 _NUMBER = r"[-+]?(?:\d++\.?\d*+|\.\d++)(?:[eE][-+]?\d++)?"

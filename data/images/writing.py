@@ -1,4 +1,4 @@
-"""Choose a format for images, and decode them into a dataset folder.
+"""Decode image files into a dataset folder.
 
 The folder is written in steps, so that an interrupted preparation can be continued.
 """
@@ -7,12 +7,12 @@ from __future__ import annotations
 
 import re
 import stat
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from itertools import count
 from pathlib import Path
-from typing import IO, Literal
+from typing import IO
 
 import numpy as np
 from numpy.typing import NDArray
@@ -33,8 +33,8 @@ from fedbus.data.dataset import (
     write_part,
 )
 from fedbus.data.errors import ImageFileError, PreparationError
-from fedbus.data.image_format import GreyRange, ImageFormat, Resizing, as_size
-from fedbus.data.images.decoding import Levels, open_upright, read_image, read_levels, read_shape
+from fedbus.data.image_format import GreyRange, ImageFormat, Resizing
+from fedbus.data.images.decoding import Levels, read_image, read_levels
 from fedbus.data.tables.origin import Origin
 from fedbus.data.wording import OTHER_DATA, Progress, some_of
 
@@ -43,17 +43,6 @@ FLUSH_BYTES = 16 * 1024 * 1024
 _JOURNAL_GROWTH = 1.05
 """Growth of the number of images after which the journal is written again. Writing it with every file would take most
 of the time for 100,000 images. A crash loses a twentieth of the images, or `FLUSH_BYTES` if these are more."""
-PHOTO_SIZE = 64
-"""Maximum pixels per side of photos. A user's twenty examples then have 250 KB, and a step takes milliseconds on a
-phone."""
-_MIN_PHOTO_SIZE = 8
-"""Minimum pixels per side. Smaller images are enlarged."""
-LONG_SIDE = 256
-"""Maximum pixels of the longer side of oblong images. Spectrograms often have 64 to 256 positions in time."""
-_MAX_PHOTO_RATIO = 1.8
-"""Images are not photos if the longer side is this many times the shorter one. Photos have up to 16:9."""
-_MEASURED_IMAGES = 50
-"""Number of images whose size is measured."""
 
 
 @dataclass(frozen=True)
@@ -373,62 +362,3 @@ class _DatasetWriter:
             skipped=tuple(self.skipped),
             parts=tuple(self.parts),
         )
-
-
-def photo_format(sources: Sequence[ImageSource]) -> ImageFormat:
-    """Return a square format that suits most of the images, and with which a small model trains quickly."""
-    shapes = list(_shapes(sources))
-    sides = sorted(side for side, _ in shapes) or [PHOTO_SIZE]
-    median_side = sides[len(sides) // 2]
-    return ImageFormat(size=max(_MIN_PHOTO_SIZE, min(PHOTO_SIZE, median_side)), channels=_channels(shapes))
-
-
-def oblong_format(sources: Sequence[ImageSource]) -> ImageFormat | None:
-    """Return the format of images that all have one oblong shape, such as spectrograms, or `None` for photos.
-
-    The two axes of such images often have different meanings, and a square would blur the longer one. So they keep
-    their size, or only their proportions if they are larger than `LONG_SIDE`.
-    """
-    channels = _channels(list(_shapes(sources)))
-    common = None
-    for source in _sample(sources):
-        with suppress(ImageFileError):
-            _, (width, height) = open_upright(source.open())
-            # The first photo ends the search, because decoding large photos takes long.
-            if common not in (None, (height, width)) or _is_photo(height, width, channels):
-                return None
-            common = height, width
-    if common is None:
-        return None
-    scale = min(1, LONG_SIDE / max(common))
-    height, width = (max(1, round(side * scale)) for side in common)
-    return ImageFormat(size=as_size(height, width), channels=channels)
-
-
-def is_larger(image: ImageFormat, than: ImageFormat) -> bool:
-    """Return whether images of one format have colours or pixels that those of the other format lack."""
-    return image.channels > than.channels or image.bytes // image.channels > than.bytes // than.channels
-
-
-def _is_photo(height: int, width: int, channels: int) -> bool:
-    """Return whether an image has the shape of a photo. Small grey images are photos only if they are square."""
-    long = max(height, width)
-    short = min(height, width)
-    if channels == 1 and long <= LONG_SIDE:
-        return long == short
-    return long < _MAX_PHOTO_RATIO * short
-
-
-def _sample(sources: Sequence[ImageSource]) -> Sequence[ImageSource]:
-    return sources[:: max(1, len(sources) // _MEASURED_IMAGES)]
-
-
-def _shapes(sources: Sequence[ImageSource]) -> Iterator[tuple[int, int]]:
-    """Yield the shorter side and the channels of some images."""
-    for source in _sample(sources):
-        with suppress(ImageFileError):
-            yield read_shape(source.open())
-
-
-def _channels(shapes: Sequence[tuple[int, int]]) -> Literal[1, 3]:
-    return 1 if {channels for _, channels in shapes} == {1} else 3

@@ -21,7 +21,7 @@ from fedbus.data.tables.schema import Scaling, SchemaFile, TableSchema
 class EarlierDataset(NamedTuple):
     """An earlier dataset: its manifest, and the schema of its table, which may have been edited since.
 
-    The manifest is `None` for a schema without a dataset beside it. `scaling` describes how the values were standardised.
+    The manifest is `None` for a schema without a dataset beside it. `scaling` standardises the values.
     """
 
     manifest: DatasetManifest | None

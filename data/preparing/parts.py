@@ -18,7 +18,6 @@ from fedbus.data.formats.part_names import TEST, TRAIN, VALIDATION, WHOLE
 from fedbus.data.formats.text_files import Texts
 from fedbus.data.images.writing import ImageSource
 from fedbus.data.preparing.joined_tables import join_tables
-from fedbus.data.preparing.json_parts import read_json_parts as read_json_parts  # MOVED
 from fedbus.data.preparing.options import SourceOptions
 from fedbus.data.preparing.text_examples import LabelledTexts
 from fedbus.data.tables.label import usual_label

@@ -31,9 +31,6 @@ from fedbus.data.formats.typed_tables import is_saved, read_saved
 from fedbus.data.images.decoding import open_upright
 from fedbus.data.preparing.boxes import BOXES_HINT, BOXES_REASON, box_format
 from fedbus.data.preparing.cifar import is_batch, read_cifar
-from fedbus.data.preparing.conversion import examples_of as examples_of  # MOVED
-from fedbus.data.preparing.earlier import EarlierDataset as EarlierDataset  # MOVED
-from fedbus.data.preparing.earlier import read_earlier as read_earlier  # MOVED
 from fedbus.data.preparing.folders import read_folder
 from fedbus.data.preparing.json_parts import read_json_parts
 from fedbus.data.preparing.named_arrays import array_parts
@@ -48,8 +45,8 @@ from fedbus.data.preparing.table_use import TableUse, find_use, likely_notation
 from fedbus.data.preparing.text_examples import texts_of
 from fedbus.data.preparing.unlearned import is_sound, sound_error
 from fedbus.data.tables.content import Contents
+from fedbus.data.tables.one_hot_labels import with_joined_label
 from fedbus.data.tables.origin import Origin
-from fedbus.data.tables.recoding import with_joined_label
 from fedbus.data.tables.table import Table
 from fedbus.data.wording import OTHER_DATA, Note
 

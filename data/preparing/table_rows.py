@@ -25,22 +25,18 @@ from fedbus.data.examples import Examples
 from fedbus.data.preparing.options import SourceOptions
 from fedbus.data.splits import Splitter
 from fedbus.data.tables.columns import NOT_CHOSEN, NOT_WANTED, Selection, column_of_counts, select_columns
-from fedbus.data.tables.content import Content, Contents, may_be_id, read_as
+from fedbus.data.tables.content import Content, Contents, read_as
 from fedbus.data.tables.encode import encode, positions_of
-from fedbus.data.tables.label import (
-    check_recurring,
-    find_label,
-    is_quantity,
-    level_name,
-    levels_of,
-    merged_labels,
-    nearest_levels,
-)
+from fedbus.data.tables.label import check_recurring, find_label
+from fedbus.data.tables.label_spellings import merged_labels
+from fedbus.data.tables.levels import is_quantity, level_name, levels_of, nearest_levels
 from fedbus.data.tables.notation import Notation, find_notation, units_in
+from fedbus.data.tables.one_hot_labels import with_joined_label
 from fedbus.data.tables.origin import Origin
-from fedbus.data.tables.recoding import GapCodes, parse_codes, with_joined_label, without_codes
+from fedbus.data.tables.recoding import GapCodes, parse_codes, without_codes
 from fedbus.data.tables.schema import CategoryColumn, ClassLabel, Column, QuantityLabel, TableSchema
 from fedbus.data.tables.table import Table, object_column
+from fedbus.data.tables.useless_columns import may_be_id
 from fedbus.data.wording import OTHER_DATA, Note, count_of, quoted, some_of, summarised
 
 _WARNING_SHARE = 0.1

@@ -19,11 +19,12 @@ from fedbus.data.errors import QuestionError
 from fedbus.data.preparing.options import SourceOptions
 from fedbus.data.preparing.table_images import file_column, image_column
 from fedbus.data.preparing.unlearned import check_columns
-from fedbus.data.tables.content import UNIQUE_WORDS, Content, Contents, has_sentences, why_useless
+from fedbus.data.tables.content import Content, Contents
 from fedbus.data.tables.label import LABEL_WORD, find_label, label_choices, usual_label
 from fedbus.data.tables.notation import Notation, find_notation
-from fedbus.data.tables.recoding import class_columns, is_flag
+from fedbus.data.tables.one_hot_labels import class_columns, is_flag
 from fedbus.data.tables.table import Table
+from fedbus.data.tables.useless_columns import UNIQUE_WORDS, has_sentences, why_useless
 from fedbus.data.wording import OTHER_DATA, Note, some_of
 
 TEXT_COLUMN = "text"

@@ -9,9 +9,9 @@ from collections.abc import Sequence
 
 from fedbus.data.errors import TableError
 from fedbus.data.preparing.table_use import TEXT_COLUMN
-from fedbus.data.tables.content import has_sentences
 from fedbus.data.tables.label import usual_label
 from fedbus.data.tables.table import Table
+from fedbus.data.tables.useless_columns import has_sentences
 
 TWO_COLUMNS = "keep two columns, and call them text and label in the first row"
 _PHRASE_WORDS = 3

@@ -12,17 +12,9 @@ import numpy as np
 from numpy.typing import NDArray
 
 from fedbus.data.preparing.table_use import TEXT_COLUMN
-from fedbus.data.tables.content import (
-    MANY_ROWS,
-    PERSON_COLUMN,
-    Content,
-    Contents,
-    has_sentences,
-    is_id,
-    is_row_number,
-    may_be_id,
-)
+from fedbus.data.tables.content import Content, Contents
 from fedbus.data.tables.table import Cells
+from fedbus.data.tables.useless_columns import MANY_ROWS, PERSON_COLUMN, has_sentences, is_id, is_row_number, may_be_id
 
 _PERSONAL_NAME = re.compile(r"(?i)(first|last|sur|full|family|given)?[\W_]*name|e-?mail|mrn|ssn")
 _COUNTER_NAME = re.compile(

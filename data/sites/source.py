@@ -1,28 +1,22 @@
-"""Read a site's files before its label is known, and divide them into training data and held-out data."""
+"""Hold a site's data, and the division of them into training data and held-out data.
+
+`reading.py` creates a `SiteSource` from files. Each example has a key, a hash of its content, which decides its side. A
+`Split` records how the keys were computed, so that a run divides the data alike after a restart.
+"""
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
-from contextlib import ExitStack, contextmanager, suppress
+from collections.abc import Mapping
 from dataclasses import dataclass, replace
 from functools import cached_property
-from pathlib import Path
 
 import numpy as np
 
-from fedbus.bus.process.files import temporary_folder
-from fedbus.data.dataset import HELD_OUT, MANIFEST_NAME, USERS, load_dataset, read_manifest
-from fedbus.data.errors import PreparationError, QuestionError
+from fedbus.data.errors import PreparationError
 from fedbus.data.examples import Examples
 from fedbus.data.findings import Finding
-from fedbus.data.formats.archives import is_archive, unpack
 from fedbus.data.formats.text_files import Texts
 from fedbus.data.images.writing import ImageSource
-from fedbus.data.preparing.options import SourceOptions
-from fedbus.data.preparing.parts import Part
-from fedbus.data.preparing.sources import read_sources
-from fedbus.data.preparing.table_use import TEXT_COLUMN, find_use
-from fedbus.data.preparing.text_examples import LabelledTexts
 from fedbus.data.sites.content_keys import Keys, image_keys, key_columns, key_of, row_keys, text_keys, value_keys
 from fedbus.data.sites.split import (
     FIFTH,
@@ -34,10 +28,9 @@ from fedbus.data.sites.split import (
 )
 from fedbus.data.sites.split_rule import Split
 from fedbus.data.tables.content import Contents
-from fedbus.data.tables.notation import Notation, find_notation
+from fedbus.data.tables.notation import find_notation
 from fedbus.data.tables.spellings import folded
-from fedbus.data.tables.table import Table, object_column
-from fedbus.data.wording import Note
+from fedbus.data.tables.table import Table
 
 SitePart = Table | list[ImageSource] | Examples | Texts
 """A table, which may have texts, image files, examples that are prepared already, or texts to continue."""
@@ -150,100 +143,3 @@ def label_keys(part: SitePart) -> Keys:
         return np.zeros(1, np.uint64)
     entries = part if isinstance(part, list) else part.entries
     return text_keys(entry.label or "" for entry in entries)
-
-
-@contextmanager
-def open_source(data: Path, held_out: Path | None, without: Sequence[str], note: Note) -> Iterator[SiteSource]:
-    """Read what `fedbus data prepare` reads or writes, without some columns. Raise as `read_sources` does."""
-    if (data / USERS / MANIFEST_NAME).is_file():
-        held_out = held_out or data / HELD_OUT
-        data = data / USERS
-    options = SourceOptions(without=without)
-    with ExitStack() as stack:
-        parts: list[Part] = []
-        for path in filter(None, (data, held_out)):
-            if is_archive(path):
-                path = unpack(path, stack.enter_context(temporary_folder("unpacked"))).content
-            if (path / MANIFEST_NAME).is_file():
-                options.reject_except((), "a prepared dataset")
-                parts.append(_prepared(path))
-            else:
-                parts += read_sources(path, None, options, has_schema=True, own_parts=held_out is None, note=note)
-        source = _source_of(parts, without, note)
-        if (data / MANIFEST_NAME).is_file():
-            source = replace(source, findings=read_manifest(data / MANIFEST_NAME).findings)
-        yield source
-
-
-def _source_of(parts: Sequence[Part], without: Sequence[str], note: Note) -> SiteSource:
-    first, *others = (_without_unit_row(part, note) for part in parts)
-    whole_table = first if isinstance(first, Table) else None
-    # A misspelt name must not leave its column in the summary.
-    if whole_table is not None:
-        for name in without:
-            whole_table.column(name, "--without")
-    return SiteSource(
-        _site_part(first, without, note),
-        _site_part(others[0], without, note) if others else None,
-        whole_table=whole_table if without else None,
-        has_unit_row=first is not parts[0],
-    )
-
-
-def _without_unit_row(part: Part, note: Note) -> Part:
-    """Remove a first row that has words where the others have numbers, such as `1,years,mg/dl,0/1`.
-
-    The readers skip such a row only if it has no number at all. `fedbus data prepare` skips it for its gaps, which a
-    site would fill.
-
-    Evidence: in at least two numeric columns, and at least half of them, only the first cell is unreadable.
-    Limits: it misses the units of a single column, and of columns with further unreadable cells.
-    """
-    if not isinstance(part, Table) or len(part) <= FIFTH:
-        return part
-    words = numbers = 0
-    notation = Notation()
-    with suppress(QuestionError):
-        notation = find_notation(part, part.columns)
-    contents = Contents(part, notation)
-    for name, cells in part.columns.items():
-        if len(cells) != len(part):
-            continue
-        content = contents[name]
-        if content.kind not in ("number", "date"):
-            continue
-        first_unreadable_row, _ = content.example
-        if content.unreadable == 1 and first_unreadable_row == 0:
-            words += 1
-        elif not np.isnan(content.numbers[0]).all():
-            numbers += 1
-    # A running number and a label may be filled in any row.
-    if words < max(2, numbers):
-        return part
-    note(f"{part.row(0)} has the units of the columns and was skipped")
-    return part.at(np.arange(1, len(part)))
-
-
-def _prepared(folder: Path) -> Examples:
-    dataset = load_dataset(folder)
-    manifest = dataset.manifest
-    examples = Examples(dataset.examples, manifest.images, manifest.classes, vocabulary=manifest.form.vocabulary)
-    return replace(examples, scaling=manifest.scaling, table=manifest.table)
-
-
-def _site_part(part: Part, without: Sequence[str], note: Note) -> SitePart:
-    """Return labelled texts as a table, and a table of images as its images."""
-    if isinstance(part, LabelledTexts):
-        return Table("the texts", {TEXT_COLUMN: object_column(part.texts), "label": object_column(part.labels)})
-    if not isinstance(part, Table):
-        return part
-    kept = {name: cells for name, cells in part.columns.items() if name not in (*without, part.user)}
-    table = replace(part.with_columns(kept), user=None, numbered=False, notes=())
-    table.check_lengths([*kept])
-    path = Path(part.source)
-    folder = path if path.is_dir() else path.parent
-    with suppress(QuestionError):
-        use = find_use(table, SourceOptions(), folder, note=lambda sentence: None)
-        if use.kind in ("pixels", "encoded", "files"):
-            return _site_part(read_sources(table, None, SourceOptions(), note=note)[0], (), note)
-    return table

@@ -18,19 +18,21 @@ from fedbus.bus.schemas.values import MAX_CLASS_NAME, MAX_CLASSES, ClassName, Fr
 from fedbus.data.errors import TableError
 from fedbus.data.examples import Examples
 from fedbus.data.image_format import ImageFormat, as_size
-from fedbus.data.images.writing import ImageSource, oblong_format, photo_format
+from fedbus.data.images.choosing_format import oblong_format, photo_format
+from fedbus.data.images.writing import ImageSource
 from fedbus.data.preparing.table_use import TEXT_COLUMN
 from fedbus.data.sites.column_kinds import is_free_text, is_id_column
 from fedbus.data.sites.source import SiteSource
 from fedbus.data.sites.split import Rows
 from fedbus.data.sites.split_rule import Split
-from fedbus.data.tables.content import Content, Contents, has_sentences
+from fedbus.data.tables.content import Content, Contents
 from fedbus.data.tables.label import usual_label
 from fedbus.data.tables.levels import is_quantity
 from fedbus.data.tables.marks import NONE
 from fedbus.data.tables.notation import Decimal, has_unit, is_date, numbers_in
 from fedbus.data.tables.spellings import plain_label
 from fedbus.data.tables.table import Cells, Table, as_text
+from fedbus.data.tables.useless_columns import has_sentences
 from fedbus.data.tokens import open_tokenizer, usual_length
 from fedbus.data.wording import quoted
 

@@ -12,7 +12,7 @@ from typing import NamedTuple
 
 import numpy as np
 
-from fedbus.data.tables.content import CONSTANT, ID, ROW_NUMBER, Content, series_of, why_useless
+from fedbus.data.tables.content import Content, series_of
 from fedbus.data.tables.schema import (
     MAX_CATEGORIES,
     CategoryColumn,
@@ -25,6 +25,7 @@ from fedbus.data.tables.schema import (
 )
 from fedbus.data.tables.spellings import category_key
 from fedbus.data.tables.table import as_text
+from fedbus.data.tables.useless_columns import CONSTANT, ID, ROW_NUMBER, why_useless
 
 NOT_CHOSEN = "not chosen"
 NOT_WANTED = "not wanted"

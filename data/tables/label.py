@@ -10,15 +10,10 @@ import re
 from collections.abc import Iterable, Mapping, Sequence
 
 from fedbus.data.errors import QuestionError
-from fedbus.data.tables.content import MANY_CLASSES, Content, is_id, is_row_number, may_be_id, may_be_time
-from fedbus.data.tables.label_spellings import LabelMarks as LabelMarks  # MOVED
-from fedbus.data.tables.label_spellings import merged_labels as merged_labels  # MOVED
-from fedbus.data.tables.levels import is_quantity as is_quantity  # MOVED
-from fedbus.data.tables.levels import level_name as level_name  # MOVED
-from fedbus.data.tables.levels import levels_of as levels_of  # MOVED
-from fedbus.data.tables.levels import nearest_levels as nearest_levels  # MOVED
+from fedbus.data.tables.content import MANY_CLASSES, Content
 from fedbus.data.tables.one_hot_labels import class_columns
 from fedbus.data.tables.table import as_text
+from fedbus.data.tables.useless_columns import is_id, is_row_number, may_be_id, may_be_time
 from fedbus.data.wording import count_of, listed, quoted
 
 LABEL_NAMES = ("label", "labels", "class", "target", "y")

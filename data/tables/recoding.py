@@ -9,9 +9,6 @@ import numpy as np
 
 from fedbus.data.errors import TableError
 from fedbus.data.tables.content import Contents
-from fedbus.data.tables.one_hot_labels import class_columns as class_columns  # MOVED
-from fedbus.data.tables.one_hot_labels import is_flag as is_flag  # MOVED
-from fedbus.data.tables.one_hot_labels import with_joined_label as with_joined_label  # MOVED
 from fedbus.data.tables.spellings import folded
 from fedbus.data.tables.table import Table
 from fedbus.data.wording import quoted

@@ -17,9 +17,6 @@ from numpy.typing import NDArray
 
 from fedbus.data.errors import TableError
 from fedbus.data.tables.marks import GAPS
-from fedbus.data.tables.size_limits import MAX_SPARSE_COLUMNS as MAX_SPARSE_COLUMNS  # MOVED
-from fedbus.data.tables.size_limits import check_shape as check_shape  # MOVED
-from fedbus.data.tables.size_limits import check_sparse_size as check_sparse_size  # MOVED
 from fedbus.data.tables.spellings import folded, plain
 from fedbus.data.wording import listed, some_of
 

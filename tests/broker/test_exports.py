@@ -14,7 +14,7 @@ import pytest
 from fedbus.agents.core.schemas.events import ModelEvaluated
 from fedbus.agents.core.views.run import RunView
 from fedbus.agents.runtime.run_control.run_lookup import RunUnknownError
-from fedbus.agents.tools.analysis.report.build import RoundReport
+from fedbus.agents.tools.analysis.report.content import RoundReport
 from fedbus.agents.tools.analysis.result_table import as_csv
 from fedbus.agents.tools.analysis.tables import table_of
 from fedbus.agents.tools.exports import exporter as exporter_module
@@ -25,9 +25,9 @@ from fedbus.agents.tools.exports.exporter import (
     export_run,
     export_runs,
     exporter,
-    settings,
 )
 from fedbus.agents.tools.exports.otel import CollectorError
+from fedbus.agents.tools.exports.tracked_values import settings
 from fedbus.agents.tools.exports.trackers import TrackerRefusedError, TrackerUnavailableError
 from fedbus.bus.client import Bus
 from fedbus.bus.errors import FedbusError

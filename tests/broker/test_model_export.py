@@ -17,13 +17,8 @@ from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS
 from fedbus.agents.runtime.run_control.run_lookup import ModelUnknownError, listed
 from fedbus.agents.runtime.run_control.run_setup import start_run
 from fedbus.agents.tools.analysis.model_comparison import compare_models
-from fedbus.agents.tools.analysis.model_export import (
-    ExportFolderError,
-    ExportFormat,
-    check_folder,
-    fetched_model,
-    write_model,
-)
+from fedbus.agents.tools.analysis.model_export import ExportFolderError, check_folder, write_model
+from fedbus.agents.tools.analysis.run_model import ExportFormat, fetched_model
 from fedbus.agents.tools.analysis.summary_recording import record_run
 from fedbus.agents.tools.cli.main import app
 from fedbus.artifacts.errors import ModelExportError

@@ -11,8 +11,9 @@ import pytest
 import fedbus
 from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS
 from fedbus.agents.runtime.connection import InstanceInfo
+from fedbus.agents.runtime.run_control.parsing import RunFileError
 from fedbus.agents.runtime.run_control.run_commands import RoundRefusedError, RunNameTakenError
-from fedbus.agents.runtime.run_control.run_file import RunFileError, resolve_settings
+from fedbus.agents.runtime.run_control.run_file import resolve_settings
 from fedbus.agents.runtime.run_control.run_lookup import RunUnknownError
 from fedbus.agents.tools.system.processes import ProcessFailedError
 from fedbus.bus.errors import BrokerUnavailableError

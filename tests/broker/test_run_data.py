@@ -14,8 +14,10 @@ from typer.testing import CliRunner
 from fedbus.agents.core.schemas.run_config import RunConfig
 from fedbus.agents.core.schemas.run_dataset import RunDataset
 from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS
-from fedbus.agents.runtime.run_control.run_setup import DataMismatchError, put_sources
-from fedbus.agents.runtime.run_control.run_sources import RunSources, read_sources
+from fedbus.agents.runtime.run_control.data_checks import DataMismatchError
+from fedbus.agents.runtime.run_control.run_data import read_sources
+from fedbus.agents.runtime.run_control.run_sources import RunSources
+from fedbus.agents.runtime.run_control.stored_sources import put_sources
 from fedbus.agents.tools.cli.main import app
 from fedbus.bus.client import Bus
 from fedbus.bus.schemas.values import MAX_CLASSES

@@ -13,7 +13,7 @@ from websockets.http11 import Request, Response
 from fedbus.agents.runtime.connection import InstanceInfo
 from fedbus.agents.tools.cli.started_clients import StartedClients, reason_in
 from fedbus.agents.tools.system.client_mix import ClientMix
-from fedbus.agents.tools.system.local_system import client_commands
+from fedbus.agents.tools.system.local_clients import client_commands
 from fedbus.agents.tools.system.processes import supervisor
 from fedbus.bus.process.tasks import background
 from tests.conftest import wait_for

@@ -15,9 +15,10 @@ import torch
 from fedbus.agents.runtime.run_control.data_checks import DataMismatchError
 from fedbus.agents.runtime.run_control.run_setup import start_run
 from fedbus.agents.runtime.run_control.run_sources import DataForModel, RunSources
-from fedbus.agents.tools.analysis.model_export import fetched_model, write_model
+from fedbus.agents.tools.analysis.model_export import write_model
+from fedbus.agents.tools.analysis.run_model import fetched_model
 from fedbus.artifacts.building.build import build_artifacts
-from fedbus.artifacts.exported.usage import ROWS
+from fedbus.artifacts.exported.table_program import ROWS
 from fedbus.artifacts.options import BuildOptions
 from fedbus.artifacts.sources.declared_model import Model, Vectors
 from fedbus.bus.client import Bus

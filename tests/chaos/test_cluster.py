@@ -14,7 +14,8 @@ import pytest
 from fedbus.agents.core.schemas.events import ModelPublished, RoundClosed, RoundPlanned, TaskAssigned, UpdateSubmitted
 from fedbus.agents.core.schemas.run_config import RunConfig
 from fedbus.agents.tools.system.client_mix import ClientMix
-from fedbus.agents.tools.system.local_system import AGENTS, client_commands
+from fedbus.agents.tools.system.local_clients import client_commands
+from fedbus.agents.tools.system.local_system import AGENTS
 from fedbus.agents.tools.system.processes import Command
 from fedbus.bus.broker.topology import STREAMS
 from tests.chaos.conftest import Survived

@@ -10,7 +10,7 @@ from collections.abc import AsyncIterator, Mapping
 from dataclasses import dataclass, replace
 from pathlib import Path
 
-from fedbus.agents.tools.system.local_system import keep_broker
+from fedbus.agents.tools.system.brokers import keep_broker
 from fedbus.bus.broker.cluster import EmbeddedCluster, choose_members, store_of
 from fedbus.bus.broker.permissions import new_passwords
 from fedbus.bus.broker.server import EmbeddedServer

@@ -20,7 +20,7 @@ from queue import Queue
 from threading import Lock, Thread
 
 from fedbus.agents.tools.system.fork_server import LaunchRequest
-from fedbus.agents.tools.system.processes import Launcher
+from fedbus.agents.tools.system.launching import Launcher
 from tests.commands.launcher import launcher_on
 
 ROOT = Path(__file__).parents[2]

@@ -10,7 +10,7 @@ import pytest
 
 from fedbus.agents.core.schemas.run_config import LEARNING_RATE_DECAY, LabellingSpec, QuorumSpec
 from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS
-from fedbus.agents.runtime.run_control.run_file import RunFileError
+from fedbus.agents.runtime.run_control.parsing import RunFileError
 from fedbus.agents.runtime.run_control.run_toml import as_toml
 from fedbus.artifacts.manifest import load_manifest
 from tests.builders import config, run_started

@@ -19,7 +19,7 @@ from fedbus.agents.core.schemas.events import ModelEvaluated, ModelPublished, Up
 from fedbus.agents.runtime.connection import read_connection
 from fedbus.agents.runtime.run_control.pretrained_artifacts import build_pretrained
 from fedbus.agents.tools.sites.learner import SiteSetup
-from fedbus.agents.tools.sites.site_data import merged_schema, summary_of
+from fedbus.agents.tools.sites.summaries import merged_schema, summary_of
 from fedbus.artifacts.manifest import FROM_NAMES_KEY, MANIFEST_NAME
 from fedbus.bus.client import Bus
 from fedbus.bus.errors import FedbusError

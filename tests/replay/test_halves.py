@@ -18,7 +18,7 @@ from fedbus.agents.core.views.status import RunSummary
 from fedbus.agents.runtime.run_control.run_file import resolve_settings
 from fedbus.agents.tools.analysis.replay import replay_run
 from fedbus.agents.tools.analysis.replay_evaluation import recorded_held_out
-from fedbus.agents.tools.cli.run_list import best_row
+from fedbus.agents.tools.cli.run_show import best_row
 from fedbus.agents.tools.experiments.measures import BEST, RunMeasure
 from fedbus.agents.tools.experiments.scores import read_scores
 from fedbus.agents.tools.simulation.blocking import run_to_end

@@ -25,10 +25,11 @@ from fedbus.agents.tools.cli.console import console
 from fedbus.agents.tools.cli.event_lines import detailed_line
 from fedbus.agents.tools.cli.main import app
 from fedbus.agents.tools.cli.watch_view import RunPicture
-from fedbus.agents.tools.experiments.results import SweepResults, write_tables
+from fedbus.agents.tools.experiments.result_files import write_tables
+from fedbus.agents.tools.experiments.results import SweepResults
 from fedbus.agents.tools.experiments.scores import read_scores
 from fedbus.agents.tools.experiments.sweep_file import sweep_of
-from fedbus.agents.tools.exports.exporter import round_metrics, settings
+from fedbus.agents.tools.exports.tracked_values import round_metrics, settings
 from fedbus.bus.recording.files import load_recording
 
 FOLDER = Path(__file__).with_name("outputs")

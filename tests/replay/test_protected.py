@@ -27,7 +27,7 @@ from fedbus.agents.core.schemas.events import (
 from fedbus.agents.tools.analysis.replay import replay_run
 from fedbus.agents.tools.cli.main import app
 from fedbus.agents.tools.simulation.helpers import SimulatedHelpers
-from fedbus.agents.tools.simulation.learner import Vector
+from fedbus.agents.tools.simulation.round_data import Vector
 from fedbus.bus.recording.files import RecordingContent, load_recording
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.payload import Payload

@@ -20,9 +20,10 @@ from fedbus.agents.tools.analysis.replay import replay_run
 from fedbus.agents.tools.analysis.report import build_report, results_in_words
 from fedbus.agents.tools.analysis.tables import round_rows
 from fedbus.agents.tools.analysis.verify import verify_recording
-from fedbus.agents.tools.cli.event_lines import log_line, waiting_line
+from fedbus.agents.tools.cli.event_lines import log_line
 from fedbus.agents.tools.cli.main import app
-from fedbus.agents.tools.exports.exporter import round_metrics
+from fedbus.agents.tools.cli.waiting_lines import waiting_line
+from fedbus.agents.tools.exports.tracked_values import round_metrics
 from fedbus.artifacts.code_manifest import CodeManifest, CodeTensor
 from fedbus.artifacts.exported.code_model import write_tensors
 from fedbus.bus.recording.files import load_recording

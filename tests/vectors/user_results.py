@@ -12,7 +12,8 @@ from fedbus.agents.core.learning.scores import ClassScores
 from fedbus.agents.core.rounds.task_labels import with_task_labels
 from fedbus.agents.core.schemas.events import ModelEvaluated, ModelPublished
 from fedbus.agents.core.schemas.results import Score, UpdateMetrics
-from fedbus.agents.core.views.user_results import NoUserResultsError, summary_of, user_results
+from fedbus.agents.core.views.user_results import NoUserResultsError, user_results
+from fedbus.agents.core.views.user_statistics import summary_of
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.values import Ref
 from tests.builders import ANY_REF, BASE_REF, RUN, Stream, assigned, config, labelled, ref_of, run_started, submitted

@@ -21,7 +21,7 @@ from fedbus.agents.core.schemas.protection import Seals
 from fedbus.agents.core.schemas.results import Count, Loss, UpdateMetrics
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.schemas.problems import describe_error
-from fedbus.bus.schemas.values import MAX_IMAGES_PER_USER, Frozen, Name, Sha256, ShortText, optional
+from fedbus.bus.schemas.values import MAX_IMAGES_PER_USER, MAX_SHORT_TEXT, Frozen, Name, Sha256, ShortText, optional
 
 T = TypeVar("T")
 PROTOCOL_VERSION = 1
@@ -340,7 +340,7 @@ def _parse(adapter: TypeAdapter[T], text: str | bytes) -> T:
     try:
         return adapter.validate_json(text)
     except ValidationError as error:
-        raise ProtocolError("bad_message", describe_error(error)[:500]) from None
+        raise ProtocolError("bad_message", describe_error(error)[:MAX_SHORT_TEXT]) from None
 
 
 def _reject_slow_json(text: str) -> None:

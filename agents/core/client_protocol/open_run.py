@@ -19,7 +19,8 @@ from fedbus.agents.core.schemas.events import (
 )
 from fedbus.agents.core.schemas.protection import SignedStatement
 from fedbus.agents.core.schemas.run_config import RunConfig
-from fedbus.bus.schemas.payload import Payload, references
+from fedbus.bus.schemas.object_references import references
+from fedbus.bus.schemas.payload import Payload
 from fedbus.bus.schemas.values import Ref
 
 Ended = TaskKey | tuple[str, int] | tuple[str]

@@ -37,6 +37,7 @@ from fedbus.agents.core.client_protocol.outdated_clients import why_outdated, wh
 from fedbus.agents.core.client_protocol.pool import TaskPool
 from fedbus.agents.core.client_protocol.rate_limits import TokenBucket
 from fedbus.agents.core.client_protocol.uploads import Uploads
+from fedbus.bus.schemas.values import MAX_SHORT_TEXT
 
 log = logging.getLogger(__name__)
 HELLO_S = 5.0
@@ -220,7 +221,7 @@ class Presence:
         meaning = ERRORS[error.code]
         if meaning.counts:
             connection.errors += 1
-        message = ErrorMessage(code=error.code, message=error.message[:500], lease=lease, upload=upload)
+        message = ErrorMessage(code=error.code, message=error.message[:MAX_SHORT_TEXT], lease=lease, upload=upload)
         self._effects.send(connection, message)
         if meaning.fatal or connection.errors >= self._limits.max_errors:
             self.close(connection, close_reason_after(error.code), now)

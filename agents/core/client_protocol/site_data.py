@@ -6,7 +6,8 @@ from collections import defaultdict
 from typing import NamedTuple
 
 from fedbus.agents.core.schemas.events import RunStarted, UpdateSubmitted, UserEvaluated, UserJoined
-from fedbus.bus.schemas.payload import Payload, references
+from fedbus.bus.schemas.object_references import references
+from fedbus.bus.schemas.payload import Payload
 
 
 class SiteData(NamedTuple):

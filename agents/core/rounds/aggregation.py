@@ -40,7 +40,7 @@ from fedbus.agents.core.strategies.strategy import (
 from fedbus.bus.errors import FedbusError, ObjectCorruptError, ObjectMissingError
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.payload import Payload
-from fedbus.bus.schemas.values import Ref
+from fedbus.bus.schemas.values import MAX_SHORT_TEXT, Ref
 
 RoundError = StrategyBrokenError | ObjectMissingError | ObjectCorruptError | UnusableSumError
 """The errors after which a round can have no model."""
@@ -158,7 +158,7 @@ class RoundAggregation:
 
     def rejection_of(self, pending: PendingUpdate, error: FedbusError) -> UpdateRejected:
         """Return the event that rejects an update because ``add`` raised ``error``."""
-        return Rejection(pending.sequence, pending.update, code_of(error), error.message[:500]).as_event()
+        return Rejection(pending.sequence, pending.update, code_of(error), error.message[:MAX_SHORT_TEXT]).as_event()
 
     def decide(self, now: datetime) -> Payload | MakeModel | None:
         """Return the event to publish at ``now``, or ``MakeModel``, or None if there is nothing to publish now.
@@ -169,7 +169,7 @@ class RoundAggregation:
         if self.is_over:
             return None
         if self._problem and state.open:
-            return RoundFailed(run=state.run, round=state.round, reason=self._problem[:500])
+            return RoundFailed(run=state.run, round=state.round, reason=self._problem[:MAX_SHORT_TEXT])
         if self._failure is not None and state.plan is not None:
             return self._failed_event(self._failure)
         decision = state.decide(now)
@@ -189,7 +189,7 @@ class RoundAggregation:
         if not isinstance(error, StrategyBrokenError):
             reason = f"the model cannot be made: {reason}"
         return RoundFailed.model_validate(
-            {"run": self.state.run, "round": self.state.round, "reason": reason[:500], "code": error.code}
+            {"run": self.state.run, "round": self.state.round, "reason": reason[:MAX_SHORT_TEXT], "code": error.code}
         )
 
     @property

@@ -14,7 +14,8 @@ from fedbus.agents.core.schemas.draft import Draft
 from fedbus.agents.core.schemas.fits import MAX_FIT_ROUNDS
 from fedbus.agents.core.schemas.protection import MAX_CLIP_NORM
 from fedbus.agents.core.schemas.run_config import LEARNING_RATE, RunConfig
-from fedbus.agents.core.schemas.setting_list import all_settings, flat
+from fedbus.agents.core.schemas.setting_list import all_settings
+from fedbus.agents.core.schemas.setting_tables import flat
 
 OF_AVERAGING = (
     "rounds",

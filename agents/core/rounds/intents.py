@@ -17,7 +17,7 @@ from fedbus.agents.core.schemas.events import (
     TaskAssigned,
 )
 from fedbus.bus.schemas.payload import Payload
-from fedbus.bus.schemas.values import Ref
+from fedbus.bus.schemas.values import MAX_SHORT_TEXT, Ref
 
 
 @dataclass(frozen=True)
@@ -76,7 +76,7 @@ class PlanRound:
 
     def failed(self, reason: str) -> RoundFailed:
         """Return the event for a round that cannot be planned."""
-        text = f"the round cannot be planned: {reason}"[:500]
+        text = f"the round cannot be planned: {reason}"[:MAX_SHORT_TEXT]
         return RoundFailed(run=self.started.run, round=self.started.round, reason=text)
 
 

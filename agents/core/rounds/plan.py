@@ -66,7 +66,7 @@ from fedbus.agents.core.schemas.visitors import SURVIVED_FAILURES, place_name
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.problems import describe_error
-from fedbus.bus.schemas.values import Ref
+from fedbus.bus.schemas.values import MAX_SHORT_TEXT, Ref
 
 _ROUNDING = 1e-9
 """Subtracted before rounding up, because a product such as 0.07 * 100 is slightly above 7 in floating point."""
@@ -172,7 +172,7 @@ class RunState:
         current = self._current_round()
         progress = self.rounds.get(current)
         if progress is not None and progress.failed is not None:
-            return f"round {current} of run {self.run} has failed: {progress.failed.reason}"[:500]
+            return f"round {current} of run {self.run} has failed: {progress.failed.reason}"[:MAX_SHORT_TEXT]
         is_running = progress is not None and progress.started is not None
         highest_allowed = current + 1 if is_running else current
         if number > highest_allowed:
@@ -198,7 +198,7 @@ class RunState:
         if self.finished is not None:
             return None
         if self.problem:
-            return RunFinished(run=self.run, status="failed", reason=self.problem[:500], rounds=0)
+            return RunFinished(run=self.run, status="failed", reason=self.problem[:MAX_SHORT_TEXT], rounds=0)
         if not self.users:
             return ReadDataset(self.started.dataset)
         number = self._current_round()
@@ -443,7 +443,7 @@ class RunState:
 
     def _finished_event(self, status: Literal["completed", "failed"], reason: str, last: int) -> RunFinished:
         model = self.newest_model(last + 1)
-        return RunFinished(run=self.run, status=status, reason=reason[:500], rounds=last, final_model=model)
+        return RunFinished(run=self.run, status=status, reason=reason[:MAX_SHORT_TEXT], rounds=last, final_model=model)
 
 
 def quorum_of(fraction: float, users: int) -> int:

@@ -38,6 +38,7 @@ from fedbus.agents.core.schemas.events import (
 from fedbus.agents.core.schemas.run_config import QuorumSpec
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.payload import Payload
+from fedbus.bus.schemas.values import MAX_SHORT_TEXT
 
 ClosingReason = Literal["quorum", "all", "deadline", "period", "operator"]
 """Why a round closes: see ``RoundClosed.reason``."""
@@ -318,7 +319,7 @@ class RoundState:
         if (failure := self.answers.failure(len(self.counted), now)) is None:
             return None
         code, reason = failure
-        return RoundFailed(run=self.run, round=self.round, reason=reason[:500], code=code)
+        return RoundFailed(run=self.run, round=self.round, reason=reason[:MAX_SHORT_TEXT], code=code)
 
     @property
     def _may_continue(self) -> bool:
@@ -405,4 +406,4 @@ class RoundState:
             reason += f"; no client finished {tasks} within {periods}{self.plan.deadline_s:g} s ({advice})"
         if is_late and self.extensions >= MAX_EXTENSIONS:
             reason += f"; a deadline cannot be extended more than {MAX_EXTENSIONS:,} times"
-        return RoundFailed(run=self.run, round=self.round, reason=reason[:500])
+        return RoundFailed(run=self.run, round=self.round, reason=reason[:MAX_SHORT_TEXT])

@@ -16,13 +16,14 @@ from fedbus.agents.core.schemas.real_users import MAX_WEIGHT
 from fedbus.agents.core.schemas.results import UpdateMetrics
 from fedbus.agents.core.schemas.run_config import RunConfig
 from fedbus.bus.errors import FedbusError
+from fedbus.bus.schemas.values import MAX_SHORT_TEXT
 
 
 class UpdateRefusedError(FedbusError):
     """The gateway rejects an update. ``code`` is the code of ``update.rejected``."""
 
     def __init__(self, code: RejectionCode, reason: str) -> None:
-        super().__init__(reason[:500])
+        super().__init__(reason[:MAX_SHORT_TEXT])
         self.code: RejectionCode = code
 
 

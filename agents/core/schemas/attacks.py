@@ -9,7 +9,7 @@ from typing import Any, Literal, get_args
 
 from pydantic import Field, model_validator
 
-from fedbus.agents.core.schemas.setting import parse_setting
+from fedbus.agents.core.schemas.name_value import parse_setting
 from fedbus.bus.schemas.values import Frozen
 
 AttackKind = Literal["label-flip", "backdoor", "sign-flip", "noise", "little-is-enough", "min-max", "fang"]

@@ -22,7 +22,8 @@ from typing import Any, Generic, TypeVar, cast
 
 from pydantic import BaseModel, ConfigDict, TypeAdapter, ValidationError
 
-from fedbus.agents.core.schemas.setting_list import Settings, all_settings, flat, tables_merged
+from fedbus.agents.core.schemas.setting_list import all_settings
+from fedbus.agents.core.schemas.setting_tables import Settings, flat, tables_merged
 
 T = TypeVar("T")
 _ABSENT = object()

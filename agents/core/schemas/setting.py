@@ -16,9 +16,6 @@ from typing import Any, Literal
 
 from pydantic import Field
 
-from fedbus.agents.core.schemas.name_value import parse_setting as parse_setting  # MOVED
-from fedbus.agents.core.schemas.name_value import parse_settings as parse_settings  # MOVED
-
 Group = Literal[
     "Run",
     "Data and model",

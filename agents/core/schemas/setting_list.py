@@ -15,14 +15,11 @@ from typing import Annotated, Any, Literal, Union, get_args, get_origin
 from pydantic import BaseModel, ConfigDict, Field, TypeAdapter, ValidationError
 from pydantic.fields import FieldInfo
 
+from fedbus.agents.core.schemas.name_value import parse_settings
 from fedbus.agents.core.schemas.run_config import RunConfig
-from fedbus.agents.core.schemas.setting import LIMITS, Declaration, Group, parse_settings, setting
-from fedbus.agents.core.schemas.setting_tables import Settings as Settings  # MOVED
-from fedbus.agents.core.schemas.setting_tables import flat as flat  # MOVED
-from fedbus.agents.core.schemas.setting_tables import nested as nested  # MOVED
-from fedbus.agents.core.schemas.setting_tables import tables_merged as tables_merged  # MOVED
-from fedbus.agents.core.schemas.sources_spec import SITE_SOURCES as SITE_SOURCES  # MOVED
-from fedbus.agents.core.schemas.sources_spec import SourcesSpec as SourcesSpec  # MOVED
+from fedbus.agents.core.schemas.setting import LIMITS, Declaration, Group, setting
+from fedbus.agents.core.schemas.setting_tables import Settings
+from fedbus.agents.core.schemas.sources_spec import SourcesSpec
 from fedbus.bus.schemas.problems import describe_error
 
 GROUPS: tuple[Group, ...] = get_args(Group)

@@ -35,13 +35,11 @@ from fedbus.agents.core.schemas.events import (
     UpdateSubmitted,
 )
 from fedbus.agents.core.views.contents import contents_of
-from fedbus.agents.core.views.user_statistics import BINS as BINS  # MOVED
-from fedbus.agents.core.views.user_statistics import MOST_LISTED_USERS as MOST_LISTED_USERS  # MOVED
-from fedbus.agents.core.views.user_statistics import Floats
-from fedbus.agents.core.views.user_statistics import MeasuredOn as MeasuredOn  # MOVED
-from fedbus.agents.core.views.user_statistics import UserResults as UserResults  # MOVED
-from fedbus.agents.core.views.user_statistics import UserSummary as UserSummary  # MOVED
-from fedbus.agents.core.views.user_statistics import summary_of as summary_of  # MOVED
+from fedbus.agents.core.views.user_statistics import (
+    Floats,
+    MeasuredOn,
+    UserResults,
+)
 from fedbus.agents.core.views.wording import wording_of
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.schemas.envelope import Stored

@@ -22,10 +22,9 @@ from fedbus.agents.runtime.own_code.child.tensors import first_model
 from fedbus.agents.runtime.own_code.child.wrong_result import ONLY_ARRAYS, WrongResult
 from fedbus.agents.runtime.own_code.process import CodeProcess, blames_interpreter
 from fedbus.agents.runtime.own_code.source import OwnCodeError, Source, read_source
-from fedbus.agents.runtime.own_code.source import code_digest as code_digest  # MOVED
 from fedbus.artifacts.code_manifest import CodeManifest, CodeTensor
 from fedbus.artifacts.manifest import MANIFEST_NAME, MAX_NAME_LENGTH, TRAINABLE, ArtifactFile
-from fedbus.bus.process.files import sha256_of
+from fedbus.bus.process.digests import sha256_of
 
 _FILES = (
     "--initial takes a file of numpy.savez (.npz), a .safetensors file, or one of torch.save(net.state_dict(), FILE)"

@@ -17,9 +17,7 @@ from fedbus.agents.core.schemas.attacks import AttackSpec
 from fedbus.agents.core.schemas.run_config import RunConfig
 from fedbus.agents.core.schemas.run_dataset import RunDataset, UserShard
 from fedbus.agents.runtime.run_control.parallel_writes import in_parallel
-from fedbus.agents.runtime.run_control.run_sources import (
-    user_name,
-)
+from fedbus.agents.runtime.run_control.run_data import user_name
 from fedbus.bus.interface import EventBus, put_document
 from fedbus.bus.schemas.values import Ref
 from fedbus.data.user_dataset import MEDIA_TYPE, decode_examples, encode_examples

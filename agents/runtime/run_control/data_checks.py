@@ -10,12 +10,11 @@ from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence
 from pathlib import Path
 
-from fedbus.agents.runtime.run_control.data_findings import doubtful_findings as doubtful_findings  # MOVED
 from fedbus.artifacts.manifest import ArtifactManifest
 from fedbus.artifacts.model_input import form_of
 from fedbus.bus.errors import FedbusError
 from fedbus.data.dataset import Dataset
-from fedbus.data.splits import TINY_CLASS_SIZE
+from fedbus.data.owner_groups import TINY_CLASS_SIZE
 from fedbus.data.tables.schema import (
     CategoryColumn,
     ClassLabel,

@@ -12,10 +12,6 @@ from typing import Any, NamedTuple
 
 from fedbus.agents.core.schemas.counting import number_of
 from fedbus.agents.core.schemas.setting_list import all_settings
-from fedbus.agents.runtime.run_control.default_model import ensure_artifacts as ensure_artifacts  # MOVED
-from fedbus.agents.runtime.run_control.default_model import fits as fits  # MOVED
-from fedbus.agents.runtime.run_control.manifest_cache import manifest_in as manifest_in  # MOVED
-from fedbus.agents.runtime.run_control.run_data import check_model as check_model  # MOVED
 from fedbus.agents.runtime.run_control.run_sources import RunSources
 from fedbus.bus.schemas.values import MAX_IMAGES_PER_USER
 from fedbus.data.dataset import MANIFEST_NAME, DatasetManifest, read_manifest

@@ -17,10 +17,10 @@ from fedbus.agents.runtime.bundled_files import DEFAULT_HELD_OUT_DATA, is_sample
 from fedbus.agents.runtime.location import SEEN_BY_EDGES, read_edge
 from fedbus.agents.runtime.own_code.source import Source
 from fedbus.agents.runtime.run_control.code_notices import code_notices
-from fedbus.agents.runtime.run_control.data_defaults import UserExamples, manifest_in
+from fedbus.agents.runtime.run_control.data_defaults import UserExamples
+from fedbus.agents.runtime.run_control.manifest_cache import manifest_in
 from fedbus.agents.runtime.run_control.run_sources import RunSources
-from fedbus.agents.runtime.run_control.unused_examples import describe_unused as describe_unused  # MOVED
-from fedbus.agents.runtime.run_control.unused_examples import unused_in as unused_in  # MOVED
+from fedbus.agents.runtime.run_control.unused_examples import unused_in
 from fedbus.artifacts.task_type_names import OWN_CODE
 from fedbus.bus.errors import FedbusError
 from fedbus.data.wording import count_of, listed

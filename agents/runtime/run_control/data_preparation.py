@@ -16,9 +16,12 @@ from pathlib import Path
 import numpy as np
 
 from fedbus.agents.runtime.run_control.image_preparation import prepare_images
-from fedbus.agents.runtime.run_control.image_preparation import prepare_sources as prepare_sources  # MOVED
-from fedbus.agents.runtime.run_control.prepared_data import PreparedData as PreparedData  # MOVED
-from fedbus.agents.runtime.run_control.prepared_data import dataset_folders, dataset_name, remove_other_layout
+from fedbus.agents.runtime.run_control.prepared_data import (
+    PreparedData,
+    dataset_folders,
+    dataset_name,
+    remove_other_layout,
+)
 from fedbus.artifacts.manifest import TOKENIZER, load_manifest
 from fedbus.artifacts.model_input import form_of
 from fedbus.bus.errors import FedbusError
@@ -29,8 +32,10 @@ from fedbus.data.examples import Examples, standardise, write_examples
 from fedbus.data.findings import Finding
 from fedbus.data.formats.archives import is_archive, unpack
 from fedbus.data.formats.text_files import Texts
+from fedbus.data.preparing.conversion import examples_of
+from fedbus.data.preparing.earlier import EarlierDataset, read_earlier
 from fedbus.data.preparing.options import Preparation
-from fedbus.data.preparing.sources import EarlierDataset, examples_of, read_earlier, read_sources
+from fedbus.data.preparing.sources import read_sources
 from fedbus.data.preparing.text_examples import LabelledTexts
 from fedbus.data.splits import distinct_indices, note_common_users
 from fedbus.data.tables.table import Table

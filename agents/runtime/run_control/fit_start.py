@@ -15,8 +15,8 @@ from fedbus.agents.core.fits.study import Study, study_of
 from fedbus.agents.core.schemas.fits import FitName
 from fedbus.agents.runtime.run_control.data_checks import DataMismatchError
 from fedbus.artifacts.fit_manifest import FitManifest
+from fedbus.artifacts.label_scale import quantity_of
 from fedbus.artifacts.manifest import TRAINABLE, ArtifactFile
-from fedbus.artifacts.model_input import quantity_of
 from fedbus.artifacts.model_specs import VectorSpec
 from fedbus.artifacts.task_type_names import TASK_TYPES_OF_FITS
 from fedbus.bus.interface import JSON_TYPE

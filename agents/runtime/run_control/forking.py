@@ -25,13 +25,13 @@ from fedbus.agents.core.schemas.events import (
 from fedbus.agents.core.schemas.results import ForkedFrom
 from fedbus.agents.core.schemas.run_config import SCAFFOLD, RunConfig
 from fedbus.agents.core.schemas.run_dataset import RunDataset
-from fedbus.agents.core.schemas.setting_list import Settings
+from fedbus.agents.core.schemas.setting_tables import Settings
 from fedbus.agents.runtime.run_control.from_run import Successor, check_on_server, successor_with, with_sites_of
 from fedbus.agents.runtime.run_control.parsing import RunFileError, parse_draft
 from fedbus.agents.runtime.run_control.resolving import PreparedRun
 from fedbus.agents.runtime.run_control.run_lookup import RoundChoice, events_so_far
-from fedbus.agents.runtime.run_control.run_setup import put_with_states
 from fedbus.agents.runtime.run_control.run_sources import RunObjects
+from fedbus.agents.runtime.run_control.stored_sources import put_with_states
 from fedbus.bus.interface import EventBus, Objects
 from fedbus.bus.recording.files import read_document
 from fedbus.bus.schemas.envelope import Stored

@@ -17,10 +17,11 @@ from fedbus.agents.core.schemas.events import (
 )
 from fedbus.agents.core.schemas.run_config import RunConfig
 from fedbus.agents.core.schemas.run_dataset import DataAtSitesError
-from fedbus.agents.core.schemas.setting_list import SITE_SOURCES, Settings
+from fedbus.agents.core.schemas.setting_tables import Settings
+from fedbus.agents.core.schemas.sources_spec import SITE_SOURCES
 from fedbus.agents.core.views.best import ScoredRound, name_of
 from fedbus.agents.core.views.metric import criterion_text
-from fedbus.agents.runtime.own_code.model import code_digest
+from fedbus.agents.runtime.own_code.source import code_digest
 from fedbus.agents.runtime.run_control.data_defaults import PARTITION_PATHS
 from fedbus.agents.runtime.run_control.lineage import withdrawn_sites_in
 from fedbus.agents.runtime.run_control.parsing import RunFileError, config_names

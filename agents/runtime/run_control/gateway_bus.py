@@ -30,7 +30,8 @@ from fedbus.bus.interface import DEFAULT_TYPE, JSON_TYPE, CaughtUp, Published
 from fedbus.bus.memory.bus import pattern_of
 from fedbus.bus.memory.objects import MemoryObjects
 from fedbus.bus.schemas.envelope import Event, Stored
-from fedbus.bus.schemas.payload import Payload, references
+from fedbus.bus.schemas.object_references import references
+from fedbus.bus.schemas.payload import Payload
 from fedbus.bus.schemas.subjects import EVENTS, event_subject
 from fedbus.bus.schemas.values import Ref
 

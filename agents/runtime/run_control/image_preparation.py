@@ -24,20 +24,11 @@ from fedbus.data.dataset import MANIFEST_NAME, Dataset, write_manifest
 from fedbus.data.errors import ImageFileError, PreparationError
 from fedbus.data.examples import Examples
 from fedbus.data.image_format import GreyRange, ImageFormat, Resizing
+from fedbus.data.images.choosing_format import is_larger, oblong_format, photo_format
 from fedbus.data.images.decoding import read_image
-from fedbus.data.images.writing import (
-    ImageSource,
-    Target,
-    check_readable,
-    is_larger,
-    labelled_as,
-    oblong_format,
-    origin_of,
-    photo_format,
-    prepare,
-)
+from fedbus.data.images.writing import ImageSource, Target, check_readable, labelled_as, origin_of, prepare
+from fedbus.data.preparing.earlier import EarlierDataset
 from fedbus.data.preparing.options import Preparation
-from fedbus.data.preparing.sources import EarlierDataset
 from fedbus.data.splits import Splitter, distinct_indices
 from fedbus.data.wording import Note, Progress, some_of
 

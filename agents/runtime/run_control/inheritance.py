@@ -12,7 +12,7 @@ from fedbus.agents.core.rounds.protected_settings import with_changed_protection
 from fedbus.agents.core.schemas import fields
 from fedbus.agents.core.schemas.draft import Draft
 from fedbus.agents.core.schemas.run_config import RunConfig
-from fedbus.agents.core.schemas.setting_list import Settings
+from fedbus.agents.core.schemas.setting_tables import Settings
 
 
 def merge_settings(earlier: RunConfig, changes: Draft) -> Draft:

@@ -15,7 +15,9 @@ from typing import Any
 from fedbus.agents.core.schemas import fields
 from fedbus.agents.core.schemas.draft import Draft
 from fedbus.agents.core.schemas.protection import DEFAULT_MIN_USERS, FEWEST_MASKED_SITES, MAX_CLIP_NORM
-from fedbus.agents.core.schemas.setting_list import Setting, Settings, SourcesSpec, all_settings, settings_in
+from fedbus.agents.core.schemas.setting_list import Setting, all_settings, settings_in
+from fedbus.agents.core.schemas.setting_tables import Settings
+from fedbus.agents.core.schemas.sources_spec import SourcesSpec
 from fedbus.bus.errors import FedbusError
 
 _EXAMPLE_IN_TABLE = {"training": "epochs", "labelling": "provider", "sources": "data"}

@@ -36,6 +36,7 @@ from fedbus.bus.errors import ConflictingEventError, FedbusError
 from fedbus.bus.interface import EventBus
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.subjects import events_of
+from fedbus.bus.schemas.values import MAX_SHORT_TEXT
 
 REFUSAL_S = 3.0
 """Seconds to wait for a labeller to refuse a new run."""
@@ -160,7 +161,7 @@ async def cancel_run(bus: EventBus, run: str, reason: str = "", *, by: str = "")
     person = ""
     if _names_people(started.config, started.simulated):
         person = by or local_user()
-    cancelled = RunFinished(run=run, status="cancelled", reason=reason[:500], rounds=models, by=person)
+    cancelled = RunFinished(run=run, status="cancelled", reason=reason[:MAX_SHORT_TEXT], rounds=models, by=person)
     # The run may have ended after the check.
     with contextlib.suppress(ConflictingEventError):
         await bus.publish(cancelled)

@@ -9,15 +9,13 @@ from __future__ import annotations
 from pathlib import Path
 from typing import Any
 
-from fedbus.agents.core.schemas.setting_list import Settings
-from fedbus.agents.runtime.run_control.parsing import RunFileError as RunFileError  # MOVED
-from fedbus.agents.runtime.run_control.parsing import config_names as config_names  # MOVED
-from fedbus.agents.runtime.run_control.parsing import parse_draft
-from fedbus.agents.runtime.run_control.resolving import PreparedRun as PreparedRun  # MOVED
-from fedbus.agents.runtime.run_control.resolving import resolve, resolve_and_check
-from fedbus.agents.runtime.run_control.resolving import with_absolute_model as with_absolute_model  # MOVED
-from fedbus.agents.runtime.run_control.resolving import with_defaults as with_defaults  # MOVED
-from fedbus.agents.runtime.run_control.run_sources import objects_of as objects_of  # MOVED
+from fedbus.agents.core.schemas.setting_tables import Settings
+from fedbus.agents.runtime.run_control.parsing import RunFileError, parse_draft
+from fedbus.agents.runtime.run_control.resolving import (
+    PreparedRun,
+    resolve,
+    resolve_and_check,
+)
 from fedbus.data.encodings import parse_toml, read_text
 
 

@@ -25,15 +25,11 @@ from fedbus.agents.core.schemas.results import Simulated
 from fedbus.agents.core.schemas.run_config import RunConfig
 from fedbus.agents.core.schemas.run_dataset import RunDataset
 from fedbus.agents.runtime.run_control.attack_start import prepare_attack
-from fedbus.agents.runtime.run_control.data_checks import DataMismatchError as DataMismatchError  # MOVED
 from fedbus.agents.runtime.run_control.head_start import with_first_head
 from fedbus.agents.runtime.run_control.run_sources import (
     AnySources,
     StoredSources,
 )
-from fedbus.agents.runtime.run_control.stored_sources import put_artifacts as put_artifacts  # MOVED
-from fedbus.agents.runtime.run_control.stored_sources import put_sources as put_sources  # MOVED
-from fedbus.agents.runtime.run_control.stored_sources import put_with_states as put_with_states  # MOVED
 from fedbus.agents.runtime.run_control.stored_sources import store_sources
 from fedbus.artifacts.fit_manifest import FitManifest
 from fedbus.artifacts.manifest import TRAINABLE, ArtifactManifest

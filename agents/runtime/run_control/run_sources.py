@@ -15,11 +15,9 @@ from pydantic import BaseModel, ConfigDict, Field
 
 from fedbus.agents.core.schemas.events import RunStarted
 from fedbus.agents.core.schemas.results import ForkedFrom
-from fedbus.agents.core.schemas.setting_list import SourcesSpec
+from fedbus.agents.core.schemas.sources_spec import SourcesSpec
 from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS, DEFAULT_USERS_DATA
 from fedbus.agents.runtime.own_code.simulated import OwnCode
-from fedbus.agents.runtime.run_control.run_data import read_sources as read_sources  # MOVED
-from fedbus.agents.runtime.run_control.run_data import user_name as user_name  # MOVED
 from fedbus.artifacts.code_manifest import AnyManifest
 from fedbus.bus.schemas.values import ObjectName, Ref
 from fedbus.data.dataset import HELD_OUT, Dataset

@@ -12,12 +12,9 @@ from collections.abc import Iterator, Mapping
 
 from fedbus.agents.core.schemas.events import RunStarted
 from fedbus.agents.core.schemas.run_config import RunConfig
-from fedbus.agents.core.schemas.setting_list import (
-    Settings,
-    file_names,
-)
-from fedbus.agents.runtime.run_control.run_file import objects_of
-from fedbus.agents.runtime.run_control.run_sources import RunObjects, RunSources
+from fedbus.agents.core.schemas.setting_list import file_names
+from fedbus.agents.core.schemas.setting_tables import Settings
+from fedbus.agents.runtime.run_control.run_sources import RunObjects, RunSources, objects_of
 
 _HEAD = """# Settings of the fedbus run {run}. fedbus run start --config FILE starts the same run again.
 # To use this file on another bus, replace [objects] by [sources]. The run then starts from the artifacts' base model:

@@ -27,7 +27,7 @@ from fedbus.agents.core.schemas.fits import MIN_ROW_EPSILON
 from fedbus.agents.core.schemas.real_users import SiteState
 from fedbus.agents.core.schemas.run_config import RunConfig
 from fedbus.agents.runtime.errors import WrongUsageError
-from fedbus.agents.runtime.run_control.run_file import PreparedRun
+from fedbus.agents.runtime.run_control.resolving import PreparedRun
 from fedbus.agents.runtime.run_control.run_sources import RunObjects, SiteSources
 from fedbus.artifacts.manifest import TRAINABLE
 from fedbus.bus.interface import Objects

@@ -6,7 +6,7 @@ Every live start calls this. Only if the run needs noise does it load ``site_bud
 from __future__ import annotations
 
 from fedbus.agents.core.rounds.protection_notices import Notice
-from fedbus.agents.runtime.run_control.run_file import PreparedRun
+from fedbus.agents.runtime.run_control.resolving import PreparedRun
 from fedbus.agents.runtime.run_control.site_lookup import SiteDirectory, site_states
 from fedbus.bus.client import Bus
 from fedbus.bus.interface import EventBus

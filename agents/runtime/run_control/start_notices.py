@@ -18,7 +18,7 @@ from fedbus.agents.core.strategies.registry import built_in
 from fedbus.agents.runtime.own_code.source import read_source
 from fedbus.agents.runtime.run_control.code_notices import code_notices
 from fedbus.agents.runtime.run_control.data_notices import DataNotice, data_notices, stored_data_notices
-from fedbus.agents.runtime.run_control.run_file import PreparedRun
+from fedbus.agents.runtime.run_control.resolving import PreparedRun
 from fedbus.agents.runtime.run_control.run_sources import AnySources, DataForModel, RunObjects, RunSources, SiteSources
 from fedbus.agents.runtime.run_control.storage_notices import storage_notices
 from fedbus.artifacts.manifest import ArtifactManifest, load_manifest

@@ -27,7 +27,7 @@ from fedbus.agents.runtime.run_control.attack_start import without_backdoor
 from fedbus.agents.runtime.run_control.data_checks import DataMismatchError, check_schema
 from fedbus.agents.runtime.run_control.fit_start import write_fit
 from fedbus.agents.runtime.run_control.parallel_writes import in_parallel
-from fedbus.agents.runtime.run_control.run_data import ReadData, read_data
+from fedbus.agents.runtime.run_control.run_data import ReadData, read_data, read_sources, user_name
 from fedbus.agents.runtime.run_control.run_sources import (
     AnySources,
     DataForModel,
@@ -35,8 +35,6 @@ from fedbus.agents.runtime.run_control.run_sources import (
     RunSources,
     SiteSources,
     StoredSources,
-    read_sources,
-    user_name,
 )
 from fedbus.artifacts.code_manifest import AnyManifest
 from fedbus.artifacts.manifest import TRAINABLE, ArtifactManifest

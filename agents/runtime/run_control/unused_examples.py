@@ -9,7 +9,8 @@ from __future__ import annotations
 from functools import lru_cache
 from pathlib import Path
 
-from fedbus.agents.runtime.run_control.data_defaults import BY_USER, UserExamples, manifest_in, partition_for, users_in
+from fedbus.agents.runtime.run_control.data_defaults import BY_USER, UserExamples, partition_for, users_in
+from fedbus.agents.runtime.run_control.manifest_cache import manifest_in
 from fedbus.bus.schemas.values import MAX_IMAGES_PER_USER
 from fedbus.data.dataset import MANIFEST_NAME, Dataset
 from fedbus.data.partition import Partition, by_user, partition

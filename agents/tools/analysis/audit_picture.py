@@ -17,7 +17,7 @@ from matplotlib.figure import Figure
 from matplotlib.patches import Rectangle
 
 from fedbus.agents.core.privacy.audit import Audit
-from fedbus.data.plots import drawable, without_glyph_warnings
+from fedbus.data.matplotlib_text import drawable, without_glyph_warnings
 
 SOFTWARE = "fedbus audit-privacy"
 """Text near the beginning of each file, by which the command recognises its own ones."""

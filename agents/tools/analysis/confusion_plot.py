@@ -14,7 +14,7 @@ from numpy.typing import NDArray
 
 from fedbus.agents.tools.analysis.report.class_text import most_frequent, shown_name
 from fedbus.agents.tools.analysis.report.content import Confusion
-from fedbus.data.plots import drawable, without_glyph_warnings
+from fedbus.data.matplotlib_text import drawable, without_glyph_warnings
 
 INK = "#1f2733"
 _SMALLEST_WRITTEN = 0.005

@@ -16,7 +16,7 @@ from fedbus.agents.core.schemas.fits import FamilyName, FitResult
 from fedbus.agents.tools.analysis.fit_graph import OUTPUT_NAMES, graph_of
 from fedbus.agents.tools.analysis.fit_tables import COEFFICIENTS, result_in_words
 from fedbus.artifacts.exported.inference import MODEL_SPEC_KEY, TASK_TYPE_KEY
-from fedbus.artifacts.exported.usage import has_plain_cells, table_usage
+from fedbus.artifacts.exported.table_program import has_plain_cells, table_usage
 from fedbus.artifacts.fit_manifest import FitManifest
 from fedbus.artifacts.graph_names import INPUTS
 from fedbus.bus.process.files import write_atomically

@@ -13,10 +13,7 @@ from pathlib import Path
 from fedbus.agents.core.fits.model import read_model
 from fedbus.agents.tools.analysis.fit_tables import write_coefficients
 from fedbus.agents.tools.analysis.model_description import EXPORT_MARK, introduction
-from fedbus.agents.tools.analysis.model_description import describe_best as describe_best  # MOVED
-from fedbus.agents.tools.analysis.run_model import ExportFormat as ExportFormat  # MOVED
-from fedbus.agents.tools.analysis.run_model import RunModel
-from fedbus.agents.tools.analysis.run_model import fetched_model as fetched_model  # MOVED
+from fedbus.agents.tools.analysis.run_model import ExportFormat, RunModel
 from fedbus.artifacts.code_manifest import CodeManifest
 from fedbus.artifacts.errors import ModelExportError
 from fedbus.artifacts.exported.code_model import ENCODED, USAGE, write_tensors

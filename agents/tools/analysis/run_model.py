@@ -33,7 +33,8 @@ from fedbus.artifacts.errors import ManifestError
 from fedbus.artifacts.manifest import ArtifactManifest, load_manifest
 from fedbus.artifacts.weights import Weights, read_weights, whole_model_roles
 from fedbus.bus.interface import EventBus
-from fedbus.bus.process.files import sha256_of, temporary_folder
+from fedbus.bus.process.digests import sha256_of
+from fedbus.bus.process.files import temporary_folder
 from fedbus.bus.schemas.problems import describe_error
 from fedbus.data.tables.schema import Scaling, TableSchema
 

@@ -17,7 +17,8 @@ from fedbus.agents.core.schemas.criterion import CLASS_MEASURES
 from fedbus.agents.core.schemas.measures import ACCURACY, MEASURES, Measure, ModelFigures
 from fedbus.agents.core.views.round import TaskView
 from fedbus.agents.core.views.run import RunView
-from fedbus.agents.core.views.user_results import NoUserResultsError, UserResults
+from fedbus.agents.core.views.user_results import NoUserResultsError
+from fedbus.agents.core.views.user_statistics import UserResults
 from fedbus.agents.tools.analysis.report import build_report
 from fedbus.agents.tools.analysis.report.content import RoundReport
 from fedbus.agents.tools.analysis.result_table import ResultTable

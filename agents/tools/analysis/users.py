@@ -37,21 +37,15 @@ from fedbus.agents.core.views.run import RunView
 from fedbus.agents.core.views.user_results import (
     LabelledUsers,
     NoUserResultsError,
-    UserResults,
     labelled_users,
     results_of,
     user_results,
 )
-from fedbus.agents.runtime.run_control.run_file import objects_of
+from fedbus.agents.core.views.user_statistics import UserResults
+from fedbus.agents.runtime.run_control.run_sources import objects_of
 from fedbus.agents.tools.simulation.copied_sources import copy_sources
-from fedbus.agents.tools.simulation.learner import (
-    EngineLearner,
-    RoundInputs,
-    RunData,
-    TrainedUpdate,
-    Vector,
-    failed_update,
-)
+from fedbus.agents.tools.simulation.learner import EngineLearner, RunData
+from fedbus.agents.tools.simulation.round_data import RoundInputs, TrainedUpdate, Vector, failed_update
 from fedbus.agents.tools.simulation.workers import Elastic
 from fedbus.artifacts.manifest import ArtifactManifest
 from fedbus.bus.errors import FedbusError

@@ -22,11 +22,11 @@ from fedbus.agents.tools.cli.console import console, errors
 from fedbus.agents.tools.cli.manifest_table import print_manifest
 from fedbus.agents.tools.cli.progress_bar import stages
 from fedbus.artifacts.errors import ExportError
+from fedbus.artifacts.label_scale import quantity_of
 from fedbus.artifacts.manifest import (
     load_manifest,
 )
 from fedbus.artifacts.missing_packages import missing_package_error
-from fedbus.artifacts.model_input import quantity_of
 from fedbus.artifacts.options import FEW_PHOTOS_MODEL, BuildFlag, BuildOptions, parse_mode
 from fedbus.artifacts.progress import Stage
 from fedbus.artifacts.suggested_build import describe_suggested
@@ -166,14 +166,10 @@ def _load_model(model: str, labels: Path | None, window: int | None, options: Bu
         return load_function(model, classes=classes, quantity=quantity, examples=examples, seed=options.seed)
     try:
         from fedbus.artifacts.sources.image_classifier import load_base
+        from fedbus.artifacts.sources.language_models import is_language_model, load_language_model
         from fedbus.artifacts.sources.mobilenet import load_mobilenet
         from fedbus.artifacts.sources.saved_models import prepare_model_folder
-        from fedbus.artifacts.sources.text_models import (
-            is_language_model,
-            is_text_classifier,
-            load_language_model,
-            load_text_classifier,
-        )
+        from fedbus.artifacts.sources.text_models import is_text_classifier, load_text_classifier
     except ModuleNotFoundError as error:
         raise missing_package_error(error) from error
     if model == FEW_PHOTOS_MODEL and quantity is None:

@@ -33,15 +33,13 @@ from fedbus.agents.runtime.connection import (
 )
 from fedbus.agents.runtime.engines import choose
 from fedbus.agents.runtime.settings import variable
-from fedbus.agents.tools.cli.client_list import ask_for_clients as ask_for_clients  # MOVED
 from fedbus.agents.tools.cli.console import console, errors
-from fedbus.agents.tools.cli.gateway_address import RETRY_S, Gateway, find_gateway, http_client
-from fedbus.agents.tools.cli.gateway_address import address_of as address_of  # MOVED
+from fedbus.agents.tools.cli.gateway_address import RETRY_S, Gateway, address_of, find_gateway, http_client
 from fedbus.agents.tools.cli.interruption import until_interrupted
 from fedbus.agents.tools.cli.shared_options import Threads
 from fedbus.agents.tools.system.chromium import find_chromium
 from fedbus.agents.tools.system.client_mix import MAX_CLIENTS, ClientMix
-from fedbus.agents.tools.system.local_system import client_commands
+from fedbus.agents.tools.system.local_clients import client_commands
 from fedbus.agents.tools.system.processes import supervisor
 from fedbus.bus.process.files import temporary_folder
 from fedbus.bus.process.logs import ThrottledLog, configure

@@ -17,12 +17,13 @@ from fedbus.agents.tools.cli.run_options import ConfigFile, prepare_in_terminal,
 from fedbus.agents.tools.cli.shared_options import ClusterAddress, Device, Engine, Together, Workers
 from fedbus.agents.tools.cli.simulate import Devices
 from fedbus.agents.tools.cli.wide_table import print_table
-from fedbus.agents.tools.experiments.cross_validation import DEFAULT_FOLDS, EACH_USER, FoldResults, plan_folds, runs_of
+from fedbus.agents.tools.experiments.cross_validation import DEFAULT_FOLDS, EACH_USER, plan_folds, runs_of
+from fedbus.agents.tools.experiments.fold_results import FoldResults
 from fedbus.agents.tools.experiments.measures import FINAL, measures_of
 from fedbus.agents.tools.experiments.planned_run import Speed
 from fedbus.agents.tools.experiments.plotted import check_methods, write_methods
 from fedbus.agents.tools.experiments.recordings import RunRecordings
-from fedbus.agents.tools.experiments.results import check_tables, write_files
+from fedbus.agents.tools.experiments.result_files import check_tables, write_files
 from fedbus.agents.tools.experiments.shown import choose_measure
 from fedbus.agents.tools.experiments.sides import EXPERIMENTS, RUNS
 from fedbus.bus.process.files import temporary_folder

@@ -15,7 +15,8 @@ from typing import Annotated, Any, get_args
 import typer
 
 from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS
-from fedbus.agents.runtime.run_control.data_preparation import prepare_data, prepare_sources, write_datasets
+from fedbus.agents.runtime.run_control.data_preparation import prepare_data, write_datasets
+from fedbus.agents.runtime.run_control.image_preparation import prepare_sources
 from fedbus.agents.tools.cli import labels
 from fedbus.agents.tools.cli.console import console
 from fedbus.agents.tools.cli.data_duplicates import duplicates

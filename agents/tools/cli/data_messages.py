@@ -13,7 +13,7 @@ from dataclasses import replace
 from pathlib import Path
 
 from fedbus.agents.core.schemas.counting import number_of
-from fedbus.agents.runtime.run_control.data_preparation import PreparedData
+from fedbus.agents.runtime.run_control.prepared_data import PreparedData
 from fedbus.agents.runtime.run_control.pretrained_artifacts import DEFAULT_MODEL
 from fedbus.agents.tools.cli.console import console, print_warnings
 from fedbus.agents.tools.cli.progress_bar import busy_with, progress_bar

@@ -19,10 +19,11 @@ from fedbus.agents.labeller.settings import LabellerSettings
 from fedbus.agents.runtime.connection import shared_connection
 from fedbus.agents.runtime.driver import without_waiting
 from fedbus.agents.runtime.machine import available_cores
-from fedbus.agents.runtime.run_control.run_file import PreparedRun
+from fedbus.agents.runtime.run_control.resolving import PreparedRun
+from fedbus.agents.runtime.run_control.run_data import read_sources
 from fedbus.agents.runtime.run_control.run_lookup import CONNECT_S
 from fedbus.agents.runtime.run_control.run_setup import start_run
-from fedbus.agents.runtime.run_control.run_sources import RunSources, read_sources
+from fedbus.agents.runtime.run_control.run_sources import RunSources
 from fedbus.agents.runtime.run_control.start_notices import start_notices
 from fedbus.agents.tools.analysis.model_export import (
     INFERENCE,
@@ -37,9 +38,9 @@ from fedbus.agents.tools.cli.expected_time import expected_time
 from fedbus.agents.tools.cli.interruption import INTERRUPTED, until_interrupted
 from fedbus.agents.tools.cli.options import with_settings
 from fedbus.agents.tools.cli.progress_bar import busy_with
-from fedbus.agents.tools.cli.report import save_report
 from fedbus.agents.tools.cli.run_options import check_labeller, print_defaults, print_notices, request_of
 from fedbus.agents.tools.cli.run_source import RECORDING
+from fedbus.agents.tools.cli.saved_report import save_report
 from fedbus.agents.tools.cli.serve import given_clients
 from fedbus.agents.tools.cli.shared_options import Threads
 from fedbus.agents.tools.cli.started_clients import StartedClients

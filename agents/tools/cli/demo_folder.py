@@ -12,7 +12,7 @@ from typing import NamedTuple
 import typer
 from pydantic import BaseModel, ConfigDict, ValidationError
 
-from fedbus.agents.core.schemas.setting_list import Settings, flat
+from fedbus.agents.core.schemas.setting_tables import Settings, flat
 from fedbus.agents.runtime.run_control.run_commands import new_run_name
 from fedbus.bus.process.files import write_atomically
 

@@ -10,12 +10,8 @@ from fedbus.agents.core.schemas.events import RunStarted
 from fedbus.agents.core.views.best import best_round, rounds_in
 from fedbus.agents.core.views.run import RunView
 from fedbus.agents.runtime.run_control.pretrained_artifacts import all_pretrained
-from fedbus.agents.tools.analysis.model_export import (
-    INFERENCE,
-    ExportFormat,
-    fetched_model,
-    write_model,
-)
+from fedbus.agents.tools.analysis.model_export import INFERENCE, write_model
+from fedbus.agents.tools.analysis.run_model import ExportFormat, fetched_model
 from fedbus.agents.tools.analysis.summary_recording import record_run
 from fedbus.agents.tools.cli.console import console
 from fedbus.agents.tools.cli.progress_bar import busy_with

@@ -12,7 +12,7 @@ from fedbus.agents.core.views.best import rounds_in
 from fedbus.agents.core.views.predictions import predicted_rounds
 from fedbus.agents.core.views.run import RunView
 from fedbus.agents.tools.analysis.report import RunReport
-from fedbus.agents.tools.analysis.report.text import duration
+from fedbus.agents.tools.analysis.report.rounds_text import duration
 
 
 def summarised_round(view: RunView) -> int | None:

@@ -19,7 +19,7 @@ from fedbus.bus.client import Bus
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.schemas.subjects import events_of_type, filter_of
 from fedbus.bus.stream.dead_letters import DeadLetter
-from fedbus.bus.workers.worker import DeadLetterMalformedError, DeadLetterUnclaimedError, Retry
+from fedbus.bus.workers.retry_requests import DeadLetterMalformedError, DeadLetterUnclaimedError, Retry
 
 SHOWN_BYTES = 4_000
 """Bytes of an event that ``dlq show`` prints at most, so that a large event does not fill the terminal."""

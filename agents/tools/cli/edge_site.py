@@ -20,9 +20,9 @@ from fedbus.agents.core.schemas.setting_list import all_settings
 from fedbus.agents.runtime.connection import DEFAULT_GATEWAY_PORT, DEFAULT_STORE, dashboard_url, shared_connection
 from fedbus.agents.runtime.location import EDGE_FILE, SEEN_BY_EDGES
 from fedbus.agents.runtime.run_control.data_defaults import UserExamples
-from fedbus.agents.runtime.run_control.data_notices import describe_unused
 from fedbus.agents.runtime.run_control.edge_setup import make_edge
 from fedbus.agents.runtime.run_control.run_sources import RunSources
+from fedbus.agents.runtime.run_control.unused_examples import describe_unused
 from fedbus.agents.runtime.settings import SiteSettings, variable
 from fedbus.agents.tools.cli.command_groups import spelled
 from fedbus.agents.tools.cli.console import console, print_notice

@@ -48,7 +48,6 @@ from fedbus.agents.tools.cli.run_phrases import (
     noun_of,
     result_text,
 )
-from fedbus.agents.tools.cli.waiting_lines import waiting_line as waiting_line  # MOVED
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.data.wording import first_of
 

@@ -18,16 +18,11 @@ from fedbus.agents.tools.cli.interruption import Interruption
 from fedbus.agents.tools.cli.run_options import print_notices
 from fedbus.agents.tools.cli.terminal_layout import is_plain
 from fedbus.agents.tools.cli.terminal_text import bar, clock
-from fedbus.agents.tools.cli.wide_table import print_table as print_table  # MOVED
-from fedbus.agents.tools.experiments.execution import (
-    ExperimentProgress,
-    RunDone,
-    RunElsewhere,
-    RunProgress,
-    simulate_runs,
-)
-from fedbus.agents.tools.experiments.planned_run import PlannedRun, findings_of, notices_of
+from fedbus.agents.tools.experiments.execution import simulate_runs
+from fedbus.agents.tools.experiments.planned_run import PlannedRun
 from fedbus.agents.tools.experiments.recordings import RunRecordings
+from fedbus.agents.tools.experiments.run_notices import findings_of, notices_of
+from fedbus.agents.tools.experiments.run_progress import ExperimentProgress, RunDone, RunElsewhere, RunProgress
 
 BAR_WIDTH = 24
 """Characters of the progress bar."""

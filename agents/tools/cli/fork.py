@@ -10,13 +10,13 @@ from typing import Annotated, Any
 import typer
 
 from fedbus.agents.core.schemas.counting import number_of
-from fedbus.agents.core.schemas.setting import parse_settings
-from fedbus.agents.core.schemas.setting_list import nested
+from fedbus.agents.core.schemas.name_value import parse_settings
+from fedbus.agents.core.schemas.setting_tables import nested
 from fedbus.agents.core.views.best import name_of
 from fedbus.agents.runtime.run_control.bundled_objects import examples_and_model
 from fedbus.agents.runtime.run_control.forking import Fork, fork_of, put_fork_sources
+from fedbus.agents.runtime.run_control.resolving import PreparedRun
 from fedbus.agents.runtime.run_control.run_commands import begin_run, new_run_name
-from fedbus.agents.runtime.run_control.run_file import PreparedRun
 from fedbus.agents.runtime.run_control.run_lookup import RoundChoice
 from fedbus.agents.runtime.run_control.start_notices import start_notices
 from fedbus.agents.tools.cli.console import console

@@ -31,7 +31,7 @@ from fedbus.agents.labeller.label_file import (
     write_label_file,
 )
 from fedbus.agents.labeller.settings import LabellerSettings
-from fedbus.agents.runtime.run_control.run_file import with_absolute_model
+from fedbus.agents.runtime.run_control.resolving import with_absolute_model
 from fedbus.agents.tools.cli.console import console
 from fedbus.agents.tools.cli.data_messages import print_names
 from fedbus.agents.tools.cli.progress_bar import progress_bar

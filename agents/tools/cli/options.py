@@ -16,7 +16,8 @@ from typing import Annotated, Any, TypeVar, get_args, get_origin
 import typer
 
 from fedbus.agents.core.schemas.run_config import MAX_ROUNDS
-from fedbus.agents.core.schemas.setting_list import Setting, all_settings, nested, settings_with_options
+from fedbus.agents.core.schemas.setting_list import Setting, all_settings, settings_with_options
+from fedbus.agents.core.schemas.setting_tables import nested
 from fedbus.agents.core.strategies.registry import built_in
 from fedbus.bus.schemas.values import MAX_USERS
 

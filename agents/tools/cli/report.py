@@ -17,7 +17,7 @@ from fedbus.agents.core.schemas.counting import number_of
 from fedbus.agents.core.views.doubts import advice_on_rounds
 from fedbus.agents.core.views.metric import measures_text
 from fedbus.agents.core.views.run import RunView
-from fedbus.agents.core.views.user_results import UserResults
+from fedbus.agents.core.views.user_statistics import UserResults
 from fedbus.agents.tools.analysis.fit_tables import effects_table, result_in_words
 from fedbus.agents.tools.analysis.report import (
     RunReport,
@@ -37,8 +37,7 @@ from fedbus.agents.tools.analysis.text_tables import ruled_table
 from fedbus.agents.tools.cli.bus_commands import asynchronous
 from fedbus.agents.tools.cli.console import console, print_warnings
 from fedbus.agents.tools.cli.run_source import RunOrRecording, RunSource, opened_run
-from fedbus.agents.tools.cli.saved_report import SavedReport
-from fedbus.agents.tools.cli.saved_report import save_report as save_report  # MOVED
+from fedbus.agents.tools.cli.saved_report import SavedReport, save_report
 from fedbus.agents.tools.cli.token_options import for_researchers
 from fedbus.agents.tools.system.client_mix import ClientMix
 from fedbus.bus.interface import EventBus

@@ -15,9 +15,6 @@ from fedbus.agents.core.views.metric import (
 from fedbus.agents.tools.analysis.text_tables import plain_table
 from fedbus.agents.tools.cli.console import console
 from fedbus.agents.tools.cli.listed_runs import ListedRun, best_model_text, read_summaries
-from fedbus.agents.tools.cli.listed_runs import update_summaries as update_summaries  # MOVED
-from fedbus.agents.tools.cli.run_show import best_row as best_row  # MOVED
-from fedbus.agents.tools.cli.run_show import examples_per_user as examples_per_user  # MOVED
 from fedbus.agents.tools.cli.token_options import for_researchers
 from fedbus.bus.errors import NoStreamsError
 

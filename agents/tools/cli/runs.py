@@ -18,8 +18,8 @@ from fedbus.agents.core.schemas.events import RoundStarted, RunStarted
 from fedbus.agents.core.schemas.setting_list import all_settings
 from fedbus.agents.runtime.location import EDGE_FILE
 from fedbus.agents.runtime.run_control.from_run import Successor
+from fedbus.agents.runtime.run_control.resolving import PreparedRun
 from fedbus.agents.runtime.run_control.run_commands import begin_round, begin_run, check_free, new_run_name
-from fedbus.agents.runtime.run_control.run_file import PreparedRun
 from fedbus.agents.runtime.run_control.run_lookup import RoundChoice, end_of, find_run, users_at_edges
 from fedbus.agents.runtime.run_control.site_noise import with_needed_noise
 from fedbus.agents.runtime.run_control.start_notices import start_notices
@@ -27,7 +27,6 @@ from fedbus.agents.runtime.run_control.undo import go_back, take_out
 from fedbus.agents.tools.cli.bus_commands import asynchronous, reached, researchers_address, warn_of_restore
 from fedbus.agents.tools.cli.console import console, errors
 from fedbus.agents.tools.cli.options import option_of, with_settings
-from fedbus.agents.tools.cli.run_list import examples_per_user
 from fedbus.agents.tools.cli.run_options import (
     ConfigFile,
     FromRound,
@@ -39,6 +38,7 @@ from fedbus.agents.tools.cli.run_options import (
     round_to_start_from,
     successor_of_options,
 )
+from fedbus.agents.tools.cli.run_show import examples_per_user
 from fedbus.agents.tools.cli.run_source import round_choice
 from fedbus.agents.tools.cli.shared_options import RunArgument
 from fedbus.agents.tools.cli.stall_diagnosis import report_if_not_started

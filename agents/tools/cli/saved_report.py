@@ -13,7 +13,8 @@ from pathlib import Path
 
 from fedbus.agents.core.schemas.fits import FitResult
 from fedbus.agents.core.views.run import RunView
-from fedbus.agents.core.views.user_results import NoUserResultsError, UserResults, user_results
+from fedbus.agents.core.views.user_results import NoUserResultsError, user_results
+from fedbus.agents.core.views.user_statistics import UserResults
 from fedbus.agents.runtime.photos import Photos, read_photos
 from fedbus.agents.runtime.run_control.run_lookup import events_so_far
 from fedbus.agents.tools.analysis.fit_tables import read_result, write_coefficients

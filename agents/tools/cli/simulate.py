@@ -18,23 +18,21 @@ from typing import Annotated, Any, cast, get_args
 import typer
 
 from fedbus.agents.core.schemas.events import ModelEvaluated, RoundPlanned, TaskAssigned, UpdateSubmitted
-from fedbus.agents.core.views.user_results import NoUserResultsError, UserResults
+from fedbus.agents.core.views.user_results import NoUserResultsError
+from fedbus.agents.core.views.user_statistics import UserResults
 from fedbus.agents.runtime.driver import without_waiting
 from fedbus.agents.runtime.machine import available_cores
 from fedbus.agents.runtime.run_control.from_run import check_on_server
+from fedbus.agents.runtime.run_control.resolving import PreparedRun
 from fedbus.agents.runtime.run_control.run_commands import new_run_name
-from fedbus.agents.runtime.run_control.run_file import PreparedRun
 from fedbus.agents.runtime.run_control.run_lookup import BEST, RoundChoice
 from fedbus.agents.runtime.run_control.run_sources import RunSources, SiteSources
 from fedbus.agents.runtime.run_control.start_notices import start_notices
 from fedbus.agents.tools.analysis.fit_tables import COEFFICIENTS
-from fedbus.agents.tools.analysis.model_export import (
-    check_model_outputs,
-    describe_best,
-    fetched_model,
-    write_model,
-)
+from fedbus.agents.tools.analysis.model_description import describe_best
+from fedbus.agents.tools.analysis.model_export import check_model_outputs, write_model
 from fedbus.agents.tools.analysis.report import check_report_outputs
+from fedbus.agents.tools.analysis.run_model import fetched_model
 from fedbus.agents.tools.analysis.summary_recording import RecordedObjects, record_run
 from fedbus.agents.tools.analysis.users import measure_users
 from fedbus.agents.tools.cli.console import console, errors

@@ -185,7 +185,7 @@ def _budget(folder: Path, epsilon: float | None, share_noise: int) -> Budget | N
 
 def _with_mapping(setup: SiteSetup, rules: tuple[str, ...]) -> SiteSetup:
     """Return the setup with the rules of ``--map``, which must fit the data."""
-    from fedbus.agents.tools.sites.site_data import check_mapping
+    from fedbus.agents.tools.sites.data_files import check_mapping
     from fedbus.data.sites.mapping import new_names
 
     setup = replace(setup, mapping=rules, allowed=new_names(setup.allowed, rules))

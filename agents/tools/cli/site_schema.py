@@ -57,7 +57,7 @@ async def schema(
     """Agree on how the sites encode their data, from their counts and sums, and name conflicts."""
     # Imported here, because the other commands of sites need no reader of files.
     from fedbus.agents.runtime.run_control.site_budgets import SiteBudgets
-    from fedbus.agents.tools.sites.site_data import merged_schema
+    from fedbus.agents.tools.sites.summaries import merged_schema
     from fedbus.data.sites.merged_label import REPAIR
     from fedbus.data.sites.schema_files import read_schema
 

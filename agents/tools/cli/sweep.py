@@ -20,14 +20,18 @@ from fedbus.agents.tools.cli.shared_options import ClusterAddress, Device, Engin
 from fedbus.agents.tools.cli.terminal_listener import TerminalListener
 from fedbus.agents.tools.cli.wide_table import print_table
 from fedbus.agents.tools.experiments.measures import RunMeasure
-from fedbus.agents.tools.experiments.planned_run import Speed, notices_of
+from fedbus.agents.tools.experiments.planned_run import Speed
 from fedbus.agents.tools.experiments.plotted import sweep_folder
 from fedbus.agents.tools.experiments.recordings import RunRecordings
-from fedbus.agents.tools.experiments.results import SweepResults, check_tables, text_table, write_tables
+from fedbus.agents.tools.experiments.result_files import check_tables, write_tables
+from fedbus.agents.tools.experiments.results import SweepResults
+from fedbus.agents.tools.experiments.results_text import text_table
+from fedbus.agents.tools.experiments.run_notices import notices_of
 from fedbus.agents.tools.experiments.shown import choose_measure
 from fedbus.agents.tools.experiments.sides import RUNS
 from fedbus.agents.tools.experiments.state_file import StateWriter
-from fedbus.agents.tools.experiments.sweep_file import SweepPlan, read_sweep_file
+from fedbus.agents.tools.experiments.sweep_file import read_sweep_file
+from fedbus.agents.tools.experiments.sweep_plan import SweepPlan
 from fedbus.agents.tools.starting.preparer import RunPreparer
 
 

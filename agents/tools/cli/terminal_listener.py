@@ -17,7 +17,7 @@ from typing import Any, TypeVar
 
 import typer
 
-from fedbus.agents.runtime.run_control.data_preparation import PreparedData
+from fedbus.agents.runtime.run_control.prepared_data import PreparedData
 from fedbus.agents.tools.cli.command_groups import spelled
 from fedbus.agents.tools.cli.console import errors, print_notice, print_warnings
 from fedbus.agents.tools.cli.data_messages import (
@@ -29,7 +29,7 @@ from fedbus.agents.tools.cli.data_messages import (
 )
 from fedbus.agents.tools.cli.interruption import INTERRUPTED, until_interrupted
 from fedbus.agents.tools.cli.progress_bar import stages
-from fedbus.agents.tools.starting.request import PreparationListener
+from fedbus.agents.tools.starting.listener import PreparationListener
 from fedbus.bus.errors import FedbusError
 from fedbus.data.dataset import HELD_OUT, USERS
 from fedbus.data.preparing.options import HELD_OUT_SHARE, Preparation

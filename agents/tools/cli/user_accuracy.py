@@ -13,8 +13,7 @@ import typer
 
 from fedbus.agents.core.views.contents import contents_of
 from fedbus.agents.core.views.run import RunView
-from fedbus.agents.core.views.user_results import UserResults
-from fedbus.agents.core.views.user_statistics import summary_of
+from fedbus.agents.core.views.user_statistics import UserResults, summary_of
 from fedbus.agents.runtime.run_control.run_lookup import events_so_far
 from fedbus.agents.tools.analysis.report import (
     build_report,

@@ -16,8 +16,8 @@ from typing import Any
 
 from pydantic import TypeAdapter, ValidationError
 
-from fedbus.agents.runtime.run_control.data_defaults import ensure_artifacts
 from fedbus.agents.runtime.run_control.data_summary import SHOWN_COLUMNS, SMALL_MODEL, summarise
+from fedbus.agents.runtime.run_control.default_model import ensure_artifacts
 from fedbus.agents.tools.dashboard.data_jobs import (
     MODEL,
     PREPARED_FOLDER,
@@ -27,15 +27,8 @@ from fedbus.agents.tools.dashboard.data_jobs import (
     JobRequest,
     JobStatus,
 )
-from fedbus.agents.tools.dashboard.photo_choices import LABELLER_OPTION as LABELLER_OPTION  # MOVED
-from fedbus.agents.tools.dashboard.photo_choices import MODEL_OPTION as MODEL_OPTION  # MOVED
-from fedbus.agents.tools.dashboard.photo_choices import TRUTH as TRUTH  # MOVED
-from fedbus.agents.tools.dashboard.photo_choices import asking_again as asking_again  # MOVED
-from fedbus.agents.tools.dashboard.photo_choices import choose as choose  # MOVED
-from fedbus.agents.tools.dashboard.worker_process import UploadListener as UploadListener  # MOVED
-from fedbus.agents.tools.dashboard.worker_process import problem_of as problem_of  # MOVED
-from fedbus.agents.tools.dashboard.worker_process import serve as serve  # MOVED
-from fedbus.agents.tools.dashboard.worker_process import without_folder
+from fedbus.agents.tools.dashboard.photo_choices import LABELLER_OPTION, MODEL_OPTION, TRUTH, asking_again, choose
+from fedbus.agents.tools.dashboard.worker_process import UploadListener, problem_of, serve, without_folder
 from fedbus.agents.tools.starting.raw_sources import photo_classes, prepare_raw
 from fedbus.artifacts.errors import ExportError
 from fedbus.artifacts.suggested_build import build_command
@@ -46,8 +39,8 @@ from fedbus.data.errors import PreparationError
 from fedbus.data.formats.archives import content_of, is_archive, unpack
 from fedbus.data.formats.part_names import TRAIN
 from fedbus.data.formats.table_files import has_table, read_table
+from fedbus.data.preparing.json_parts import read_json_parts
 from fedbus.data.preparing.options import Preparation, SourceOptions, options_of
-from fedbus.data.preparing.parts import read_json_parts
 from fedbus.data.wording import Progress
 
 UNPACKED_FOLDER = "unpacked"

@@ -18,7 +18,8 @@ from fedbus.agents.tools.dashboard.data_jobs import (
     JobRequest,
     JobStatus,
 )
-from fedbus.agents.tools.dashboard.data_worker import LABELLER_OPTION, UploadListener, asking_again, problem_of, serve
+from fedbus.agents.tools.dashboard.photo_choices import LABELLER_OPTION, asking_again
+from fedbus.agents.tools.dashboard.worker_process import UploadListener, problem_of, serve
 from fedbus.agents.tools.starting.raw_sources import label_held_out
 from fedbus.bus.errors import FedbusError
 from fedbus.data.dataset import HELD_OUT

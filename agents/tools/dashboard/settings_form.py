@@ -22,22 +22,17 @@ from fedbus.agents.core.schemas.draft import Draft
 from fedbus.agents.core.schemas.events import RunStarted
 from fedbus.agents.core.schemas.fields import ARTIFACTS, DATA
 from fedbus.agents.core.schemas.run_config import LabellingSpec
-from fedbus.agents.core.schemas.setting_list import (
-    Setting,
-    all_settings,
-    flat,
-    nested,
-    settings_with_options,
-    tables_merged,
-)
+from fedbus.agents.core.schemas.setting_list import Setting, all_settings, settings_with_options
+from fedbus.agents.core.schemas.setting_tables import flat, nested, tables_merged
 from fedbus.agents.core.strategies.registry import built_in
-from fedbus.agents.runtime.run_control.data_defaults import PARTITION_PATHS, UserExamples, manifest_in, partition_for
-from fedbus.agents.runtime.run_control.data_notices import unused_in
+from fedbus.agents.runtime.run_control.data_defaults import PARTITION_PATHS, UserExamples, partition_for
+from fedbus.agents.runtime.run_control.manifest_cache import manifest_in
 from fedbus.agents.runtime.run_control.parsing import RunFileError
 from fedbus.agents.runtime.run_control.resolving import STORED_OBJECTS, PreparedRun, resolve_and_check
 from fedbus.agents.runtime.run_control.run_lookup import BEST, RoundChoice
 from fedbus.agents.runtime.run_control.run_sources import RunObjects, RunSources, objects_of
 from fedbus.agents.runtime.run_control.run_toml import settings_toml
+from fedbus.agents.runtime.run_control.unused_examples import unused_in
 from fedbus.agents.tools.starting.preparer import RunPreparer
 from fedbus.agents.tools.starting.recommended import Recommendation, recommended_settings
 from fedbus.agents.tools.starting.request import FORM, RunRequest

@@ -24,7 +24,7 @@ from fedbus.artifacts.code_manifest import parse_manifest
 from fedbus.artifacts.manifest import TRAINABLE
 from fedbus.bus.interface import JSON_TYPE, reference_to
 from fedbus.bus.schemas.envelope import MAX_EVENT_BYTES
-from fedbus.bus.schemas.payload import references
+from fedbus.bus.schemas.object_references import references
 from fedbus.bus.schemas.problems import describe_error
 from fedbus.bus.schemas.values import Ref
 

@@ -21,7 +21,7 @@ from fedbus.agents.tools.dashboard.data_jobs import (
     JobRequest,
     JobStatus,
 )
-from fedbus.agents.tools.starting.request import PreparationListener
+from fedbus.agents.tools.starting.listener import PreparationListener
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.process.garbage import collect_rarely
 from fedbus.data.errors import QuestionError

@@ -22,7 +22,8 @@ from fedbus.agents.core.schemas.events import ImagesLabelled, ModelPublished, Ro
 from fedbus.agents.core.schemas.results import Simulated
 from fedbus.agents.core.schemas.run_config import DEFAULT_BATCH_SIZE, RunConfig, Steps
 from fedbus.agents.core.schemas.run_dataset import CENTRAL, RunDataset, UserShard
-from fedbus.agents.runtime.run_control.run_file import RunFileError, objects_of
+from fedbus.agents.runtime.run_control.parsing import RunFileError
+from fedbus.agents.runtime.run_control.run_sources import objects_of
 from fedbus.agents.tools.experiments.planned_run import PlannedRun, with_digest
 from fedbus.agents.tools.simulation.arrivals import InOrder
 from fedbus.agents.tools.simulation.blocking import run_to_end

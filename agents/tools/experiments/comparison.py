@@ -19,8 +19,8 @@ from fedbus.agents.core.schemas.counting import number_of
 from fedbus.agents.core.schemas.criterion import CLASS_MEASURES, Criterion
 from fedbus.agents.core.schemas.measures import Measure
 from fedbus.agents.core.schemas.run_dataset import CENTRAL
-from fedbus.agents.core.schemas.setting_list import Settings
-from fedbus.agents.runtime.run_control.run_file import RunFileError
+from fedbus.agents.core.schemas.setting_tables import Settings
+from fedbus.agents.runtime.run_control.parsing import RunFileError
 from fedbus.agents.tools.analysis.text_tables import NONE
 from fedbus.agents.tools.experiments.captions import notes_on, stall_notes
 from fedbus.agents.tools.experiments.measures import BEST, FINAL, POINTS, USERS, RunMeasure, Unit
@@ -33,8 +33,8 @@ from fedbus.agents.tools.experiments.shown import choose_measure, for_rare_class
 from fedbus.agents.tools.experiments.side_checks import OTHER_EXAMPLES, check_sides
 from fedbus.agents.tools.experiments.sides import DEFAULT_SEEDS, Side, both_sides
 from fedbus.agents.tools.experiments.sweep_file import seeds_of
+from fedbus.agents.tools.starting.listener import PreparationListener
 from fedbus.agents.tools.starting.preparer import RunPreparer
-from fedbus.agents.tools.starting.request import PreparationListener
 
 MIXED_BEST = (
     "An earlier version of fedbus recorded some of the runs. It measured the best accuracy on the examples that chose "

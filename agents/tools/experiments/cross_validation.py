@@ -18,17 +18,16 @@ import numpy as np
 from fedbus.agents.core.schemas.run_config import RunConfig
 from fedbus.agents.core.schemas.run_dataset import CENTRAL
 from fedbus.agents.runtime.run_control.data_defaults import BY_USER
-from fedbus.agents.runtime.run_control.run_file import PreparedRun
+from fedbus.agents.runtime.run_control.resolving import PreparedRun
 from fedbus.agents.runtime.run_control.run_sources import RunSources
 from fedbus.agents.tools.experiments.central import central_run
-from fedbus.agents.tools.experiments.fold_results import FoldResults as FoldResults  # MOVED
 from fedbus.agents.tools.experiments.planned_run import PlannedRun, Speed, checked_run
-from fedbus.artifacts.model_input import quantity_of
+from fedbus.artifacts.label_scale import quantity_of
 from fedbus.bus.schemas.values import MAX_IMAGES_PER_USER
 from fedbus.data.dataset import HELD_OUT, MANIFEST_NAME, USERS, Dataset, load_dataset, write_dataset
 from fedbus.data.errors import PartitionError
 from fedbus.data.examples import Examples, standardise
-from fedbus.data.splits import Counts, Owner, counts_of, folds_of, total_of
+from fedbus.data.owner_groups import Counts, Owner, counts_of, folds_of, total_of
 from fedbus.data.tables.filled_gaps import encoded_gaps, with_gaps_of
 from fedbus.data.wording import some_of
 

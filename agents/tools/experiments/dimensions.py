@@ -13,8 +13,8 @@ from collections.abc import Iterator, Mapping, Sequence
 from typing import Any, NamedTuple
 
 from fedbus.agents.core.schemas.run_dataset import CENTRAL
-from fedbus.agents.core.schemas.setting_list import Settings, flat, nested
-from fedbus.agents.runtime.run_control.run_file import RunFileError, config_names
+from fedbus.agents.core.schemas.setting_tables import Settings, flat, nested
+from fedbus.agents.runtime.run_control.parsing import RunFileError, config_names
 
 _VALUE = re.compile(r"true|false|null|[-+]?[0-9.]+(e[-+]?[0-9]+)?|\[.*\]", re.IGNORECASE)
 """Labels that say nothing without the name of their setting."""

@@ -16,12 +16,13 @@ from fedbus.agents.tools.experiments.cluster_runner import ClusterRunner
 from fedbus.agents.tools.experiments.local_runner import LocalRunner
 from fedbus.agents.tools.experiments.planned_run import PlannedRun
 from fedbus.agents.tools.experiments.recordings import Claims, RunRecordings
-from fedbus.agents.tools.experiments.run_progress import ExperimentProgress as ExperimentProgress  # MOVED
-from fedbus.agents.tools.experiments.run_progress import RunAdvanced
-from fedbus.agents.tools.experiments.run_progress import RunBegan as RunBegan  # MOVED
-from fedbus.agents.tools.experiments.run_progress import RunDone as RunDone  # MOVED
-from fedbus.agents.tools.experiments.run_progress import RunElsewhere as RunElsewhere  # MOVED
-from fedbus.agents.tools.experiments.run_progress import RunProgress as RunProgress  # MOVED
+from fedbus.agents.tools.experiments.run_progress import (
+    RunAdvanced,
+    RunBegan,
+    RunDone,
+    RunElsewhere,
+    RunProgress,
+)
 from fedbus.agents.tools.experiments.runner import Runner
 from fedbus.agents.tools.simulation.cluster.connection import connect
 from fedbus.agents.tools.simulation.simulate import check_workers

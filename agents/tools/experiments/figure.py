@@ -13,7 +13,7 @@ from pathlib import Path
 from matplotlib.figure import Figure
 
 from fedbus.agents.core.schemas.criterion import CRITERIA
-from fedbus.agents.runtime.run_control.run_file import RunFileError
+from fedbus.agents.runtime.run_control.parsing import RunFileError
 from fedbus.agents.tools.experiments.figure_bars import draw_fold_bars, draw_user_bars
 from fedbus.agents.tools.experiments.figure_curves import draw_curves
 from fedbus.agents.tools.experiments.figure_layout import (

@@ -25,7 +25,7 @@ from fedbus.agents.tools.experiments.measures import FINAL, USERS
 from fedbus.agents.tools.experiments.plotted import Method, PlotError
 from fedbus.agents.tools.experiments.run_scores import RunScores, common_metric, values_of
 from fedbus.agents.tools.experiments.scores import MAX_USERS
-from fedbus.data.plots import drawable
+from fedbus.data.matplotlib_text import drawable
 from fedbus.data.wording import short
 
 _BARS = "#9ecae9"

@@ -20,7 +20,7 @@ from matplotlib.figure import Figure
 from matplotlib.lines import Line2D
 
 from fedbus.agents.tools.experiments.plotted import Method, PlotError
-from fedbus.data.plots import drawable, without_glyph_warnings
+from fedbus.data.matplotlib_text import drawable, without_glyph_warnings
 from fedbus.data.wording import first_of, short
 
 Style = dict[str, Any]

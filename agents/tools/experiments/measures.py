@@ -12,7 +12,7 @@ from typing import NamedTuple
 
 from fedbus.agents.core.schemas.criterion import CRITERIA, DEFAULT_CRITERION, Criterion
 from fedbus.agents.core.schemas.measures import Measure
-from fedbus.agents.runtime.run_control.run_file import RunFileError
+from fedbus.agents.runtime.run_control.parsing import RunFileError
 from fedbus.agents.tools.analysis.text_tables import NONE
 
 *_SCORES, _LAST_SCORE = (key for key in CRITERIA if Criterion(key).needs_classes)

@@ -19,11 +19,9 @@ from fedbus.agents.core.schemas.run_config import RunConfig
 from fedbus.agents.core.schemas.run_dataset import CENTRAL
 from fedbus.agents.core.strategies.registry import create_strategy
 from fedbus.agents.labeller.settings import LabellerSettings
-from fedbus.agents.runtime.run_control.data_defaults import check_model
-from fedbus.agents.runtime.run_control.run_file import RunFileError
+from fedbus.agents.runtime.run_control.parsing import RunFileError
+from fedbus.agents.runtime.run_control.run_data import check_model
 from fedbus.agents.runtime.run_control.run_sources import RunSources
-from fedbus.agents.tools.experiments.run_notices import findings_of as findings_of  # MOVED
-from fedbus.agents.tools.experiments.run_notices import notices_of as notices_of  # MOVED
 from fedbus.agents.tools.experiments.strategy_source import sha256_of_text, source_digests
 from fedbus.agents.tools.simulation.devices_by_name import with_files
 from fedbus.agents.tools.simulation.engine_choice import torch_device
@@ -32,7 +30,8 @@ from fedbus.agents.tools.starting.request import (
     RUN_FILE,
     RunRequest,
 )
-from fedbus.bus.process.files import cached_sha256_of, files_below, sha256_of
+from fedbus.bus.process.digests import cached_sha256_of, sha256_of
+from fedbus.bus.process.files import files_below
 from fedbus.data.dataset import MANIFEST_NAME
 
 DEVICES = "devices"

@@ -29,10 +29,6 @@ from fedbus.agents.tools.experiments.measures import (
     USERS,
     RunMeasure,
 )
-from fedbus.agents.tools.experiments.result_files import check_tables as check_tables  # MOVED
-from fedbus.agents.tools.experiments.result_files import write_files as write_files  # MOVED
-from fedbus.agents.tools.experiments.result_files import write_tables as write_tables  # MOVED
-from fedbus.agents.tools.experiments.results_text import text_table as text_table  # MOVED
 from fedbus.agents.tools.experiments.run_scores import RunScores, common_metric, comparable, spread_of, values_of
 from fedbus.agents.tools.experiments.shown import deciding_measure, for_rare_class, further_measures
 from fedbus.agents.tools.experiments.sweep_plan import SweepEntry, SweepPlan

@@ -9,9 +9,9 @@ from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING
 
 from fedbus.agents.core.rounds.protection_notices import Notice, protection_notices
-from fedbus.agents.runtime.run_control.data_checks import doubtful_findings
-from fedbus.agents.runtime.run_control.data_defaults import manifest_in
+from fedbus.agents.runtime.run_control.data_findings import doubtful_findings
 from fedbus.agents.runtime.run_control.data_notices import data_notices
+from fedbus.agents.runtime.run_control.manifest_cache import manifest_in
 from fedbus.artifacts.manifest import load_manifest
 from fedbus.data.wording import some_of
 

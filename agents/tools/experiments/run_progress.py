@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 
-from fedbus.agents.tools.analysis.report.text import duration
+from fedbus.agents.tools.analysis.report.rounds_text import duration
 from fedbus.agents.tools.experiments.measures import FINAL
 from fedbus.agents.tools.experiments.planned_run import PlannedRun
 from fedbus.agents.tools.experiments.run_scores import RunScores

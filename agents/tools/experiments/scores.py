@@ -32,7 +32,7 @@ from fedbus.agents.core.schemas.run_dataset import CENTRAL
 from fedbus.agents.core.views.best import best_round, rounds_in
 from fedbus.agents.core.views.cost import COST_EVENTS, RunCost
 from fedbus.agents.core.views.user_results import NoUserResultsError, user_results
-from fedbus.agents.tools.analysis.replay.outcome import first_start
+from fedbus.agents.tools.analysis.replay.recorded import first_start
 from fedbus.agents.tools.experiments.run_scores import Curve, RunScores, size_of
 from fedbus.agents.tools.experiments.user_scores import read_users
 from fedbus.bus.errors import FedbusError, MalformedRecordingError

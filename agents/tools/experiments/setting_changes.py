@@ -8,9 +8,9 @@ from difflib import get_close_matches
 from typing import Any, get_origin
 
 from fedbus.agents.core.schemas.fits import FITS
-from fedbus.agents.core.schemas.setting import parse_setting
+from fedbus.agents.core.schemas.name_value import parse_setting
 from fedbus.agents.core.schemas.setting_list import all_settings
-from fedbus.agents.runtime.run_control.run_file import RunFileError
+from fedbus.agents.runtime.run_control.parsing import RunFileError
 from fedbus.agents.tools.experiments.planned_run import DEVICES, Speed
 
 _QUOTED = r""""[^"]*"|'[^']*'"""

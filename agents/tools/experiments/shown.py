@@ -12,7 +12,7 @@ from collections.abc import Callable, Collection, Sequence
 from fedbus.agents.core.learning.task_types import traits_of
 from fedbus.agents.core.schemas.criterion import Criterion
 from fedbus.agents.core.views.classes import rare_classes
-from fedbus.agents.runtime.run_control.run_file import RunFileError
+from fedbus.agents.runtime.run_control.parsing import RunFileError
 from fedbus.agents.tools.experiments.measures import FINAL, USERS, RunMeasure
 from fedbus.agents.tools.experiments.planned_run import PlannedRun
 from fedbus.agents.tools.experiments.run_scores import RunScores

@@ -6,9 +6,10 @@ A side either has ``runs`` that are still to be simulated, or the scores of ``fi
 from __future__ import annotations
 
 from fedbus.agents.core.schemas.counting import number_of
-from fedbus.agents.core.schemas.setting_list import file_names, flat
-from fedbus.agents.runtime.run_control.data_defaults import manifest_in
-from fedbus.agents.runtime.run_control.run_file import RunFileError
+from fedbus.agents.core.schemas.setting_list import file_names
+from fedbus.agents.core.schemas.setting_tables import flat
+from fedbus.agents.runtime.run_control.manifest_cache import manifest_in
+from fedbus.agents.runtime.run_control.parsing import RunFileError
 from fedbus.agents.tools.experiments.dimensions import label_of
 from fedbus.agents.tools.experiments.planned_run import PlannedRun, same_evaluation
 from fedbus.agents.tools.experiments.run_scores import size_of

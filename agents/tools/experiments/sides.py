@@ -12,9 +12,10 @@ from pathlib import Path
 
 from fedbus.agents.core.schemas.fits import FITS
 from fedbus.agents.core.schemas.run_dataset import CENTRAL
-from fedbus.agents.core.schemas.setting_list import Settings, flat, nested
+from fedbus.agents.core.schemas.setting_tables import Settings, flat, nested
 from fedbus.agents.core.strategies.registry import built_in
-from fedbus.agents.runtime.run_control.run_file import RunFileError, config_names, read_toml
+from fedbus.agents.runtime.run_control.parsing import RunFileError, config_names
+from fedbus.agents.runtime.run_control.run_file import read_toml
 from fedbus.agents.tools.experiments.central import central_run
 from fedbus.agents.tools.experiments.dimensions import label_of
 from fedbus.agents.tools.experiments.planned_run import PlannedRun

@@ -13,7 +13,7 @@ from typing import Any, Literal
 
 from pydantic import Field, ValidationError
 
-from fedbus.agents.runtime.run_control.run_file import RunFileError
+from fedbus.agents.runtime.run_control.parsing import RunFileError
 from fedbus.agents.tools.experiments.measures import BASIC_MEASURES, FINAL, RunMeasure
 from fedbus.agents.tools.experiments.planned_run import PlannedRun
 from fedbus.agents.tools.experiments.recordings import RunRecordings

@@ -13,13 +13,13 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 from fedbus.agents.core.schemas.run_dataset import CENTRAL
-from fedbus.agents.core.schemas.setting_list import Settings, nested, tables_merged
-from fedbus.agents.runtime.run_control.run_file import RunFileError, config_names, read_toml
+from fedbus.agents.core.schemas.setting_tables import Settings, nested, tables_merged
+from fedbus.agents.runtime.run_control.parsing import RunFileError, config_names
+from fedbus.agents.runtime.run_control.run_file import read_toml
 from fedbus.agents.tools.experiments.dimensions import Dimension, combinations, dimensions_of, in_words, named_choices
 from fedbus.agents.tools.experiments.measures import measures_of
 from fedbus.agents.tools.experiments.planned_run import PlannedRun, plan_run, with_seed
-from fedbus.agents.tools.experiments.sweep_plan import SweepEntry, with_central
-from fedbus.agents.tools.experiments.sweep_plan import SweepPlan as SweepPlan  # MOVED
+from fedbus.agents.tools.experiments.sweep_plan import SweepEntry, SweepPlan, with_central
 from fedbus.agents.tools.starting.preparer import RunPreparer
 from fedbus.bus.errors import FedbusError
 

@@ -12,7 +12,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass, replace
 
 from fedbus.agents.core.schemas.run_dataset import CENTRAL
-from fedbus.agents.core.schemas.setting_list import Settings
+from fedbus.agents.core.schemas.setting_tables import Settings
 from fedbus.agents.tools.experiments.central import central_run
 from fedbus.agents.tools.experiments.dimensions import Dimension, in_words
 from fedbus.agents.tools.experiments.measures import RunMeasure

@@ -23,8 +23,6 @@ from fedbus.agents.runtime.start_position import find_start_position, run_bounda
 from fedbus.agents.tools.analysis.report.build import note_details
 from fedbus.agents.tools.analysis.report.content import RoundReport
 from fedbus.agents.tools.analysis.tables import round_rows
-from fedbus.agents.tools.exports.tracked_values import round_metrics as round_metrics  # MOVED
-from fedbus.agents.tools.exports.tracked_values import settings as settings  # MOVED
 from fedbus.agents.tools.exports.trackers import TrackerUnavailableError
 from fedbus.bus.client import Bus
 from fedbus.bus.errors import FedbusError, ObjectMissingError

@@ -10,7 +10,7 @@ import re
 from datetime import datetime
 
 from fedbus.agents.core.schemas.criterion import CLASS_MEASURES
-from fedbus.agents.core.schemas.setting_list import flat
+from fedbus.agents.core.schemas.setting_tables import flat
 from fedbus.agents.core.views.run import RunView
 from fedbus.agents.tools.analysis.report.class_text import MAX_CLASSES
 from fedbus.agents.tools.analysis.report.content import RoundReport

@@ -22,8 +22,8 @@ from fedbus.agents.core.schemas.run_dataset import RunDataset, UserShard
 from fedbus.agents.core.schemas.task_spec import TaskSpec
 from fedbus.agents.core.schemas.visitors import place_name
 from fedbus.agents.runtime.run_control.run_commands import begin_run, cancel_run
-from fedbus.agents.runtime.run_control.run_setup import put_artifacts
 from fedbus.agents.runtime.run_control.run_sources import StoredSources
+from fedbus.agents.runtime.run_control.stored_sources import put_artifacts
 from fedbus.agents.tools.lesson.classroom import Classroom, Phone, RoundModel, quorum_among, worst
 from fedbus.agents.tools.lesson.kept_model import kept_page
 from fedbus.agents.tools.lesson.messages import Cheating

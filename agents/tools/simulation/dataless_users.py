@@ -15,8 +15,10 @@ from fedbus.agents.core.schemas.events import (
 from fedbus.agents.core.schemas.results import Simulated
 from fedbus.agents.core.schemas.run_config import RunConfig
 from fedbus.agents.core.schemas.run_dataset import RunDataset, UserShard
-from fedbus.agents.runtime.run_control.run_setup import publish_start, put_artifacts
-from fedbus.agents.runtime.run_control.run_sources import RunSources, StoredSources, user_name
+from fedbus.agents.runtime.run_control.run_data import user_name
+from fedbus.agents.runtime.run_control.run_setup import publish_start
+from fedbus.agents.runtime.run_control.run_sources import RunSources, StoredSources
+from fedbus.agents.runtime.run_control.stored_sources import put_artifacts
 from fedbus.artifacts.manifest import TRAINABLE, load_manifest
 from fedbus.bus.interface import put_document
 from fedbus.bus.memory.bus import MemoryBus

@@ -19,14 +19,7 @@ from typing import Any
 
 from pydantic import Field, ValidationError, model_validator
 
-from fedbus.agents.tools.simulation.device_faults import DeviceFault as DeviceFault  # MOVED
-from fedbus.agents.tools.simulation.device_faults import FaultyFleet as FaultyFleet  # MOVED
-from fedbus.agents.tools.simulation.device_faults import LostUpdate as LostUpdate  # MOVED
-from fedbus.agents.tools.simulation.device_faults import Offline as Offline  # MOVED
-from fedbus.agents.tools.simulation.device_faults import SlowDevice as SlowDevice  # MOVED
-from fedbus.agents.tools.simulation.fleet import DAY_S, EARLY_S, FleetError
-from fedbus.agents.tools.simulation.fleet import Device as Device  # MOVED
-from fedbus.agents.tools.simulation.fleet import Fleet as Fleet  # MOVED
+from fedbus.agents.tools.simulation.fleet import DAY_S, EARLY_S, Device, FleetError
 from fedbus.bus.schemas.problems import describe_error
 from fedbus.bus.schemas.values import Frozen
 

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from pathlib import Path
 
-from fedbus.agents.core.schemas.setting import parse_setting
+from fedbus.agents.core.schemas.name_value import parse_setting
 from fedbus.agents.tools.simulation.devices import FLEETS, FleetSpec, SimulatedFleet, spec_with
 from fedbus.agents.tools.simulation.fleet import FleetError
 from fedbus.agents.tools.simulation.traces import Trace, TracedFleet

@@ -25,11 +25,16 @@ from fedbus.agents.core.schemas.run_dataset import RunDataset, on_server
 from fedbus.agents.core.schemas.task_spec import TaskSpec
 from fedbus.agents.evaluator.scoring import BATCH_VALUES, HeldOutScorer
 from fedbus.agents.runtime.engines import choose, open_remembering
-from fedbus.agents.tools.simulation.round_data import BEFORE_TRAINING, RoundEnd, Scores, checked_update
-from fedbus.agents.tools.simulation.round_data import RoundInputs as RoundInputs  # MOVED
-from fedbus.agents.tools.simulation.round_data import TrainedUpdate as TrainedUpdate  # MOVED
-from fedbus.agents.tools.simulation.round_data import Vector as Vector  # MOVED
-from fedbus.agents.tools.simulation.round_data import failed_update as failed_update  # MOVED
+from fedbus.agents.tools.simulation.round_data import (
+    BEFORE_TRAINING,
+    RoundEnd,
+    RoundInputs,
+    Scores,
+    TrainedUpdate,
+    Vector,
+    checked_update,
+    failed_update,
+)
 from fedbus.agents.tools.simulation.time_shares import CpuSeconds, Stopwatch
 from fedbus.artifacts.code_manifest import AnyManifest
 from fedbus.artifacts.manifest import ArtifactManifest

@@ -52,7 +52,7 @@ from fedbus.bus.memory.log import EventLog
 from fedbus.bus.memory.objects import MemoryObjects
 from fedbus.bus.schemas.envelope import Event, Stored
 from fedbus.bus.schemas.payload import Payload
-from fedbus.bus.schemas.values import Ref
+from fedbus.bus.schemas.values import MAX_SHORT_TEXT, Ref
 
 Agent = Literal["dispatcher", "gateway", "aggregator"]
 AGENTS: tuple[Agent, ...] = get_args(Agent)
@@ -304,7 +304,7 @@ class SimulatedRun(Driver):
         norm = trained.norm or 0.0
         problem = trained.problem or norm_problem(norm, self._started.config)
         if trained.metrics is None or problem:
-            self._reject(arrival, "aside-1", "refused", problem[:500])
+            self._reject(arrival, "aside-1", "refused", problem[:MAX_SHORT_TEXT])
             return
         if self._gateway:
             reason = self._gateway.why_over((task.run, task.round, task.user), 0)

@@ -55,6 +55,7 @@ from fedbus.bus.memory.log import EventLog
 from fedbus.bus.memory.objects import MemoryObjects
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.payload import Payload
+from fedbus.bus.schemas.values import MAX_SHORT_TEXT
 
 PHONES = "phones,dropout=0"
 """Devices of a run that needs virtual time, if none are given. They decide which updates count."""
@@ -259,7 +260,7 @@ def _description(config: RunConfig, options: SimulationOptions, devices: str | F
     has_own_training = options.train or config.code_digest
     lacks_reports = has_own_training and protection_of(config).has_reports
     return Simulated(
-        devices=devices[:500] if isinstance(devices, str) else type(devices).__name__,
+        devices=devices[:MAX_SHORT_TEXT] if isinstance(devices, str) else type(devices).__name__,
         has_reports=not lacks_reports,
         has_predictions=wants_predictions or bool(reason_for_predictions(config)),
     )

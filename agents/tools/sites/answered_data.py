@@ -22,7 +22,7 @@ from fedbus.agents.tools.sites.learner import SiteSetup
 from fedbus.bus.process.files import replacing
 from fedbus.data.sites.content_keys import Keys
 from fedbus.data.sites.mapping import new_names
-from fedbus.data.sites.source import open_source
+from fedbus.data.sites.reading import open_source
 from fedbus.data.sites.versions import compared_columns, differing_rows, version_keys
 from fedbus.data.tables.table import Table
 from fedbus.data.wording import count_of

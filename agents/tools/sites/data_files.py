@@ -16,7 +16,8 @@ from fedbus.agents.tools.sites.learner import SiteProblemError, SiteSetup
 from fedbus.bus.errors import FedbusError
 from fedbus.data import errors
 from fedbus.data.sites.mapping import check_values, mapped
-from fedbus.data.sites.source import SiteSource, open_source
+from fedbus.data.sites.reading import open_source
+from fedbus.data.sites.source import SiteSource
 from fedbus.data.wording import Note
 
 log = logging.getLogger(__name__)

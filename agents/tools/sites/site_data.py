@@ -15,14 +15,11 @@ from typing import NamedTuple
 from fedbus.agents.core.learning.scores import halves_of
 from fedbus.agents.core.learning.task_type import DecodedDataset
 from fedbus.agents.tools.sites.data_files import OTHER_OPTION, opened_data
-from fedbus.agents.tools.sites.data_files import check_mapping as check_mapping  # MOVED
 from fedbus.agents.tools.sites.doubts import Reading
 from fedbus.agents.tools.sites.encoder import Encoder
 from fedbus.agents.tools.sites.learner import SiteRun, SiteSetup
 from fedbus.agents.tools.sites.min_count import guarded
 from fedbus.agents.tools.sites.split_history import keep_split, read_split
-from fedbus.agents.tools.sites.summaries import merged_schema as merged_schema  # MOVED
-from fedbus.agents.tools.sites.summaries import summary_of as summary_of  # MOVED
 from fedbus.bus.process.files import write_atomically
 from fedbus.data.checks.check import check_examples
 from fedbus.data.examples import Examples

@@ -15,7 +15,7 @@ from fedbus.agents.core.schemas.draft import AnyField
 from fedbus.agents.runtime.errors import WrongUsageError
 from fedbus.agents.runtime.own_code.simulated import OwnCode
 from fedbus.agents.runtime.own_code.source import GUIDE, read_source, with_imports
-from fedbus.agents.runtime.run_control.run_file import PreparedRun
+from fedbus.agents.runtime.run_control.resolving import PreparedRun
 from fedbus.agents.tools.simulation.custom_training import check_function_settings
 from fedbus.agents.tools.starting.code_settings import code_of, has_own_model, python_of, with_code_settings
 from fedbus.agents.tools.starting.raw_sources import is_raw

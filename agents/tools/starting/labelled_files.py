@@ -12,7 +12,7 @@ from dataclasses import replace
 from pathlib import Path
 
 from fedbus.agents.runtime.run_control.data_preparation import prepare_data
-from fedbus.agents.tools.starting.request import PreparationListener
+from fedbus.agents.tools.starting.listener import PreparationListener
 from fedbus.artifacts.model_specs import ImageSpec, ModelFacts, TextClassifierSpec
 from fedbus.bus.errors import FedbusError
 from fedbus.data.dataset import Dataset

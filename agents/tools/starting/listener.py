@@ -10,7 +10,7 @@ from collections.abc import Callable, Coroutine, Iterator
 from contextlib import AbstractContextManager, contextmanager, nullcontext
 from typing import Any, TypeVar
 
-from fedbus.agents.runtime.run_control.data_preparation import PreparedData
+from fedbus.agents.runtime.run_control.prepared_data import PreparedData
 from fedbus.agents.tools.simulation.blocking import run_to_end
 from fedbus.bus.errors import FedbusError
 from fedbus.data.preparing.options import Preparation

@@ -13,9 +13,10 @@ from pathlib import Path
 from fedbus.agents.core.schemas.fits import FITS
 from fedbus.agents.core.schemas.run_config import EXAMPLE_MODEL, LabellingSpec
 from fedbus.agents.labeller.settings import LabellerSettings
-from fedbus.agents.runtime.run_control.data_preparation import PreparedData, prepare_data
+from fedbus.agents.runtime.run_control.data_preparation import prepare_data
+from fedbus.agents.runtime.run_control.prepared_data import PreparedData
 from fedbus.agents.runtime.run_control.pretrained_artifacts import DEFAULT_MODEL, build_pretrained, check_input
-from fedbus.agents.tools.starting.request import PreparationListener
+from fedbus.agents.tools.starting.listener import PreparationListener
 from fedbus.bus.process.files import temporary_folder
 from fedbus.data.class_names import labels_in, sorted_names
 from fedbus.data.dataset import JOURNAL_NAME, MANIFEST_NAME, USERS, DatasetManifest, load_dataset

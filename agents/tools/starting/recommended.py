@@ -12,7 +12,8 @@ from typing import NamedTuple, TypeVar
 from fedbus.agents.core.rounds.protected_settings import PROTECTION
 from fedbus.agents.core.schemas import fields
 from fedbus.agents.core.schemas.draft import Draft, SettingField
-from fedbus.agents.core.schemas.setting_list import all_settings, nested
+from fedbus.agents.core.schemas.setting_list import all_settings
+from fedbus.agents.core.schemas.setting_tables import nested
 from fedbus.agents.core.strategies.fedavg import Anchored
 from fedbus.agents.core.strategies.whitened import Whitened
 from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS, is_sample

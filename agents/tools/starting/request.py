@@ -11,11 +11,10 @@ from pathlib import Path
 
 from fedbus.agents.core.schemas import fields
 from fedbus.agents.core.schemas.draft import AnyField, Draft, SettingField
-from fedbus.agents.core.schemas.setting_list import Settings
+from fedbus.agents.core.schemas.setting_tables import Settings
 from fedbus.agents.runtime.run_control.parsing import parse_draft
 from fedbus.agents.runtime.run_control.run_file import read_toml
 from fedbus.agents.runtime.run_control.site_lookup import SiteDirectory, with_invited
-from fedbus.agents.tools.starting.listener import PreparationListener as PreparationListener  # MOVED
 from fedbus.bus.client import Bus
 
 

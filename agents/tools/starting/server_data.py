@@ -31,15 +31,15 @@ from fedbus.agents.runtime.run_control.data_defaults import (
     DEFAULT_EXAMPLES,
     DEFAULT_USERS,
     UserExamples,
-    ensure_artifacts,
-    manifest_in,
     partition_for,
     users_in,
     without_held_out,
 )
-from fedbus.agents.runtime.run_control.data_notices import unused_in
+from fedbus.agents.runtime.run_control.default_model import ensure_artifacts
+from fedbus.agents.runtime.run_control.manifest_cache import manifest_in
 from fedbus.agents.runtime.run_control.resolving import resolve
 from fedbus.agents.runtime.run_control.run_sources import RunSources
+from fedbus.agents.runtime.run_control.unused_examples import unused_in
 from fedbus.agents.tools.starting.raw_sources import check_labels, is_raw, label_held_out, prepare_raw
 from fedbus.agents.tools.starting.request import RunRequest
 from fedbus.agents.tools.starting.workspace import Workspace

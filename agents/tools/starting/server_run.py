@@ -12,7 +12,7 @@ from fedbus.agents.core.schemas import fields
 from fedbus.agents.core.schemas.draft import Draft
 from fedbus.agents.runtime.errors import WrongUsageError
 from fedbus.agents.runtime.run_control.counts import convert_counts, quorum_count
-from fedbus.agents.runtime.run_control.data_defaults import manifest_in
+from fedbus.agents.runtime.run_control.manifest_cache import manifest_in
 from fedbus.agents.runtime.run_control.resolving import PreparedRun, resolve, resolve_and_check, sources_in
 from fedbus.agents.runtime.run_control.run_sources import RunSources
 from fedbus.agents.tools.starting.code_run import read_code, with_code

@@ -18,7 +18,7 @@ from fedbus.agents.runtime.errors import WrongUsageError
 from fedbus.agents.runtime.machine import cache_folder
 from fedbus.agents.runtime.run_control.data_checks import DataMismatchError, check_form
 from fedbus.agents.runtime.run_control.pretrained_artifacts import build_pretrained, check_input
-from fedbus.agents.tools.starting.request import PreparationListener
+from fedbus.agents.tools.starting.listener import PreparationListener
 from fedbus.artifacts.manifest import MANIFEST_NAME, load_manifest
 from fedbus.artifacts.model_input import form_of
 from fedbus.artifacts.suggested_build import build_command, build_suggested, describe_suggested

@@ -13,7 +13,7 @@ from typing import Any
 from fedbus.agents.core.rounds.settings import SettingsConflictError
 from fedbus.agents.core.schemas import fields
 from fedbus.agents.core.schemas.run_config import RunConfig
-from fedbus.agents.core.schemas.setting_list import SourcesSpec
+from fedbus.agents.core.schemas.sources_spec import SourcesSpec
 from fedbus.agents.runtime.bundled_files import artifacts_folder
 from fedbus.agents.runtime.errors import WrongUsageError
 from fedbus.agents.runtime.own_code.model import write_initial

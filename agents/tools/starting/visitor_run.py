@@ -23,9 +23,10 @@ from fedbus.agents.runtime.run_control.resolving import PreparedRun, resolve_and
 from fedbus.agents.runtime.run_control.run_sources import SiteSources
 from fedbus.agents.tools.starting.given_classes import given_classes
 from fedbus.agents.tools.starting.labelled_files import read_labelled
+from fedbus.agents.tools.starting.listener import PreparationListener
 from fedbus.agents.tools.starting.raw_sources import is_raw
 from fedbus.agents.tools.starting.recommended import recommended_settings
-from fedbus.agents.tools.starting.request import PreparationListener, RunRequest
+from fedbus.agents.tools.starting.request import RunRequest
 from fedbus.agents.tools.starting.run_kind import RunKind
 from fedbus.agents.tools.starting.site_model import artifacts_for, dataset_fields
 from fedbus.artifacts.manifest import load_manifest

@@ -17,7 +17,8 @@ from fedbus.agents.runtime.connection import InstanceInfo
 from fedbus.agents.runtime.environment_checks import check_environment
 from fedbus.agents.runtime.location import read_edge
 from fedbus.agents.runtime.settings import SiteSettings, variable
-from fedbus.agents.tools.system.local_system import System, gateway_environment, keep_broker
+from fedbus.agents.tools.system.brokers import keep_broker
+from fedbus.agents.tools.system.local_system import System, gateway_environment
 from fedbus.agents.tools.system.processes import supervisor
 from fedbus.bus.broker.leaf import hub_urls
 from fedbus.bus.broker.permissions import new_passwords

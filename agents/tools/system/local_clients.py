@@ -13,7 +13,8 @@ from fedbus.agents.runtime.connection import InstanceInfo
 from fedbus.agents.runtime.machine import cache_folder
 from fedbus.agents.tools.system.chromium import MOST_TABS, browser_clients
 from fedbus.agents.tools.system.client_mix import ClientMix
-from fedbus.agents.tools.system.processes import OWN, Command
+from fedbus.agents.tools.system.launching import OWN
+from fedbus.agents.tools.system.processes import Command
 
 
 def client_commands(

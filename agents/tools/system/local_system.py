@@ -25,12 +25,11 @@ from fedbus.agents.runtime.connection import GATEWAY_FILE, HELPERS, InstanceInfo
 from fedbus.agents.runtime.environment_checks import check_environment
 from fedbus.agents.runtime.settings import MetricsSettings
 from fedbus.agents.tools.system import AGENTS
-from fedbus.agents.tools.system.brokers import keep_broker as keep_broker  # MOVED
 from fedbus.agents.tools.system.brokers import running_brokers
 from fedbus.agents.tools.system.client_mix import ClientMix
-from fedbus.agents.tools.system.local_clients import cache_environment as cache_environment  # MOVED
-from fedbus.agents.tools.system.local_clients import client_commands as client_commands  # MOVED
-from fedbus.agents.tools.system.processes import OWN, Command, Supervisor, launcher, supervisor
+from fedbus.agents.tools.system.launching import OWN, launcher
+from fedbus.agents.tools.system.local_clients import client_commands
+from fedbus.agents.tools.system.processes import Command, Supervisor, supervisor
 from fedbus.agents.tools.system.settings import TRACE_EXTRA, TRACE_SENDER, TraceSettings
 from fedbus.bus.broker.leaf import hub_url
 from fedbus.bus.broker.permissions import new_passwords

@@ -18,10 +18,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from textwrap import shorten
 
-from fedbus.agents.tools.system.launching import OWN as OWN  # MOVED
-from fedbus.agents.tools.system.launching import Child
-from fedbus.agents.tools.system.launching import Launcher as Launcher  # MOVED
-from fedbus.agents.tools.system.launching import launcher as launcher  # MOVED
+from fedbus.agents.tools.system.launching import Child, Launcher
 from fedbus.agents.tools.system.settings import SystemSettings
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.process.disks import is_full, until_room

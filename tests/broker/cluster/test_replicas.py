@@ -18,7 +18,7 @@ from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.subjects import EVENT_STREAM, event_subject, events_of
 from fedbus.bus.schemas.tokens import new_token
 from fedbus.bus.workers.consumer import EventDelivery, PullConsumer
-from fedbus.bus.workers.worker import RetryConsumer
+from fedbus.bus.workers.retry_requests import RetryConsumer
 from tests.chaos.torn import Torn, leader_of
 from tests.conftest import wait_for
 

@@ -19,7 +19,7 @@ from fedbus.agents.gateway.service import TlsFilesError, running_gateway
 from fedbus.agents.gateway.settings import GatewaySettings
 from fedbus.agents.runtime.address import Address, AuthorityUnusableError, GatewayUnreachableError
 from fedbus.agents.runtime.connection import InstanceInfo
-from fedbus.agents.tools.cli.clients import ask_for_clients
+from fedbus.agents.tools.cli.client_list import ask_for_clients
 from fedbus.bus.broker.tokens import TokenStore
 from fedbus.bus.client import Bus
 from fedbus.bus.process.tasks import background

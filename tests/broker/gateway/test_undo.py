@@ -33,8 +33,8 @@ from fedbus.agents.runtime.address import Address
 from fedbus.agents.runtime.engines import choose, open_remembering
 from fedbus.agents.runtime.run_control.accountability import audit_entries
 from fedbus.agents.runtime.run_control.from_run import successor_of
+from fedbus.agents.runtime.run_control.parsing import RunFileError
 from fedbus.agents.runtime.run_control.run_commands import RoundRefusedError, cancel_run
-from fedbus.agents.runtime.run_control.run_file import RunFileError
 from fedbus.agents.runtime.run_control.run_lookup import find_models
 from fedbus.agents.runtime.run_control.undo import go_back, take_out
 from fedbus.agents.tools.analysis.what_if import OtherAggregation, WhatIf

@@ -24,7 +24,7 @@ from fedbus.agents.runtime.address import Address
 from fedbus.agents.runtime.run_control.run_lookup import ModelUnknownError, find_models
 from fedbus.agents.runtime.run_control.undo import go_back
 from fedbus.agents.tools.analysis.replay import replay_run
-from fedbus.agents.tools.analysis.replay.outcome import recorded_start
+from fedbus.agents.tools.analysis.replay.recorded import recorded_start
 from fedbus.agents.tools.analysis.summary_recording import record_run
 from fedbus.agents.tools.analysis.what_if import OtherAggregation, WhatIf, aggregate_again
 from fedbus.agents.tools.cli.main import app

@@ -21,8 +21,9 @@ from fedbus.agents.labeller.label_file import write_label_file
 from fedbus.agents.labeller.service import serve
 from fedbus.agents.runtime import process
 from fedbus.agents.runtime.bundled_files import DEFAULT_HELD_OUT_DATA, DEFAULT_USERS_DATA
+from fedbus.agents.runtime.run_control.data_checks import DataMismatchError
 from fedbus.agents.runtime.run_control.edge_setup import make_edge
-from fedbus.agents.runtime.run_control.run_setup import DataMismatchError, start_run
+from fedbus.agents.runtime.run_control.run_setup import start_run
 from fedbus.agents.runtime.run_control.run_sources import RunObjects, RunSources
 from fedbus.bus.client import Bus
 from fedbus.bus.process.tasks import background

@@ -12,9 +12,10 @@ import fedbus
 from fedbus.agents.core.schemas.draft import Draft
 from fedbus.agents.core.schemas.events import ModelEvaluated
 from fedbus.agents.core.schemas.fields import BEST_BY
-from fedbus.agents.tools.analysis.model_export import ExportFormat, fetched_model, write_model
+from fedbus.agents.tools.analysis.model_export import write_model
+from fedbus.agents.tools.analysis.run_model import ExportFormat, fetched_model
 from fedbus.agents.tools.sites.learner import SiteSetup
-from fedbus.agents.tools.sites.site_data import merged_schema, summary_of
+from fedbus.agents.tools.sites.summaries import merged_schema, summary_of
 from fedbus.agents.tools.starting.site_model import with_criterion
 from fedbus.artifacts.engines.sessions import InferenceSession
 from fedbus.artifacts.graph_names import INPUTS

@@ -8,8 +8,9 @@ from pathlib import Path
 import pytest
 
 from fedbus.data.errors import TableError
+from fedbus.data.preparing.conversion import examples_of
 from fedbus.data.preparing.options import SourceOptions
-from fedbus.data.preparing.sources import examples_of, read_sources
+from fedbus.data.preparing.sources import read_sources
 from fedbus.data.tokens import BYTES
 
 

@@ -13,8 +13,9 @@ import pytest
 from fedbus.data.errors import PreparationError, SourceMissingError, TableError
 from fedbus.data.fashion_mnist import CLASSES
 from fedbus.data.images.writing import ImageSource
+from fedbus.data.preparing.conversion import examples_of
 from fedbus.data.preparing.options import SourceOptions
-from fedbus.data.preparing.sources import examples_of, read_source, read_sources
+from fedbus.data.preparing.sources import read_source, read_sources
 from fedbus.data.preparing.text_examples import LabelledTexts
 from fedbus.data.samples import fashion_vectors, python_text
 from tests.unit.data.packages import hide_package

@@ -5,7 +5,7 @@ import pytest
 
 import fedbus
 from fedbus.agents.runtime.run_control.data_defaults import users_in
-from fedbus.agents.runtime.run_control.run_file import PreparedRun
+from fedbus.agents.runtime.run_control.resolving import PreparedRun
 from fedbus.agents.runtime.run_control.run_sources import RunSources
 from fedbus.agents.tools.experiments.cross_validation import _standardised_anew, plan_folds
 from fedbus.data.dataset import ImageEntry, load_dataset

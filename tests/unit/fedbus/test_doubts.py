@@ -17,7 +17,7 @@ from fedbus.agents.core.schemas.run_config import LabellingSpec
 from fedbus.agents.core.views.doubts import advice_on_rounds, model_doubts
 from fedbus.agents.core.views.run import RunView
 from fedbus.agents.runtime.bundled_files import DEFAULT_USERS_DATA
-from fedbus.agents.runtime.run_control.data_checks import doubtful_findings
+from fedbus.agents.runtime.run_control.data_findings import doubtful_findings
 from fedbus.agents.tools.analysis.model_export import check_model_outputs
 from fedbus.agents.tools.cli.main import app
 from fedbus.data.dataset import load_dataset, write_dataset

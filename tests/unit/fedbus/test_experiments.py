@@ -10,8 +10,8 @@ import pytest
 
 import fedbus
 from fedbus.agents.core.strategies.fedavg import FedAvg
-from fedbus.agents.tools.experiments.execution import ExperimentProgress
 from fedbus.agents.tools.experiments.planned_run import PlannedRun
+from fedbus.agents.tools.experiments.run_progress import ExperimentProgress
 from tests.small_data import few_held_out
 from tests.unit.agents.tools.experiments.made_up import scores
 

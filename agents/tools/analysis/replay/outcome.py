@@ -7,8 +7,6 @@ from dataclasses import dataclass, field
 from typing import Literal, get_args
 
 from fedbus.agents.core.rounds.aggregation import MakeModel
-from fedbus.agents.tools.analysis.replay.recorded import first_start as first_start  # MOVED
-from fedbus.agents.tools.analysis.replay.recorded import recorded_start as recorded_start  # MOVED
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.payload import Payload
 

@@ -30,8 +30,7 @@ from fedbus.agents.core.schemas.events import (
     UpdateSubmitted,
 )
 from fedbus.agents.runtime.driver import without_waiting
-from fedbus.agents.tools.analysis.replay.dry_run import DryRun as DryRun  # MOVED
-from fedbus.agents.tools.analysis.replay.dry_run import RecordedStore
+from fedbus.agents.tools.analysis.replay.dry_run import DryRun, RecordedStore
 from fedbus.agents.tools.analysis.replay.outcome import EventOrReason, Replay
 from fedbus.agents.tools.analysis.replay.recorded import Objects
 from fedbus.bus.schemas.envelope import Stored

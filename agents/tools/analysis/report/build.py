@@ -23,8 +23,7 @@ from fedbus.agents.core.views.privacy import privacy_of
 from fedbus.agents.core.views.real_user import RealUserView
 from fedbus.agents.core.views.round import RoundView, TaskView, seconds_between
 from fedbus.agents.core.views.run import RunView
-from fedbus.agents.core.views.user_results import UserResults
-from fedbus.agents.core.views.user_statistics import summary_of
+from fedbus.agents.core.views.user_statistics import UserResults, summary_of
 from fedbus.agents.tools.analysis.report.content import (
     BestModel,
     ClassReport,
@@ -34,11 +33,11 @@ from fedbus.agents.tools.analysis.report.content import (
     FinalModel,
     LabelsReport,
     RealUserReport,
+    RoundReport,
     RunReport,
     TimeReport,
     VisitorsReport,
 )
-from fedbus.agents.tools.analysis.report.content import RoundReport as RoundReport  # MOVED
 from fedbus.bus.errors import FedbusError, ObjectMissingError
 from fedbus.bus.interface import EventBus
 

@@ -17,7 +17,6 @@ from fedbus.agents.core.views.contents import RunContents
 from fedbus.agents.core.views.metric import BEST_MARK, epsilon_text
 from fedbus.agents.tools.analysis.report.content import RealUserReport, RoundReport, RunReport
 from fedbus.agents.tools.analysis.report.visitor_text import MAX_ROUNDS, visitor_rounds
-from fedbus.agents.tools.analysis.report.visitor_text import visitor_lines as visitor_lines  # MOVED
 from fedbus.agents.tools.analysis.text_tables import NONE, TextTable
 from fedbus.data.wording import first_of
 

@@ -17,12 +17,9 @@ from fedbus.agents.core.views.metric import (
     metric_of,
 )
 from fedbus.agents.core.views.privacy import BLANK_METRICS
-from fedbus.agents.tools.analysis.report.class_text import UNEVEN_RATIO as UNEVEN_RATIO  # MOVED
 from fedbus.agents.tools.analysis.report.content import RunReport
 from fedbus.agents.tools.analysis.report.real_text import MAX_MEASURES
-from fedbus.agents.tools.analysis.report.rounds_text import duration as duration  # MOVED
-from fedbus.agents.tools.analysis.report.rounds_text import model_headings as model_headings  # MOVED
-from fedbus.agents.tools.analysis.report.rounds_text import model_rows as model_rows  # MOVED
+from fedbus.agents.tools.analysis.report.rounds_text import duration
 from fedbus.agents.tools.analysis.report.visitor_text import download_clause, visitor_lines
 
 

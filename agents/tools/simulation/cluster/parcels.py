@@ -20,7 +20,8 @@ from fedbus.agents.tools.simulation.learner import RunData
 from fedbus.agents.tools.simulation.pickling import copy_of
 from fedbus.artifacts.manifest import MANIFEST_NAME, ArtifactManifest, load_manifest
 from fedbus.bus.errors import FedbusError
-from fedbus.bus.process.files import cached_sha256_of, files_below
+from fedbus.bus.process.digests import cached_sha256_of
+from fedbus.bus.process.files import files_below
 
 MAX_BYTES = 16 * 10**9
 """Largest dataset or model."""

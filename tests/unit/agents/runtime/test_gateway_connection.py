@@ -15,7 +15,7 @@ from fedbus.agents.core.client_protocol.grants import AccessRefusedError
 from fedbus.agents.core.client_protocol.messages import Ping
 from fedbus.agents.core.schemas.events import RunFinished, UpdateRejected, UserJoined
 from fedbus.agents.gateway.access import refusal
-from fedbus.agents.gateway.helpers import HelperMessageError, error_response
+from fedbus.agents.gateway.party_responses import HelperMessageError, error_response
 from fedbus.agents.runtime.address import GatewayUnreachableError
 from fedbus.agents.runtime.gateway_connection import RequestRefusedError
 from fedbus.agents.tools.sites.connection import SiteGateway, SiteSocket

@@ -6,8 +6,9 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 from fedbus.data.examples import Examples
+from fedbus.data.preparing.conversion import examples_of
 from fedbus.data.preparing.options import SourceOptions
-from fedbus.data.preparing.sources import examples_of, read_sources
+from fedbus.data.preparing.sources import read_sources
 
 
 class Prepared(NamedTuple):

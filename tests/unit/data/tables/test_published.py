@@ -17,7 +17,8 @@ from fedbus.data.formats import table_files as text_tables
 from fedbus.data.formats.table_files import read_table
 from fedbus.data.preparing.options import SourceOptions
 from fedbus.data.preparing.sources import read_source
-from fedbus.data.tables.table import MAX_SPARSE_COLUMNS, Table
+from fedbus.data.tables.size_limits import MAX_SPARSE_COLUMNS
+from fedbus.data.tables.table import Table
 from tests.unit.data.tables.prepared import prepared
 
 CENSUS = (

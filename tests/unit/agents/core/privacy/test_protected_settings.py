@@ -7,7 +7,7 @@ from fedbus.agents.core.rounds.protected_settings import ProtectionConflictError
 from fedbus.agents.core.rounds.settings import check_settings
 from fedbus.agents.core.schemas.protection import ProtectionSpec
 from fedbus.agents.core.schemas.run_config import RunConfig
-from fedbus.agents.core.schemas.setting_list import nested, tables_merged
+from fedbus.agents.core.schemas.setting_tables import nested, tables_merged
 from fedbus.agents.core.strategies.registry import built_in
 from tests.builders import config
 

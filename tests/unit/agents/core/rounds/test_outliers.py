@@ -14,7 +14,7 @@ from fedbus.agents.core.schemas.attacks import AttackSpec
 from fedbus.agents.core.schemas.events import MAX_OUTLIERS, RoundClosed, UpdateRejected
 from fedbus.agents.core.strategies.strategy import Vector
 from fedbus.agents.tools.analysis.report import results_in_words
-from fedbus.agents.tools.analysis.report.text import model_rows
+from fedbus.agents.tools.analysis.report.rounds_text import model_rows
 from fedbus.agents.tools.simulation.custom_training import UserTask
 from fedbus.bus.schemas.envelope import MAX_EVENT_BYTES, new_event
 from tests.builders import config

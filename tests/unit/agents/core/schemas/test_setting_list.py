@@ -15,10 +15,13 @@ from pydantic import BaseModel
 from typer.testing import CliRunner
 
 from fedbus.agents.core.schemas import setting_list
+from fedbus.agents.core.schemas.name_value import parse_setting
 from fedbus.agents.core.schemas.run_config import RunConfig
-from fedbus.agents.core.schemas.setting import parse_setting, setting
-from fedbus.agents.core.schemas.setting_list import all_settings, flat, nested
-from fedbus.agents.runtime.run_control.run_file import RunFileError, config_names, resolve_settings
+from fedbus.agents.core.schemas.setting import setting
+from fedbus.agents.core.schemas.setting_list import all_settings
+from fedbus.agents.core.schemas.setting_tables import flat, nested
+from fedbus.agents.runtime.run_control.parsing import RunFileError, config_names
+from fedbus.agents.runtime.run_control.run_file import resolve_settings
 from fedbus.agents.tools.cli.main import app
 from fedbus.agents.tools.cli.options import given_settings, with_settings
 from fedbus.agents.tools.cli.run_options import prepare_in_terminal, request_of

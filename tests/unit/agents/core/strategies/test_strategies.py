@@ -27,7 +27,7 @@ from fedbus.agents.core.strategies.median import median_of_sorted
 from fedbus.agents.core.strategies.registry import built_in, create_strategy
 from fedbus.agents.core.strategies.strategy import LocalWork, Step
 from fedbus.agents.runtime.driver import without_waiting
-from fedbus.agents.tools.analysis.replay.rounds import DryRun
+from fedbus.agents.tools.analysis.replay.dry_run import DryRun
 from fedbus.bus.errors import ObjectCorruptError
 from fedbus.bus.memory.objects import MemoryObjects
 from tests.builders import (

@@ -11,7 +11,7 @@ from fedbus.agents.core.learning.encodings import encoded_size
 from fedbus.agents.core.rounds.server_update import in_memory, server_update
 from fedbus.agents.core.rounds.settings import SettingsConflictError, check_methods
 from fedbus.agents.core.schemas.draft import Draft
-from fedbus.agents.core.schemas.setting_list import nested, tables_merged
+from fedbus.agents.core.schemas.setting_tables import nested, tables_merged
 from fedbus.agents.core.strategies import stored_updates
 from fedbus.agents.core.strategies.fedavg import FedAvg
 from fedbus.agents.core.strategies.whitened import Whitened

@@ -11,7 +11,8 @@ import pytest
 from fedbus.agents.core.schemas.run_config import LabellingSpec
 from fedbus.agents.runtime.run_control.data_checks import DataMismatchError, check_schema
 from fedbus.agents.runtime.run_control.edge_setup import make_edge
-from fedbus.agents.runtime.run_control.run_sources import RunSources, read_sources
+from fedbus.agents.runtime.run_control.run_data import read_sources
+from fedbus.agents.runtime.run_control.run_sources import RunSources
 from fedbus.data.dataset import ImageEntry, load_dataset
 from fedbus.data.examples import Examples, write_examples
 from fedbus.data.tables.schema import (

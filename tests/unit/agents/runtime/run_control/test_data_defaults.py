@@ -10,7 +10,8 @@ import numpy as np
 import pytest
 
 from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS, DEFAULT_USERS_DATA
-from fedbus.agents.runtime.run_control.data_defaults import UserExamples, ensure_artifacts, fits, partition_for
+from fedbus.agents.runtime.run_control.data_defaults import UserExamples, partition_for
+from fedbus.agents.runtime.run_control.default_model import ensure_artifacts, fits
 from fedbus.artifacts.errors import ExportError
 from fedbus.artifacts.manifest import load_manifest
 from fedbus.data.dataset import Dataset, DatasetManifest, ImageEntry, load_dataset, write_dataset

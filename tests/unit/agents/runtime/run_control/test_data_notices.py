@@ -19,9 +19,9 @@ from fedbus.agents.runtime.driver import without_waiting
 from fedbus.agents.runtime.location import EDGE_FILE, SEEN_BY_EDGES
 from fedbus.agents.runtime.run_control.edge_setup import make_edge
 from fedbus.agents.runtime.run_control.from_run import successor_of
-from fedbus.agents.runtime.run_control.run_file import objects_of, resolve_settings
+from fedbus.agents.runtime.run_control.run_file import resolve_settings
 from fedbus.agents.runtime.run_control.run_setup import start_run
-from fedbus.agents.runtime.run_control.run_sources import RunSources
+from fedbus.agents.runtime.run_control.run_sources import RunSources, objects_of
 from fedbus.agents.runtime.run_control.start_notices import start_notices
 from fedbus.agents.tools.cli.main import app
 from fedbus.agents.tools.dashboard.settings_form import read_form

@@ -25,7 +25,9 @@ from fedbus.agents.core.schemas.draft import Draft
 from fedbus.agents.core.schemas.run_config import RunConfig
 from fedbus.agents.core.schemas.run_dataset import RunDataset, UserShard
 from fedbus.agents.runtime.run_control.inheritance import merge_settings
-from fedbus.agents.runtime.run_control.run_file import PreparedRun, RunFileError, resolve_settings
+from fedbus.agents.runtime.run_control.parsing import RunFileError
+from fedbus.agents.runtime.run_control.resolving import PreparedRun
+from fedbus.agents.runtime.run_control.run_file import resolve_settings
 from fedbus.agents.runtime.run_control.run_setup import start_run
 from fedbus.agents.runtime.run_control.run_sources import RunObjects, RunSources
 from fedbus.agents.runtime.run_control.run_toml import settings_toml

@@ -20,7 +20,7 @@ from fedbus.agents.tools.analysis.summary_recording import record_run
 from fedbus.agents.tools.analysis.verify import verify_recording
 from fedbus.agents.tools.cli.main import app
 from fedbus.agents.tools.simulation.custom_training import UserTask
-from fedbus.agents.tools.simulation.learner import Vector
+from fedbus.agents.tools.simulation.round_data import Vector
 from fedbus.agents.tools.simulation.simulate import SimulatedBus, SimulationOptions, simulate
 from fedbus.bus.recording.files import RecordingContent, bus_of, load_recording
 from fedbus.bus.schemas.envelope import Stored

@@ -15,12 +15,14 @@ import pytest
 from onnx import TensorProto, helper, numpy_helper
 
 from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS
-from fedbus.agents.runtime.run_control.data_preparation import PreparedData, prepare_data
+from fedbus.agents.runtime.run_control.data_preparation import prepare_data
+from fedbus.agents.runtime.run_control.prepared_data import PreparedData
 
 # The program then imports onnxruntime without torch, which takes much less time.
 from fedbus.artifacts.engines.sessions import ort  # noqa: F401
 from fedbus.artifacts.exported.inference import MODEL_SPEC_KEY
-from fedbus.artifacts.exported.usage import ROWS, usage_section
+from fedbus.artifacts.exported.table_program import ROWS
+from fedbus.artifacts.exported.usage import usage_section
 from fedbus.artifacts.exported.whole_graph import add_standardisation
 from fedbus.artifacts.graph_names import INPUTS, LOGITS
 from fedbus.artifacts.manifest import load_manifest

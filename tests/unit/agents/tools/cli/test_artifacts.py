@@ -12,14 +12,15 @@ from typer.testing import CliRunner
 
 from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS
 from fedbus.agents.runtime.run_control.data_checks import check_fit
-from fedbus.agents.runtime.run_control.run_sources import RunSources, read_sources
+from fedbus.agents.runtime.run_control.run_data import read_sources
+from fedbus.agents.runtime.run_control.run_sources import RunSources
 from fedbus.agents.tools.cli import main
 from fedbus.agents.tools.cli.main import app
 from fedbus.artifacts.errors import ArtifactIntegrityError, ExportError, ManifestError
 from fedbus.artifacts.manifest import load_manifest
 from fedbus.artifacts.model_input import read_model_input
 from fedbus.artifacts.sources.image_classifier import load_base
-from fedbus.artifacts.sources.text_models import is_language_model
+from fedbus.artifacts.sources.language_models import is_language_model
 from fedbus.data.dataset import UNLABELLED, load_dataset
 from fedbus.data.errors import ClassNamesError
 from tests.builders import config

@@ -7,7 +7,7 @@ import io
 from rich.console import Console
 
 from fedbus.agents.tools.cli.experiment_display import ExperimentDisplay
-from fedbus.agents.tools.experiments.execution import ExperimentProgress, RunBegan, RunDone
+from fedbus.agents.tools.experiments.run_progress import ExperimentProgress, RunBegan, RunDone
 from tests.unit.agents.tools.experiments.made_up import results, scores
 
 

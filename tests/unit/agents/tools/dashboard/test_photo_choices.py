@@ -9,7 +9,7 @@ import pytest
 from fedbus.agents.core.schemas.run_config import EXAMPLE_MODEL
 from fedbus.agents.runtime.run_control.data_summary import SMALL_MODEL
 from fedbus.agents.runtime.run_control.pretrained_artifacts import DEFAULT_MODEL
-from fedbus.agents.tools.dashboard.data_worker import LABELLER_OPTION, MODEL_OPTION, TRUTH, choose
+from fedbus.agents.tools.dashboard.photo_choices import LABELLER_OPTION, MODEL_OPTION, TRUTH, choose
 from fedbus.artifacts.options import FEW_PHOTOS_MODEL
 from fedbus.data.errors import QuestionError
 

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from fedbus.agents.core.schemas.setting_list import nested
-from fedbus.agents.runtime.run_control.run_file import RunFileError
+from fedbus.agents.core.schemas.setting_tables import nested
+from fedbus.agents.runtime.run_control.parsing import RunFileError
 from fedbus.agents.tools.experiments.dimensions import combinations, dimensions_of, in_words, named_choices
 from fedbus.agents.tools.experiments.sweep_file import merged
 

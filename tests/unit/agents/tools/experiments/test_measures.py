@@ -11,7 +11,7 @@ import pytest
 import fedbus
 from fedbus.agents.core.schemas.criterion import Criterion
 from fedbus.agents.core.schemas.measures import ACCURACY, named_measure
-from fedbus.agents.runtime.run_control.run_file import RunFileError
+from fedbus.agents.runtime.run_control.parsing import RunFileError
 from fedbus.agents.tools.analysis.result_table import as_frame
 from fedbus.agents.tools.experiments.comparison import MethodComparison
 from fedbus.agents.tools.experiments.measures import RunMeasure

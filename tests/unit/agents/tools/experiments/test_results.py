@@ -14,7 +14,7 @@ from fedbus.agents.core.schemas.events import ModelEvaluated
 from fedbus.agents.tools.analysis.result_table import ResultTable, as_csv, as_frame, as_pandas, as_polars
 from fedbus.agents.tools.analysis.text_tables import as_latex, as_markdown
 from fedbus.agents.tools.cli.console import console
-from fedbus.agents.tools.cli.experiment_display import print_table
+from fedbus.agents.tools.cli.wide_table import print_table
 from fedbus.agents.tools.experiments.cross_validation import Fold
 from fedbus.agents.tools.experiments.fold_results import FoldResults
 from fedbus.agents.tools.experiments.measures import LATE, USERS

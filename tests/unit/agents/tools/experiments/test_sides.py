@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from fedbus.agents.core.schemas.run_config import StragglerSpec
-from fedbus.agents.runtime.run_control.run_file import RunFileError
+from fedbus.agents.runtime.run_control.parsing import RunFileError
 from fedbus.agents.tools.experiments.comparison import MIXED_BEST, MethodComparison
 from fedbus.agents.tools.experiments.measures import BEST, FINAL, USERS, RunMeasure, measures_of
 from fedbus.agents.tools.experiments.run_scores import RunScores

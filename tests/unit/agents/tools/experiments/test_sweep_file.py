@@ -16,12 +16,12 @@ import fedbus
 from fedbus.agents.core.strategies import adaptive
 from fedbus.agents.core.strategies.adaptive import FedAdam
 from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS, DEFAULT_HELD_OUT_DATA, DEFAULT_USERS_DATA
-from fedbus.agents.runtime.run_control.run_file import RunFileError
+from fedbus.agents.runtime.run_control.parsing import RunFileError
 from fedbus.agents.tools.experiments import planned_run, strategy_source
 from fedbus.agents.tools.experiments.sweep_file import MAX_RUNS, read_sweep_file, sweep_of
 from fedbus.agents.tools.experiments.sweep_plan import SweepPlan
+from fedbus.agents.tools.starting.listener import PreparationListener
 from fedbus.agents.tools.starting.preparer import RunPreparer
-from fedbus.agents.tools.starting.request import PreparationListener
 from tests.run_options import run_in_file
 
 BASE: dict[str, Any] = {"users": 4, "images_per_user": 5, "rounds": 2}

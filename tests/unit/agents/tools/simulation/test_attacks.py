@@ -14,8 +14,8 @@ from fedbus.agents.core.schemas.events import ImagesLabelled, TaskAssigned
 from fedbus.agents.core.schemas.run_config import RunConfig
 from fedbus.agents.core.schemas.run_dataset import RunDataset
 from fedbus.agents.core.views.run import RunView
-from fedbus.agents.runtime.run_control.run_file import objects_of
 from fedbus.agents.runtime.run_control.run_setup import start_run
+from fedbus.agents.runtime.run_control.run_sources import objects_of
 from fedbus.agents.tools.analysis.replay import replay_run
 from fedbus.agents.tools.analysis.tables import table_of
 from fedbus.agents.tools.simulation.blocking import run_to_end

@@ -16,7 +16,8 @@ from fedbus.agents.core.schemas.run_dataset import RunDataset
 from fedbus.agents.runtime.run_control.forking import fork_of, put_fork_sources
 from fedbus.agents.runtime.run_control.from_run import successor_of
 from fedbus.agents.runtime.run_control.inheritance import merge_settings
-from fedbus.agents.runtime.run_control.run_file import RunFileError, resolve_settings
+from fedbus.agents.runtime.run_control.parsing import RunFileError
+from fedbus.agents.runtime.run_control.run_file import resolve_settings
 from fedbus.agents.runtime.run_control.run_setup import start_run
 from fedbus.agents.runtime.run_control.run_toml import as_toml
 from fedbus.agents.tools.analysis.replay import replay_run

@@ -17,8 +17,7 @@ import pytest
 from safetensors.numpy import save_file
 
 from fedbus.agents.runtime.own_code import child
-from fedbus.agents.runtime.own_code.model import code_digest
-from fedbus.agents.runtime.own_code.source import OwnCodeError, read_source
+from fedbus.agents.runtime.own_code.source import OwnCodeError, code_digest, read_source
 from fedbus.agents.tools.sites.learner import SiteProblemError, SiteSetup
 from fedbus.agents.tools.sites.opening import first_summary, open_learner
 from tests.own_code import opened, python_with, run_of, task

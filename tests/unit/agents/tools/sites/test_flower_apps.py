@@ -12,7 +12,7 @@ import pytest
 
 import fedbus
 from benchmarks.peers.environments import PEERS
-from fedbus.agents.runtime.own_code.model import code_digest
+from fedbus.agents.runtime.own_code.source import code_digest
 from fedbus.agents.tools.cli.site_join import read_node_config
 from fedbus.agents.tools.sites.export import STATE_FILE
 from fedbus.agents.tools.sites.learner import SiteProblemError, SiteSetup

@@ -15,8 +15,8 @@ from fedbus.agents.core.privacy.row_budget import SUMMARY_SHARE, best_guess, cos
 from fedbus.agents.tools.sites.learner import SiteProblemError
 from fedbus.agents.tools.sites.opening import first_summary
 from fedbus.data.sites.noisy_summary import Noise, noisy_summary
+from fedbus.data.sites.reading import open_source
 from fedbus.data.sites.single_cells import cells_of, values_of
-from fedbus.data.sites.source import open_source
 from fedbus.data.tables.notation import Notation
 from fedbus.data.tables.schema import CategoryColumn, ClassLabel, DateColumn, NumberColumn, YesNoColumn
 from tests.fits import cohort

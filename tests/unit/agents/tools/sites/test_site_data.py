@@ -26,7 +26,7 @@ from fedbus.agents.tools.sites.graph_learner import GraphLearner
 from fedbus.agents.tools.sites.learner import LocalTask, SiteProblemError, SiteRun, SiteSetup
 from fedbus.agents.tools.sites.site_data import read_examples
 from fedbus.agents.tools.sites.summaries import merged_schema, summary_of
-from fedbus.agents.tools.starting.request import PreparationListener
+from fedbus.agents.tools.starting.listener import PreparationListener
 from fedbus.agents.tools.starting.site_model import artifacts_for, dataset_fields
 from fedbus.artifacts.code_manifest import CodeManifest
 from fedbus.artifacts.manifest import load_manifest

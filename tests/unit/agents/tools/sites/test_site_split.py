@@ -22,7 +22,7 @@ from fedbus.agents.tools.sites.learner import SiteRun, SiteSetup
 from fedbus.agents.tools.sites.site_data import read_site_examples
 from fedbus.agents.tools.sites.split_history import choose_split
 from fedbus.data.preparing.options import Preparation
-from fedbus.data.sites.source import open_source
+from fedbus.data.sites.reading import open_source
 from fedbus.data.sites.split_rule import Split
 from tests.builders import ANY_REF
 from tests.unit.agents.tools.sites.test_site_data import SCHEMA, agree, code_run, own_folder, patients, photos, site

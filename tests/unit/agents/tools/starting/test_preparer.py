@@ -10,8 +10,9 @@ from PIL import Image
 
 import fedbus
 from fedbus.agents.runtime.bundled_files import DEFAULT_USERS_DATA
+from fedbus.agents.tools.starting.listener import PreparationListener
 from fedbus.agents.tools.starting.preparer import RunPreparer
-from fedbus.agents.tools.starting.request import RUN_FILE, PreparationListener, RunRequest
+from fedbus.agents.tools.starting.request import RUN_FILE, RunRequest
 from tests.broker.gateway.test_data import heart, photos
 
 

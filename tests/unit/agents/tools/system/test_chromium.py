@@ -25,7 +25,7 @@ from fedbus.agents.tools.system.chromium import (
     start_problem,
 )
 from fedbus.agents.tools.system.client_mix import ClientMix
-from fedbus.agents.tools.system.local_system import cache_environment
+from fedbus.agents.tools.system.local_clients import cache_environment
 from tests.conftest import wait_for
 
 SNAP = "echo 'This command needs the chromium snap.'; echo 'Install it with: snap install chromium'"

@@ -9,7 +9,8 @@ from pathlib import Path
 
 import pytest
 
-from fedbus.agents.tools.system.processes import OWN, Command, launcher, supervisor
+from fedbus.agents.tools.system.launching import OWN, launcher
+from fedbus.agents.tools.system.processes import Command, supervisor
 from tests.conftest import wait_for
 from tests.unit.agents.tools.system.test_processes import is_alive
 

@@ -8,12 +8,13 @@ from pathlib import Path
 import pytest
 from typer.testing import CliRunner
 
-from fedbus.agents.core.views.user_results import NoUserResultsError, UserResults
+from fedbus.agents.core.views.user_results import NoUserResultsError
+from fedbus.agents.core.views.user_statistics import UserResults
 from fedbus.agents.tools.analysis.summary_recording import record_run
 from fedbus.agents.tools.analysis.users import measure_users, results_from_events
 from fedbus.agents.tools.cli.main import app
 from fedbus.agents.tools.simulation.custom_training import UserTask
-from fedbus.agents.tools.simulation.learner import Vector
+from fedbus.agents.tools.simulation.round_data import Vector
 from fedbus.agents.tools.simulation.simulate import SimulatedBus, SimulationOptions, simulate
 from fedbus.bus.errors import ObjectMissingError
 from tests.builders import config

@@ -1,0 +1,83 @@
+"""Choose the size and channels for a dataset of images when no model prescribes them, from a sample of the files."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from contextlib import suppress
+from typing import Literal
+
+from fedbus.data.errors import ImageFileError
+from fedbus.data.image_format import ImageFormat, as_size
+from fedbus.data.images.decoding import open_upright, read_shape
+from fedbus.data.images.writing import ImageSource
+
+PHOTO_SIZE = 64
+"""Maximum pixels per side of photos. A user's twenty examples then have 250 KB, and a step takes milliseconds on a
+phone."""
+_MIN_PHOTO_SIZE = 8
+"""Minimum pixels per side. Smaller images are enlarged."""
+LONG_SIDE = 256
+"""Maximum pixels of the longer side of oblong images. Spectrograms often have 64 to 256 positions in time."""
+_MAX_PHOTO_RATIO = 1.8
+"""Images are not photos if the longer side is this many times the shorter one. Photos have up to 16:9."""
+_MEASURED_IMAGES = 50
+"""Number of images whose size is measured."""
+
+
+def photo_format(sources: Sequence[ImageSource]) -> ImageFormat:
+    """Return a square format that suits most of the images, and with which a small model trains quickly."""
+    shapes = list(_shapes(sources))
+    sides = sorted(side for side, _ in shapes) or [PHOTO_SIZE]
+    median_side = sides[len(sides) // 2]
+    return ImageFormat(size=max(_MIN_PHOTO_SIZE, min(PHOTO_SIZE, median_side)), channels=_channels(shapes))
+
+
+def oblong_format(sources: Sequence[ImageSource]) -> ImageFormat | None:
+    """Return the format of images that all have one oblong shape, such as spectrograms, or `None` for photos.
+
+    The two axes of such images often have different meanings, and a square would blur the longer one. So they keep
+    their size, or only their proportions if they are larger than `LONG_SIDE`.
+    """
+    channels = _channels(list(_shapes(sources)))
+    common = None
+    for source in _sample(sources):
+        with suppress(ImageFileError):
+            _, (width, height) = open_upright(source.open())
+            # The first photo ends the search, because decoding large photos takes long.
+            if common not in (None, (height, width)) or _is_photo(height, width, channels):
+                return None
+            common = height, width
+    if common is None:
+        return None
+    scale = min(1, LONG_SIDE / max(common))
+    height, width = (max(1, round(side * scale)) for side in common)
+    return ImageFormat(size=as_size(height, width), channels=channels)
+
+
+def is_larger(image: ImageFormat, than: ImageFormat) -> bool:
+    """Return whether images of one format have colours or pixels that those of the other format lack."""
+    return image.channels > than.channels or image.bytes // image.channels > than.bytes // than.channels
+
+
+def _is_photo(height: int, width: int, channels: int) -> bool:
+    """Return whether an image has the shape of a photo. Small grey images are photos only if they are square."""
+    long = max(height, width)
+    short = min(height, width)
+    if channels == 1 and long <= LONG_SIDE:
+        return long == short
+    return long < _MAX_PHOTO_RATIO * short
+
+
+def _sample(sources: Sequence[ImageSource]) -> Sequence[ImageSource]:
+    return sources[:: max(1, len(sources) // _MEASURED_IMAGES)]
+
+
+def _shapes(sources: Sequence[ImageSource]) -> Iterator[tuple[int, int]]:
+    """Yield the shorter side and the channels of some images."""
+    for source in _sample(sources):
+        with suppress(ImageFileError):
+            yield read_shape(source.open())
+
+
+def _channels(shapes: Sequence[tuple[int, int]]) -> Literal[1, 3]:
+    return 1 if {channels for _, channels in shapes} == {1} else 3
