@@ -67,7 +67,10 @@ def read_delimited(source: str, text: str) -> Table:
     if columns is None:
         # Some rows have surplus cells. These are harmless if they are empty.
         widest = _check_widths(source, text, dialect, width)
-        columns = _parse(body, dialect, widest) or []
+        columns = _parse(body, dialect, widest)
+    if columns is None:
+        # pandas and the csv module divide the rows differently if a quote is stray.
+        raise TableError(f"{source} has quotes that make its rows unclear", hint='delete each stray quote (")')
     return tidy_table(source, columns[:width], layout, commas=dialect.separator == ",")
 
 

@@ -22,7 +22,9 @@ from fedbus.data.wording import first_of
 
 def progress_line(view: RunView, now: datetime) -> str:
     """Return a line such as "round 2: 38 of 100 updates, 8.7 s a user, about 9 min to go; run: about 30 min"."""
-    round_ = view.newest_round
+    # A round can be requested while the one before it is open, and has no tasks until it is planned.
+    planned = [number for number, round_ in view.rounds.items() if round_.planned_at is not None]
+    round_ = view.rounds[max(planned)] if planned else None
     left = time_left(view, now)
     # The speed of one site says nothing about that of another.
     if round_ is None or left.round is None or view.has.named_users:
