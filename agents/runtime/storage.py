@@ -10,6 +10,7 @@ from fedbus.bus.client import Bus
 from fedbus.bus.process.disks import is_full
 
 _folders: list[Path] = []
+"""The folders in which this process currently needs space, such as the gateway's spool for uploads."""
 
 
 @contextlib.contextmanager
@@ -27,6 +28,7 @@ def storage_problem(bus: Bus) -> str:
     for folder in _folders:
         if is_full(folder):
             return f"the disk of {folder} is full"
+    # The broker's disk cannot be inspected from here. Writes that hang on a working connection are the sign of it.
     if bus.connection.is_up and bus.connection.stalled_writes.exist():
         return "the broker stores nothing, probably because its disk is full"
     return ""

@@ -1,7 +1,9 @@
-"""Warn before a run of what it changes, leaves out or shares of the requester's own files.
+"""Warn the person who starts a run if the run will change, leave out or share some of their data.
 
-Examples are unused rows, label noise, and files that own code may open by their names. The bundled sample needs
-no such lines. ``start_notices.py`` collects these notices with the others.
+Examples are unused rows, label noise, and extra files that their own training code opens. The sample that is bundled
+with fedbus needs no such warnings. ``start_notices.py`` collects these notices with the others.
+
+An *edge*, or edge site, is another location that keeps the examples of some of the run's users.
 """
 
 from __future__ import annotations
@@ -46,12 +48,14 @@ def data_notices(config: RunConfig, sources: RunSources) -> list[Notice]:
 
 
 def _about_simulated_code(config: RunConfig, source: Source) -> list[str]:
+    """Return the warnings about own code that a simulation runs."""
     lines = code_notices(config, source)
     if files := _further_files(source):
         lines.append(
             f"{source.name} names {listed(files, _SHOWN_FILES)}. Workers of a cluster do not get such files, and a "
             "sweep reuses its runs after they change. Pass settings as params, or choose a new --out."
         )
+    # The kind is OWN_CODE only if the code brings its own model. A function `evaluate` suggests that this was meant.
     if config.kind != OWN_CODE and "evaluate" in source.functions:
         lines.append(f"{source.name} has no function initial, so it trains a model of fedbus.")
     return lines
@@ -69,10 +73,13 @@ def _further_files(source: Source) -> list[str]:
 
 
 def _file_notices(config: RunConfig, sources: RunSources) -> list[Notice]:
-    """Return the notices of a run with these files. Return none if the files are unusable, which the start reports."""
+    """Return the notices of a run with these files.
+
+    Return none if the files are unusable, because starting the run then reports the error.
+    """
     with suppress(FedbusError, OSError):
         edges = [read_edge(path) for path in sources.edges]
-        users = config.users - sum(len(edge.users) for edge in edges)
+        local_users = config.users - sum(len(edge.users) for edge in edges)
         lines = [
             f"Site {edge.site} uses {edge.examples:,} of its {edge.examples + edge.unused:,} examples; to use more, "
             "run fedbus site prepare there with other --users and --examples."
@@ -80,14 +87,14 @@ def _file_notices(config: RunConfig, sources: RunSources) -> list[Notice]:
             if edge.unused
         ]
         if not is_sample(sources.users):
-            chosen = UserExamples(users, config.images_per_user, sources.partition)
+            chosen = UserExamples(local_users, config.images_per_user, sources.partition)
             lines += [_skipped_in(sources), unused_in(sources.users, chosen, config.seed)]
         elif not edges:
             return []
-        elif users > 0:
+        elif local_users > 0:
             lines.append(
-                f"The bundled sample adds {count_of(users, 'user')} to those of the sites; --users 0 "
-                f"(users = {config.users - users} in files and programs) trains only at the sites."
+                f"The bundled sample adds {count_of(local_users, 'user')} to those of the sites; --users 0 "
+                f"(users = {config.users - local_users} in files and programs) trains only at the sites."
             )
         if sources.evaluated_on.resolve() == DEFAULT_HELD_OUT_DATA.resolve():
             lines.append("The models are evaluated on the bundled sample; `sources.held_out` names your own.")
@@ -116,8 +123,10 @@ def _skipped_in(sources: RunSources) -> str:
 
 
 def _label_and_edge_notices(config: RunConfig, has_edges: bool) -> list[Notice]:
+    """Return the warnings that edges can read other users' labels and updates, and that labels get noise."""
     notices: list[Notice] = [DataNotice(SEEN_BY_EDGES, is_warning=True)] if has_edges else []
     rate = config.labelling.error_rate
+    # The provider "truth" takes the labels from the dataset, and falsifies this share of them on purpose.
     if config.labelling.provider == "truth" and rate:
         text = f"The run replaces {100 * rate:.3g}% of the labels by wrong ones; `labelling.error_rate=0`"
         notices.append(DataNotice(f"{text} keeps them.", is_warning=True))

@@ -29,11 +29,13 @@ def make_edge(edge: str, dataset: Dataset, owned: Sequence[Sequence[int]], folde
     labels. It keeps the files with examples, because runs may still need them.
 
     Args:
-        owned: the indices of each user's examples.
+        edge: the edge's name, with which the names of its users begin.
+        owned: for each user, the indices of that user's examples in ``dataset``.
 
     Raises:
         OutputTakenError: the folder has a ``site.json`` or ``truth.json`` that fedbus did not write.
     """
+    # Each pattern matches the beginning of the JSON that is written below. Any other file must not be overwritten.
     check_output(folder / EDGE_FILE, r'\{\s*"site":')
     check_output(folder / TRUTH_FILE, r'\{"[^"]*": \[[-\d]')
     folder.mkdir(parents=True, exist_ok=True, mode=0o700)
@@ -57,6 +59,7 @@ def make_edge(edge: str, dataset: Dataset, owned: Sequence[Sequence[int]], folde
         scaling=dataset.manifest.scaling,
         table=dataset.manifest.table,
         examples=used,
+        # The hub warns of unused examples, which would be pointless for the sample that is bundled with fedbus.
         unused=0 if is_sample(dataset.directory) else len(dataset) - used,
     )
     write_atomically(folder / EDGE_FILE, edge_users.model_dump_json(indent=1).encode())
@@ -64,6 +67,7 @@ def make_edge(edge: str, dataset: Dataset, owned: Sequence[Sequence[int]], folde
 
 
 def _write(edge: str, shard: bytes, folder: Path) -> Ref:
+    """Write one user's encoded examples (a shard) under their digest, and return a reference that names the edge."""
     ref = edge_ref(edge, hashlib.sha256(shard).hexdigest(), len(shard))
     write_atomically(folder / ref.name, shard)
     return ref

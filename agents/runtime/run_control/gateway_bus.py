@@ -54,6 +54,7 @@ class _Requests(GatewayConnection):
     """The HTTP requests of a researcher."""
 
     async def document(self, path: str, kind: type[M]) -> M:
+        """Fetch a JSON document, and parse it as the model ``kind``."""
         try:
             return kind.model_validate_json(await self.get(path, {}))
         except ValidationError:
@@ -66,13 +67,13 @@ class _Requests(GatewayConnection):
             return await response.aread(), response.headers.get("content-type", DEFAULT_TYPE)
 
     async def send(self, path: str, media_type: str, *parts: bytes) -> bool:
-        """Send the parts as one body. Return whether that has created something."""
+        """Post the parts as one body. Return whether the gateway reports a new event (status 201)."""
         headers = {"Content-Type": media_type, "Content-Length": str(sum(map(len, parts)))}
         async with self._request("POST", path, {}, content=_blocks(parts), headers=headers, timeout=UPLOAD_S) as answer:
             return answer.status_code == HTTPStatus.CREATED
 
     async def order(self, path: str, fields: Mapping[str, Any]) -> bool:
-        """Send a request as JSON. Return whether that has created something."""
+        """Post a request as JSON. Return whether the gateway reports a new event (status 201)."""
         return await self.send(path, JSON_TYPE, json.dumps(fields).encode())
 
 
@@ -129,6 +130,7 @@ class GatewayObjects(MemoryObjects):
 
 @contextlib.asynccontextmanager
 async def _unless_missing() -> AsyncIterator[None]:
+    """Leave the block without an error if the gateway responds with status 404."""
     try:
         yield
     except RequestRefusedError as error:
@@ -165,7 +167,7 @@ class GatewayBus:
         return list((await self._requests.document("/research/sites", InvitedSites)).sites)
 
     async def publish(self, data: Payload, *, cause: Event | None = None) -> Published:
-        """Ask the gateway to start a run or a round, or to cancel a run. It writes the event itself."""
+        """Ask the gateway to start a run or a round, or to cancel a run. Return the event that the gateway writes."""
         match data:
             case RunStarted():
                 created = await self._start(data)
@@ -225,11 +227,12 @@ class GatewayBus:
     def follow(
         self, filter: str | Sequence[str], *, after: int = 0, live: bool = True
     ) -> contextlib.aclosing[AsyncGenerator[Stored | CaughtUp, None]]:
-        """Iterate over the events that match ``filter``. With ``live``, it has to name one run."""
+        """Iterate over the events that match ``filter``. With ``live``, the filter has to name exactly one run."""
         filters = [filter] if isinstance(filter, str) else list(filter)
         return contextlib.aclosing(self._followed(filters, after, live))
 
     async def _followed(self, filters: list[str], after: int, live: bool) -> AsyncGenerator[Stored | CaughtUp, None]:
+        """Yield the stored events, then ``CaughtUp``, and with ``live`` the new ones. Reconnect if the feed breaks."""
         for stored in await self._stored(filters):
             if stored.sequence > after:
                 after = stored.sequence
@@ -263,6 +266,7 @@ class GatewayBus:
         return [stored for stored in events if pattern.fullmatch(event_subject(stored.event.data))]
 
     async def _catch_up(self, run: str) -> None:
+        """Add a run's new events to the cache. The feed yields None after the last stored event."""
         events = self._events[run]
         feed = self._requests.events(run, since=max(events, default=0))
         async with _unless_missing(), contextlib.aclosing(feed):
@@ -271,10 +275,10 @@ class GatewayBus:
 
 
 def _runs_in(filters: list[str]) -> set[str]:
-    """Return the runs that filters of events name. ``*`` stands for all."""
+    """Return the runs that these subject filters name in their second token. ``*`` stands for all runs."""
     return {subject.split(".")[1].replace(">", "*") for subject in filters}
 
 
 def _dated(stored: Stored) -> Stored:
-    """Give an event the time of its publisher, because the feed lacks that of the broker."""
+    """Date an event by its publisher's clock, because the gateway's feed omits the time when the broker stored it."""
     return replace(stored, time=stored.event.time or stored.time)

@@ -2,6 +2,9 @@
 
 A site can *withdraw*: it asks that its data be used no longer. The operator then has to know every model that was
 trained on them, even in a later run without that site, and even if the run in between has been deleted.
+
+A site is an institution that trains on its own data. Events name it in their field ``user``. A model *contains* a site
+if an update of that site went into it. Round 0 stands for a run's base model.
 """
 
 from __future__ import annotations
@@ -23,8 +26,8 @@ class RunHistory:
         parent, parent_round: the run and round that made its base model, if any did.
         newest: the round of its newest model.
         first_rounds: for each site, the first round that has its update.
-        inherited: the sites that its base model has from deleted runs, with the name of such a run.
-        withdrawn: the sites that were withdrawn since its start, whether or not it has them.
+        inherited: the sites that the base model contains through deleted runs, each with the name of such a run.
+        withdrawn: the sites that were withdrawn since the run's start, whether or not they took part in this run.
     """
 
     started: RunStarted
@@ -45,7 +48,10 @@ class RunHistory:
         return steps
 
     def sites_in(self, number: int) -> set[str]:
-        """Return the sites that the model of a round contains. In doubt a site counts, as with a late update."""
+        """Return the sites that the model of a round contains.
+
+        To be safe, a site counts from its first submitted update, even if that update came too late to be used.
+        """
         sites: set[str] = set()
         for run, last in self.ancestry(number):
             sites.update(run.inherited)
@@ -68,6 +74,7 @@ class Lineage:
             self._fold(data)
 
     def _fold(self, data: Payload) -> None:
+        """Apply the next event to the histories."""
         run = self.runs.get(data.run)
         match data:
             case RunStarted():
@@ -75,6 +82,7 @@ class Lineage:
                 self.runs[data.run] = RunHistory(data, parent, number)
             case ModelPublished() if run:
                 run.newest = data.round
+                # A round can leave the model unchanged, and is then not the origin of that model.
                 if data.model != data.parent:
                     self._makers.setdefault(data.model.sha256, (run, data.round))
             case UpdateSubmitted() if run:
@@ -83,9 +91,11 @@ class Lineage:
                 # A site can be invited again. Only the runs up to now have the data that it has withdrawn.
                 for earlier in self.runs.values():
                     earlier.withdrawn.add(data.user)
+                # A withdrawal erases the site's updates, so this event preserves the round of the first one.
                 if run and data.first_round:
                     run.first_rounds[data.user] = data.first_round
             case RunDeleted():
+                # The deleted run's history is gone. Its heirs, the runs that continued it, take over its sites.
                 for heir in self.runs.keys() & data.continued_by:
                     self.runs[heir].inherited |= dict.fromkeys(data.sites, data.run)
                     self.runs[heir].withdrawn.update(data.withdrawn)

@@ -1,7 +1,7 @@
 """Describe the output folder of a data preparation.
 
-It is a single dataset, or it has two: ``users`` to train on, and ``held_out`` for evaluation. A later preparation into
-the same folder can change from one layout to the other.
+The folder is either a single dataset, or contains two: ``users`` to train on, and ``held_out`` for evaluation. A later
+preparation into the same folder can change from one layout to the other.
 """
 
 from __future__ import annotations
@@ -20,8 +20,8 @@ from fedbus.data.tables.table import Table
 class PreparedData:
     """Datasets that were written: that of the users, followed by the held-out one if there is one.
 
-    `notes` are plain sentences about what was guessed, merged, skipped or left out. `suitable` is the format with
-    `Preparation.for_new_model`, if the images lost colours or pixels without it.
+    `notes` are plain sentences about what was guessed, merged, skipped or left out. `suitable` is set if images lost
+    colours or pixels to fit the default model. It is the larger format that `Preparation.for_new_model` would keep.
     """
 
     folders: tuple[Path, ...]
@@ -41,7 +41,10 @@ def dataset_folders(out: Path, *, both: bool) -> tuple[Path, ...]:
 
 
 def remove_other_layout(out: Path, *, both: bool) -> tuple[str, ...]:
-    """Remove the datasets of an earlier call with `held_out` if this one had none, or the reverse. Return notes."""
+    """Remove the datasets that an earlier preparation has left in the other layout, and return a note on each.
+
+    `both` says whether the present preparation has written two datasets.
+    """
     notes = []
     for folder in dataset_folders(out, both=not both):
         if remove_dataset(folder):

@@ -2,6 +2,8 @@
 
 Commands, the dashboard and Python programs share these functions. Each checks the request against the stored events,
 so that the operator gets an error at once, and then publishes the one event to which the agents react.
+
+Sites are institutions that train on their own data, and visitors are people who train in a web page.
 """
 
 from __future__ import annotations
@@ -110,6 +112,7 @@ async def begin_run(
         # Another operator started a run of this name after the check.
         await check_free(bus, run)
         raise
+    # The provider "truth" takes the labels from the dataset, so it depends on no setting of the labeller.
     if awaits_labeller and config.labelling.provider != "truth":
         await _check_refusal(bus, run)
     if first_round:
@@ -118,7 +121,10 @@ async def begin_run(
 
 
 def _names_people(config: RunConfig, simulated: Simulated | None) -> bool:
-    """Return whether a run's events say who acts. Simulations have to repeat exactly, and other runs can be public."""
+    """Return whether a run's events name the person who starts or cancels it. Only live runs at sites do.
+
+    A simulation must give the same events for any person, and the events of other runs can be public.
+    """
     return bool(config.sites) and simulated is None
 
 
@@ -133,9 +139,10 @@ async def begin_round(bus: EventBus, request: RoundStarted) -> bool:
         ConflictingEventError: the round was requested before with another quorum, deadline or fraction.
     """
     await check_round(bus, request.run, request.round)
-    # Going back to an earlier model is a request for the next round, so a run with visitors must keep that free.
-    is_early = request.round > 1 and request.base_model is None
-    if (is_early or request.fraction) and (await find_run(bus, request.run)).config.visitors:
+    # A round can be requested only once. With visitors, the operator needs that request to go back to an earlier model,
+    # so a plain request must not use it up. Such a run also has no list of users from which to select a fraction.
+    is_plain_later_round = request.round > 1 and request.base_model is None
+    if (is_plain_later_round or request.fraction) and (await find_run(bus, request.run)).config.visitors:
         raise RoundRefusedError(
             f"the rounds of {request.run} have all their places, and follow each other automatically",
             hint=f"to go back to an earlier model: fedbus round start {request.run} --from ROUND",

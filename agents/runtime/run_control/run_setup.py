@@ -2,6 +2,9 @@
 
 That event has all that the agents need: the config, and references to data and a model in the object store. Live runs
 and simulations both begin here. ``begin_run`` adds the checks for an operator's request, such as a free name.
+
+Two kinds of run solve their model from sums that clients send, instead of training it. A *fit* (``config.fit``) is a
+linear or additive model of a table. A run with *class sums* solves a linear head from the features of a frozen encoder.
 """
 
 from __future__ import annotations
@@ -39,7 +42,7 @@ from fedbus.data.user_dataset import decode_examples
 
 
 class Starter(NamedTuple):
-    """Who starts a run, as ``RunStarted`` names them."""
+    """The person who starts a run (``by``). If that is a researcher, ``owner`` names whose tokens may open the run."""
 
     by: str = ""
     owner: str | None = None
@@ -66,6 +69,7 @@ async def start_run(
             another run of this name exists.
     """
     check_settings(config)
+    # A run has a code digest if the requester's own Python code trains it.
     if config.code_digest and not (config.sites or simulated):
         raise SettingsConflictError("own code is only for runs at sites and simulations", hint="add `sites`")
     if config.fit and not (config.sites or simulated):
@@ -92,7 +96,8 @@ async def publish_start(
     try:
         batch_norms = batch_norms_of(ArtifactManifest.model_validate_json(await bus.objects.get(sources.artifacts)))
     except ValidationError:
-        # Own code has no graph. Clients return the tasks of any other such run with the reason.
+        # A model of own code has another kind of manifest, without a graph. A damaged manifest can pass here too,
+        # because clients will refuse the run's tasks and report the reason.
         batch_norms = ()
     started = RunStarted(
         run=run,
@@ -109,9 +114,11 @@ async def publish_start(
         batch_norms=batch_norms,
         findings=sources.findings,
         fit=await _first_sums(bus, config, sources) if config.fit else None,
+        # This supplies the field `dataset` in every run, and the hostile users if the run simulates an attack.
         **await prepare_attack(bus, config, sources.dataset),
     )
     if config.has_class_sums:
+        # Replace the base model by the head that follows from the class names and the operator's trusted examples.
         started = await with_first_head(bus.objects, started)
     await bus.publish(started)
     return started
@@ -129,7 +136,11 @@ async def _check_measurable(bus: EventBus, config: RunConfig, dataset_ref: Ref) 
 
 
 async def _first_sums(bus: EventBus, config: RunConfig, sources: StoredSources) -> FitProgress:
-    """Return what the first round of a fit needs. Raise SettingsConflictError unless the fit is at its beginning."""
+    """Return how many sums each update has in the first round of a fit.
+
+    Raises:
+        SettingsConflictError: the base model is not the untrained one of the fit's artifacts.
+    """
     # Imported here, because other runs need no solver.
     from fedbus.agents.core.fits.model import read_model
     from fedbus.agents.core.fits.noisy.fit import noisy_fit_of
@@ -137,6 +148,7 @@ async def _first_sums(bus: EventBus, config: RunConfig, sources: StoredSources) 
     with suppress(ValidationError):
         manifest = FitManifest.model_validate_json(await bus.objects.get(sources.artifacts))
         if sources.base_model.sha256 == manifest.files[TRAINABLE].sha256:
+            # A fit with differential privacy uses another algorithm, which asks for other sums.
             if noisy := noisy_fit_of(config):
                 study = read_model(await bus.objects.get(sources.base_model)).study
                 return FitProgress(sums=noisy.start(study).sums)

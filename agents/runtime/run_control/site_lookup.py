@@ -26,14 +26,17 @@ LISTEN_S = 4 * SITES_EVERY_S
 
 @runtime_checkable
 class SiteDirectory(Protocol):
-    """Knows the sites without the broker, as the gateway does for a researcher."""
+    """A source of the sites' states that needs no broker, such as a researcher's connection to the gateway."""
 
     async def site_states(self) -> list[SiteState]:
         """Return all invited sites, sorted by name."""
 
 
 async def _invitations(bus: Bus | SiteDirectory) -> dict[str, SiteState]:
-    """Return the invited sites by name, without waiting for the gateways. So a connected one may count as away."""
+    """Return the invited sites by name, without waiting for the gateways' reports.
+
+    So a connected site may have the state "away". The state "revoked" also covers an expired invitation.
+    """
     if isinstance(bus, SiteDirectory):
         return {state.site: state for state in await bus.site_states()}
     records = await bus.tokens.all()
@@ -55,7 +58,7 @@ async def site_states(bus: Bus | SiteDirectory) -> list[SiteState]:
             while away := _away_sites(states):
                 report = await anext(reports)
                 for state in report.sites:
-                    if state.site in away and _is_known(state):
+                    if state.site in away and _is_informative(state):
                         states[state.site] = state
     return list(states.values())
 
@@ -64,13 +67,13 @@ def _away_sites(states: Mapping[str, SiteState]) -> set[str]:
     return {site for site, state in states.items() if state.state == "away"}
 
 
-def _is_known(state: SiteState) -> bool:
-    """Return whether a gateway knows more about a site than its invitation."""
+def _is_informative(state: SiteState) -> bool:
+    """Return whether a gateway's report contains more than the bare state "away", which is assumed anyway."""
     return state != SiteState(site=state.site, state="away")
 
 
 async def with_invited(bus: Bus | SiteDirectory, draft: Draft) -> Draft:
-    """Return a run's settings with sorted names as ``sites``, and their number as ``users``. Other runs pass.
+    """Resolve the ``sites`` in a run's draft settings to sorted names. Return a draft without sites unchanged.
 
     Raises:
         WrongUsageError: a site has no valid invitation.

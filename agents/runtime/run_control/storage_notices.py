@@ -19,9 +19,10 @@ NOTABLE_BYTES = 10**9
 
 
 def stored_bytes(config: RunConfig, parameters: int) -> int:
-    """Return the bytes of all updates, helpers' sums, users' states and models of a run with a last round.
+    """Return the bytes of all updates and models of a run. The run must have a fixed number of rounds.
 
-    Events and the vectors that some strategies keep come on top.
+    This includes the state that some methods store with each update, and the sum of masks that each helper of secure
+    aggregation sends in a round. Events and the vectors that some strategies keep come on top.
     """
     # Parameters are float32.
     model = 4 * parameters
@@ -33,6 +34,7 @@ def stored_bytes(config: RunConfig, parameters: int) -> int:
 
 def storage_notices(config: RunConfig, parameters: int, objects: Objects | None) -> list[Notice]:
     """Return a line with the run's storage if that is large, and a warning if the broker's disk has less room."""
+    # An endless run has no total size, and only an ObjectStore is a direct connection to a broker's storage.
     if config.is_endless or not isinstance(objects, ObjectStore):
         return []
     needed = stored_bytes(config, parameters)
@@ -48,7 +50,10 @@ def storage_notices(config: RunConfig, parameters: int, objects: Objects | None)
 
 
 def _room_of_local_broker(objects: ObjectStore) -> int | None:
-    """Return the bytes that the broker can still store. Only that of the current folder has a known disk."""
+    """Return the bytes that the broker can still store.
+
+    Return None unless the broker was started in the current folder, because the disk of any other one is unknown.
+    """
     local = read_connection()
     if local is None or local.nats_url != objects.bucket.connection.settings.url:
         return None

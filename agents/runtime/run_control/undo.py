@@ -1,9 +1,11 @@
 """Undo what a run has learned from visitors: go back to a model, or take answers out of its class sums.
 
-An *answer* is an example that a visitor has labelled. With the strategy of class sums, the model is solved from sums
-over all answers, so the *part* of a recent round or visitor can be subtracted again.
+A *visitor* trains in a web page, and an *answer* is an example that a visitor has labelled. With the strategy of *class
+sums*, the model is solved from sums over the features of all answers. The run keeps the sums of recent rounds and
+visitors apart, so such a *part* can be subtracted again.
 
-Both are requests for the next round, which end the open one. So they wait for no visitor, and a replay repeats them.
+Both ways to undo are published as the request for the next round, and that request ends the open round. So they take
+effect without waiting for a visitor, and a replay of the run's events repeats them.
 """
 
 from __future__ import annotations
@@ -39,7 +41,9 @@ PLAN_WAIT_S = 2.0
 
 
 async def go_back(bus: EventBus, run: str, choice: RoundChoice, *, by: str = "") -> tuple[int, int]:
-    """Start the next round of a run with visitors from one of its models. Return that model's round and the new one.
+    """Start the next round of a run with visitors from an earlier model.
+
+    Return the number of the round that made this model, and the number of the new round.
 
     Args:
         by: the person for the audit trail. Default: the local user.
@@ -79,6 +83,7 @@ async def take_out(
         )
     if not 1 <= len(rounds) + len(visitors) <= MAX_REMOVED:
         raise RoundRefusedError(f"a request takes out 1 to {MAX_REMOVED} parts", hint="name so many rounds or visitors")
+    # A run has helpers if it uses secure aggregation, which reveals only the total of each round.
     if visitors and protection_of(started.config).helpers:
         raise RoundRefusedError(f"the masks of {run} hide each visitor's part", hint="take out the whole round")
     parts = await _read_parts(bus, started)
@@ -99,7 +104,9 @@ class _Parts:
         self._run = started.run
         choice = ModelChoice(started)
         self.choice = choice
+        """The run's models, and which of them was made from which."""
         self._rounds_of = defaultdict[str, set[int]](set)
+        """For each visitor, the rounds to which the visitor has sent answers."""
         for stored in events:
             data = stored.event.data
             choice.fold(data)
@@ -107,9 +114,11 @@ class _Parts:
                 self._rounds_of[data.client].add(data.round)
         self._removable = choice.removable()
         """For each round that can be taken out, the visitors whose answers are out already."""
+        # `choice.planned` is the number of the newest planned round.
         open_round_has_answers = any(choice.planned in rounds for rounds in self._rounds_of.values())
         if open_round_has_answers:
             self._removable.setdefault(choice.planned, frozenset())
+        # In a run with class sums, `head` describes the sums from which a model was solved.
         head = choice.models[choice.newest].head
         self._first = max(1, head.first_removable if head else 0)
         """The oldest round whose sums the run still keeps apart from the total."""
@@ -126,6 +135,7 @@ class _Parts:
             raise RoundRefusedError(
                 f"{self._run} has no visitor {visitor!r}", hint="a round's page in the dashboard names its visitors"
             )
+        # Refuse if each of the visitor's rounds either cannot be changed, or has lost these answers already.
         if all(visitor in self._removable[number] for number in rounds & self._removable.keys()):
             raise self._refusal(visitor, min(rounds))
 
@@ -135,6 +145,7 @@ class _Parts:
         return f"; those from before round {self._first} stay" if has_old else ""
 
     def _refusal(self, part: str, oldest: int) -> RoundRefusedError:
+        """Return the error for a part that is too old or not in the model. ``oldest`` is the part's first round."""
         if 1 <= oldest < self._first:
             return RoundRefusedError(
                 f"{part} cannot be taken out: {self._run} has only a total of the answers before round {self._first}",
@@ -169,9 +180,10 @@ async def _keep(bus: EventBus, ref: Ref) -> None:
 
 
 async def _keep_sums(bus: EventBus, started: RunStarted, number: int) -> None:
-    """Keep the class sums with which the dispatcher will continue from a round's model."""
+    """Protect the class sums behind a round's model from garbage collection, or raise RoundRefusedError if gone."""
     choice = (await _read_parts(bus, started)).choice
     model = choice.models.get(number)
+    # Several rounds can have made the same weights. The dispatcher continues with the sums of the latest one.
     sums = choice.models[choice.round_of(model.weights)].sums if model else None
     if sums:
         with contextlib.suppress(ObjectMissingError):
@@ -200,6 +212,7 @@ async def _request_next_round(
 
 
 async def _wait_for_plan(bus: EventBus, run: str, number: int) -> None:
+    """Wait until a round is planned, but at most ``PLAN_WAIT_S`` seconds."""
     subject = filter_of(RoundPlanned, run=run, round=str(number))
     with contextlib.suppress(TimeoutError):
         async with asyncio.timeout(PLAN_WAIT_S), bus.follow(subject) as items:
@@ -209,6 +222,6 @@ async def _wait_for_plan(bus: EventBus, run: str, number: int) -> None:
 
 
 async def _record(bus: EventBus, run: str, by: str, detail: str) -> None:
-    """Name the person in the audit trail. The run's events cannot, because its public token reads them."""
+    """Name the person in the audit trail. Events must not, because the public token in the web page can read them."""
     if isinstance(bus, Bus):
         await AuditTrail(bus.connection).add(AuditEntry(action="undid", by=by or local_user(), run=run, detail=detail))

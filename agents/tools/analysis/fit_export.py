@@ -1,7 +1,7 @@
 """Produce the files that ``fedbus model export`` writes for a fit: the ONNX model, and a README on how to use it.
 
 A *fit* is a linear or additive model of a table, solved from sums over the sites' rows. Its *family* is what it
-predicts: classes, a quantity, or survival.
+predicts: classes, a quantity (regression), or survival. A *gap* is a missing value.
 """
 
 from __future__ import annotations
@@ -29,6 +29,7 @@ _OUTPUTS: dict[FamilyName, str] = {
     "survival": "the logarithm of the hazard ratio, float32 [n]. It compares with a row of the same site that has the "
     f"reference of each column in {COEFFICIENTS}, or else its mean",
 }
+"""The README's description of the model's output."""
 _PRINTING: dict[FamilyName, str] = {
     "classes": f"""odds = numpy.exp(output - output.max())
         classes = json.loads(session.get_modelmeta().custom_metadata_map["{MODEL_SPEC_KEY}"])["classes"]
@@ -37,11 +38,11 @@ _PRINTING: dict[FamilyName, str] = {
     "quantity": 'print(f"row {number}: {output:.6g}")',
     "survival": 'print(f"row {number}: hazard ratio {numpy.exp(output):.4g}")',
 }
-"""The lines of the program that print one row's output."""
+"""The lines of the README's example program that print one row's output. They are indented for ``_output_code``."""
 
 
 def write_graph(model: TableModel, manifest: FitManifest, path: Path, properties: Mapping[str, str]) -> None:
-    """Write the ONNX file, with the metadata of all exported models and these further ones."""
+    """Write the ONNX file. Its metadata are the task type, the model's description, and ``properties``."""
     graph = graph_of(model)
     described = {TASK_TYPE_KEY: manifest.kind, MODEL_SPEC_KEY: manifest.model.model_dump_json()}
     onnx.helper.set_model_props(graph, {**described, **properties})
@@ -52,6 +53,7 @@ def readme_of(result: FitResult, table: TableSchema, about: str, graph: str) -> 
     """Return the README.md. ``about`` is Markdown on the run, and ``graph`` the name of the ONNX file."""
     sections = [f"# {markdown_text(result.title)}", about, *map(markdown_text, result_in_words(result))]
     sections.append(f"`{COEFFICIENTS}` has the estimates in the units of the columns.")
+    # The example program reads a CSV file, which cannot hold a table with several numbers in one cell.
     if has_plain_cells(table):
         sections.append(table_usage(table, _output_code(result.family, graph), keeps_gaps=True))
     sections.append(
@@ -64,7 +66,10 @@ def readme_of(result: FitResult, table: TableSchema, about: str, graph: str) -> 
 
 
 def _output_code(family: FamilyName, graph: str) -> str:
-    """Return the end of the README's program. Its beginning, from ``table_usage``, defines the names that it uses."""
+    """Return the end of the README's program.
+
+    ``table_usage`` writes the beginning, which has the imports and defines ``examples`` and ``row_numbers``.
+    """
     return f"""session = onnxruntime.InferenceSession("{graph}", providers=["CPUExecutionProvider"])
 outputs = session.run(None, {{"{INPUTS}": examples}})[0] if len(examples) else []
 for number, output in zip(row_numbers, outputs):

@@ -1,7 +1,7 @@
 """Describe an exported model for its README: where it comes from, and how good it is.
 
 The *criterion* is the measure that selects a run's best round. If possible, the round is selected on one *half* of the
-held-out examples, so that its score on the other half is unbiased.
+held-out examples, so that its score on the other half is unbiased. ``Criterion()`` is the default: accuracy or R².
 """
 
 from __future__ import annotations
@@ -35,6 +35,7 @@ def introduction(model: RunModel) -> str:
         f"{EXPORT_MARK} this is the {name} of the fedbus run {markdown_text(model.run)}. "
         f"The SHA-256 of its trained parameters is {model.sha256}."
     )
+    # The caveat is about the training examples, so it does not apply to the base model (round 0).
     if model.caveat and model.round:
         text += f" {model.caveat}"
         if model.score is None:
@@ -48,10 +49,13 @@ def score_in_words(model: RunModel) -> str:
     """Return the README's sentences on the score of the model and of the run's best one, if it was evaluated."""
     if model.score is None:
         return ""
-    users = first_of(model.scored_by, 10)
-    pooled = f"Scores that {users} measured on their own held-out examples, pooled: {measures_text(model.score)}."
+    # `scored_by` names the sites that measured the score. It is empty if the server has the held-out examples.
+    sites = first_of(model.scored_by, 10)
+    pooled = f"Scores that {sites} measured on their own held-out examples, pooled: {measures_text(model.score)}."
+    # A statistical fit, such as a linear model, has only its final result and no best round.
     if model.fitted:
         return pooled if model.scored_by else f"Scores on held-out examples: {measures_text(model.score)}."
+    # Scores from different sets of sites are measured on different examples, and cannot be compared.
     if model.best is None or model.best.users != model.scored_by:
         return pooled if model.scored_by else ""
     text = pooled if model.scored_by else _held_out_sentences(model.score, model.manifest.kind)
@@ -61,6 +65,7 @@ def score_in_words(model: RunModel) -> str:
 
 
 def _held_out_sentences(score: Score, task_type: str) -> str:
+    """Describe a score that the server has measured on its held-out examples."""
     metric = metric_of(task_type)
     text = f"{metric.name[0].upper()}{metric.name[1:]} on held-out examples: {metric.text(score.value)}"
     if error := MEAN_ERROR.text(score.mean_absolute_error):
@@ -77,16 +82,18 @@ def _comparison_with_best(model: RunModel, score: Score, best: ScoredRound) -> s
     name = criterion.metric(metric_of(model.manifest.kind)).name
 
     def quality(of: Score) -> str:
-        # The text of any other criterion includes its name.
+        # `criterion_text` includes the name of every criterion except the default one.
         value = criterion_text(criterion, of)
         return f"an {name} of {value}" if criterion == Criterion() else value
 
     if best.round != model.round:
         sentences = []
+        # Only a run with early stopping has a `result`: the model's score on the half that did not decide the stop.
         if model.result is not None:
             sentences.append(f"It has {quality(model.result)} on {REPORT_HALF}.")
         which = "the base model" if best.round == 0 else f"the one after {best.name}"
         sentences.append(f"The best model of this run is {which}, with {quality(best.score)}.")
+        # On all examples, this model can beat the one that was best on one half. That needs an explanation.
         seems_better = criterion.merit(score) > criterion.merit(best.score)
         if seems_better:
             sentences.append("It was selected on one half of these examples.")

@@ -3,6 +3,9 @@
 ``table_of`` returns a table by name, from the run's *view*: the state that follows from its events. A table has only
 the columns that the run can fill, which ``view.has`` (a ``RunContents``) tells. A run with masked updates, for example,
 has no figures of single users, but noisy means over them.
+
+With ``has.named_users``, the users are sites ("real users"), which keep their examples and score each model themselves.
+Columns named after images count examples of any kind. An example is *mismatched* if prediction and label differ.
 """
 
 from __future__ import annotations
@@ -26,7 +29,7 @@ from fedbus.bus.errors import FedbusError
 
 TableName = Literal["rounds", "users", "clients", "classes", "user_results"]
 TABLES: tuple[TableName, ...] = ("rounds", "users", "clients", "classes")
-"""The tables that follow from the view of a run. ``classes`` has the rounds whose details the view has noted."""
+"""The tables that follow from the view of a run. ``classes`` covers the rounds whose results by class are loaded."""
 _BUDGET_COLUMNS = {
     "epsilon": "epsilon",
     "clip_norm": "clip_norm",
@@ -38,6 +41,7 @@ _BUDGET_COLUMNS = {
 _NOISY_MEANS = ("noisy_accuracy", "noisy_loss")
 _REPORTED_COUNTS = ("new_examples", "corrections")
 _NEEDED_BY = {
+    # Updates are not masked, so each reports its user's counts and times.
     "user_figures": (
         "images",
         "mismatched_images",
@@ -47,14 +51,19 @@ _NEEDED_BY = {
         "own_accuracy_before",
         *_REPORTED_COUNTS,
     ),
+    # The server has the labels of the users' examples.
     "labels": ("images", "mismatched_images", "trained_images", "predict_s", "own_accuracy_before", *_NOISY_MEANS),
+    # The model is a classifier.
     "classes": ("own_accuracy_before", "noisy_accuracy", "corrections"),
+    # Visitors of a website take the tasks.
     "places": _REPORTED_COUNTS,
+    # Web pages use the model during the run, and the operator can go back to an earlier one.
     "shared_model": ("went_back_to",),
     "evaluations": (*ModelFigures.model_fields, "evaluation_seconds"),
+    # Rounds spend a budget of differential privacy.
     "budget": tuple(_BUDGET_COLUMNS),
 }
-"""For fields of ``RunContents``, the columns that a run lacks without them. Measures declare what they need."""
+"""For each flag of ``view.has``, the columns that need it. The entries of ``MEASURES`` name their flag in ``needs``."""
 _ROUND_COLUMNS: dict[str, type] = {
     "round": int,
     **{key: float for key, measure in MEASURES.items() if measure.needs is None},
@@ -142,7 +151,7 @@ def round_rows(view: RunView) -> list[RoundReport]:
 
 
 def rounds_table(view: RunView, rounds: Iterable[RoundReport]) -> ResultTable:
-    """Return the table of these rounds. For a quantity, the column ``accuracy`` is called ``r2``."""
+    """Return the table of these rounds. For a regression, the column ``accuracy`` is called ``r2``."""
     measures = _reported_measures(view)
     columns = _columns_of(view, _ROUND_COLUMNS)
     columns |= {measure.key: float for measure in measures}
@@ -176,7 +185,7 @@ def _round_values(view: RunView, row: RoundReport, measures: Iterable[Measure]) 
 
 
 def classes_table(view: RunView, rounds: Iterable[int]) -> ResultTable:
-    """Return a row for each of these rounds whose details the view has noted, and each class with held-out examples."""
+    """Return a row for each round and each class with held-out examples. Skip rounds without results by class."""
     rows = []
     for number in rounds:
         results = view.by_class.get(number)
@@ -193,7 +202,9 @@ def user_rows(view: RunView) -> list[UserRow]:
     """Return a row for each task, sorted by round and then by assignment."""
 
     def row(number: int, task: TaskView) -> UserRow:
-        full = UserRow(number, **{name: getattr(task, name) for name in UserRow._fields[1:]})
+        fields_of_task = [name for name in UserRow._fields if name != "round"]
+        full = UserRow(number, **{name: getattr(task, name) for name in fields_of_task})
+        # If clients do not predict before they train, only the number of assigned examples is known.
         return full if view.has.predictions else full._replace(images=task.assigned_images, mismatched_images=None)
 
     return [
@@ -236,8 +247,12 @@ def results_table(results: UserResults) -> ResultTable:
     return ResultTable(types, list(zip(*columns, strict=True)))
 
 
-def _real_results(view: RunView) -> ResultTable:
-    """Return ``results_table`` for real users. ``after`` is the score of ``round``, and ``measure`` names the score."""
+def _site_results(view: RunView) -> ResultTable:
+    """Return the table ``user_results`` of a run at sites.
+
+    Each site has three scores: ``before`` for the base model, ``after`` for the shared model of ``round``, and
+    ``alone`` for a model that the site trained by itself until ``alone_round``. ``measure`` names the kind of score.
+    """
     report = build_report(view, None)
     measure = report.metric
     columns: dict[str, type] = {"user": str, "examples": int, "before": float, "after": float, "alone": float}
@@ -268,7 +283,7 @@ def table_of(view: RunView, name: str, results: Callable[[], UserResults] | None
         case "classes":
             return classes_table(view, sorted(view.by_class))
         case "user_results" if view.has.named_users:
-            return _real_results(view)
+            return _site_results(view)
         case "user_results":
             if results is None:
                 raise NoUserResultsError(
@@ -291,12 +306,14 @@ def _columns_of(view: RunView, columns: dict[str, type]) -> dict[str, type]:
     # Clients can report an accuracy although the server has no labels.
     if view.has.reported_accuracy and view.has.budget and view.has.classes:
         lacking.discard("noisy_accuracy")
+    # `of_class` is the score of one class, and exists only if a criterion such as recall:fraud selects the best round.
     if not view.criterion.class_name:
         lacking.add("of_class")
     return {name: kind for name, kind in columns.items() if name not in lacking}
 
 
 def _table(view: RunView, row: type[tuple[Any, ...]], rows: Sequence[tuple[Any, ...]]) -> ResultTable:
+    """Convert named tuples of the type ``row`` into a table, without the columns that this run lacks."""
     columns = _columns_of(view, _field_types(row))
     return ResultTable(columns, list(map(attrgetter(*columns), rows)))
 

@@ -5,6 +5,10 @@ This needs no training: the recorded updates of each round are aggregated again,
 A round's updates were trained from the model of the round before, so they fit only that model. Each round therefore
 starts from its recorded base model again. Only the strategy's server state, such as momentum, continues from round to
 round.
+
+Three kinds of run are special. A *protected* run masks its updates, so only their sum is known. A *fit* solves a
+statistical model from sums over table rows. With *class sums*, updates are sums of features, and the server state is
+their running total, from which a linear head is solved.
 """
 
 from __future__ import annotations
@@ -133,6 +137,7 @@ class OtherAggregation:
 
 
 def _check_attacks(*attacks: AttackSpec | None) -> None:
+    """Refuse attacks that poison the training data. Only forged updates can be added or undone without training."""
     for attack in attacks:
         if attack is not None and not attack.changes_updates:
             raise SettingsConflictError(
@@ -146,9 +151,9 @@ class AggregatedRound:
 
     Attributes:
         published: the event with the recorded model.
-        model: the model according to the other rules.
+        model: the model that the changed aggregation gives.
         users: the users whose updates it is made from.
-        server_state: what the strategy keeps for the next round. ``before`` is that of the previous one.
+        server_state: what the strategy keeps for the next round. The argument ``before`` is the previous round's state.
     """
 
     def __init__(self, published: ModelPublished, aggregation: RoundAggregation, objects: Objects, before: Any) -> None:
@@ -168,19 +173,24 @@ class AggregatedRound:
         """Return the model that the round would have without the update of this user."""
         pending = self._aggregation.state.counted[user]
         with self._aggregation.without(pending, self._update(pending)):
-            return self._made()[0]
+            model, _ = self._made()
+            return model
 
     def _made(self) -> tuple[Model, Any]:
         """Add the updates that the sum still lacks, and return the model and the strategy's new server state."""
         aggregation = self._aggregation
         updates = [(pending, self._update(pending)) for pending in aggregation.wanted()]
+        # `add_all` reports the updates that it has refused. The first one ends the analysis.
         for _, error in aggregation.add_all(updates):
             raise error
         base = aggregation.required_plan().base_model
+        # In a protected run, the sums from the helpers of secure aggregation cancel the masks.
         sums = [find_object(self._objects, ref) for ref in aggregation.sum.helper_sums or ()]
+        # An asynchronous run with batch norms also needs the models from which its stale updates were trained.
         earlier = [find_object(self._objects, ref) for ref in aggregation.earlier_models]
         made = aggregation.made(find_object(self._objects, base), self._before, sums=sums, earlier=earlier)
         if made is None:
+            # All updates have the weight 0, so nothing changes.
             return parameters_of(self._objects, base), self._before
         return made.model, None if made.server_state is None else made.server_state.tobytes()
 
@@ -193,7 +203,7 @@ def aggregate_again(
 ) -> Iterator[AggregatedRound]:
     """Yield each recorded round with a model, after its updates were aggregated with other settings.
 
-    Use a round before the next one is requested, which frees its updates.
+    Finish using a round before advancing the iterator, because advancing frees that round's updates.
 
     Args:
         events: the events of one run, in stream order.
@@ -208,11 +218,12 @@ def aggregate_again(
     started = recorded_start(events)
     is_same_strategy = changed.config.strategy == started.config.strategy
     run = RunAggregation(changed)
+    # A run without a last round deletes the updates of its old rounds.
     first = first_kept_round(started, events)
     previous_model = ""
     state = None
     other_sums: dict[Ref | None, bytes] = {}
-    """The class sums that stand in for each recorded server state. Going back continues from an earlier one."""
+    """For each recorded server state of a run with class sums, the recomputed state that replaces it."""
     for stored in events:
         data = stored.event.data
         if isinstance(data, ModelPublished) and data.round in run.rounds and data.round >= first:
@@ -220,8 +231,10 @@ def aggregate_again(
             run.drop(data.round)
             plan = aggregation.required_plan()
             if started.config.has_class_sums and plan.server_state is not None:
+                # The operator can go back to any earlier model, so follow the state that the plan names.
                 state = other_sums.get(plan.server_state) or find_object(objects, plan.server_state)
             elif not previous_model and is_same_strategy and plan.server_state is not None:
+                # The first recomputed round takes over the recorded state, which only the same strategy can use.
                 state = find_object(objects, plan.server_state)
             elif plan.base_model.sha256 != previous_model:
                 # The operator chose another base model, which the server state does not fit.
@@ -233,13 +246,17 @@ def aggregate_again(
             if started.config.has_class_sums:
                 other_sums[data.server_state] = aggregated.server_state
             aggregation.release()
+        # Pass the event on to the rounds that it concerns, unless it is an update to leave out.
         for aggregation, event in run.deliveries(stored):
             if senders(started, event.event.data).isdisjoint(without):
                 aggregation.fold(event)
 
 
 def senders(started: RunStarted, data: Payload) -> set[str]:
-    """Return the names that select an update: its user and its visitor. Other events have none."""
+    """Return the names by which ``without`` can select an update. Other events have none.
+
+    Visitors of a website take turns as the same user, so in such a run the client's name selects an update too.
+    """
     if not isinstance(data, UpdateSubmitted):
         return set()
     return {data.user, data.client} if started.config.visitors else {data.user}
@@ -248,7 +265,7 @@ def senders(started: RunStarted, data: Payload) -> set[str]:
 class OtherRound(NamedTuple):
     """The recorded model of a round, and the model that another aggregation makes from the same updates.
 
-    If the run estimates a quantity, the accuracies are R². ``updates`` counts the updates in the other model.
+    For a regression, the accuracies are R². ``updates`` counts the updates in the other model.
     """
 
     round: int
@@ -279,7 +296,7 @@ class WhatIf:
 
     Raises:
         ObjectMissingError: the recording has no updates or held-out examples, or its run has not started.
-        DataAtSitesError: real users keep the held-out examples, so no other model can be evaluated.
+        DataAtSitesError: sites keep the held-out examples, so no other model can be evaluated.
     """
 
     def __init__(self, recording: RecordingContent) -> None:
@@ -289,11 +306,13 @@ class WhatIf:
             raise ObjectMissingError(
                 "the run has no held-out examples that could measure other models", hint="start a run with --held-out"
             )
+        # This raises DataAtSitesError unless the server has the examples.
         on_server(self._dataset.held_out)
         if recording.include == "summary":
             raise ObjectMissingError("the recording has no updates", hint=RECORD_AGAIN_HINT)
         self.started = started
         self._events = recording.events
+        # A recording can omit the examples and model files that are bundled with fedbus.
         self._objects = {**recording.objects, **examples_and_model(started, recording.objects)}
         self.first_round = first = first_kept_round(started, recording.events)
         payloads = [stored.event.data for stored in recording.events if getattr(stored.event.data, "round", 0) >= first]
@@ -349,7 +368,7 @@ class WhatIf:
         changed = self.start_of(other)
         if number not in (None, *self.rounds) or not self.rounds:
             wanted = "any round" if number is None else f"round {number}"
-            # The list begins with the base model, which has no updates.
+            # `listed` puts the base model first. Cut it off, because it has no updates.
             hint = f"choose one of {listed(self.rounds).partition(', ')[2]}" if self.rounds else ""
             raise ModelUnknownError(f"the recording has no model of {wanted}", hint=hint)
         chosen = self.rounds[-1] if number is None else number
@@ -367,6 +386,7 @@ class WhatIf:
 
     @contextlib.contextmanager
     def _evaluation(self) -> Iterator[HeldOut]:
+        """Yield a function that scores parameters on the run's held-out examples."""
         try:
             with opened_held_out(self.started, self._objects) as evaluate:
                 yield evaluate
@@ -376,7 +396,7 @@ class WhatIf:
             ) from error
 
     def table(self, rows: Sequence[OtherRound] | Sequence[Influence], kind: type[tuple[Any, ...]]) -> ResultTable:
-        """Return rows of the type ``kind`` as a table. Columns with R² are named after it."""
+        """Return rows of the type ``kind`` as a table. For a regression, "r2" replaces "accuracy" in the headings."""
         key = metric_of(self.started.config.kind).key
         types = {"round": int, "updates": int, "user": str}
         names: tuple[str, ...] = kind._fields  # type: ignore[attr-defined]

@@ -52,6 +52,7 @@ def connected(command: str, *, writes: bool = False, role: str = OPERATOR) -> Ab
     Args:
         command: name of the command, for the broker's connection list.
         writes: create missing streams. A command that only reads gets a ``NoStreamsError`` instead.
+        role: the role whose login to the broker is used.
     """
     if is_of_researcher(os.environ.get(_TOKEN, "")):
         raise WrongUsageError(
@@ -73,6 +74,7 @@ def reached(command: str, *, writes: bool = False) -> AbstractAsyncContextManage
 
 def researchers_address() -> Address | None:
     """Return the gateway and the token of a researcher, from options or variables. Return None for the operator."""
+    # `given_login` holds the running command's --gateway and --token.
     given_url, given_token = given_login.get()
     token = (given_token or os.environ.get(_TOKEN, "")).strip()
     if not (is_of_researcher(token) and token.isascii() and token.isprintable()):
@@ -103,7 +105,7 @@ def keeps_secrets(url: str) -> bool:
 
 
 async def warn_of_restore(bus: Bus | GatewayBus) -> None:
-    """Tell the operator which commands a restore from a backup has undone."""
+    """If the broker was restored from a backup, warn the operator of the commands whose effect was lost."""
     if isinstance(bus, Bus):
         for line in (await restore_warning(bus)).splitlines():
             print_notice(line)

@@ -2,6 +2,8 @@
 
 ``fedbus data prepare`` and the commands that prepare raw data on their way print these. A ``Preparation`` is the
 request, and ``PreparedData`` its result: the users' dataset and, if some examples are held out, a second one.
+
+``manifest.images`` lists the examples of any kind. A *quantity* is a numeric label, as in a regression.
 """
 
 from __future__ import annotations
@@ -62,7 +64,8 @@ def print_summary(manifest: DatasetManifest, out: Path, *, with_labels: bool = T
         print_line(f"  If a table or the names of the files have the labels, see {OTHER_DATA}.")
         if manifest.skipped:
             print_line(f"  If the skipped files have masks or other labels, see {OTHER_DATA}.")
-    # A dataset without any label is meant for a labeller. A quantity may have levels that no example of a part has.
+    # List what is missing only if that can be a mistake. A dataset without any label is meant for a labeller. The
+    # classes of a quantity are only its rounded values, which need not all occur.
     if with_labels and labelled and not manifest.quantity:
         print_names("  without a label:", unlabelled)
         seen = {entry.label for entry in manifest.images}
@@ -80,20 +83,22 @@ def print_prepared(prepared: PreparedData) -> None:
     for note in prepared.notes:
         print_line(note)
 
-    print_warnings(prepared.manifests[0].findings)
+    users_manifest = prepared.manifests[0]
+    print_warnings(users_manifest.findings)
 
 
 def suggest_training(request: Preparation, prepared: PreparedData) -> None:
-    """Print the command that trains on a dataset. If no examples are held out, first print the command that does that.
+    """Print the command that trains on a dataset.
 
-    If images lost colours or pixels that a new model can use, that command also prepares them in a larger format.
+    A command that prepares the data again comes first in two cases: no examples are held out, or the images lost
+    colours or pixels that a new model could use. In the second case, ``prepared.suitable`` is the larger format.
 
-    No training is suggested for data that fedbus suggests no model for: those with fewer than two classes, and texts
-    for language models.
+    No training is suggested for data without labels, with fewer than two classes, or with windows of running text for
+    a language model.
     """
     manifest = prepared.manifests[0]
     suitable = prepared.suitable
-    is_divided = len(prepared.folders) > 1
+    has_held_out = len(prepared.folders) > 1
     is_trainable = len(manifest.classes) > 1 and not manifest.has_windows and labels_in(manifest.images)
     if suitable is not None and manifest.image is not None:
         print_line(
@@ -101,14 +106,14 @@ def suggest_training(request: Preparation, prepared: PreparedData) -> None:
             f"{_described(suitable)} for a new model:"
         )
         held_out = request.held_out or None
-        if held_out is None and is_trainable and not is_divided:
+        if held_out is None and is_trainable and not has_held_out:
             held_out = HELD_OUT_SHARE
         print_line(f"  {prepare_command(replace(request, held_out=held_out, for_new_model=True))}")
     if not is_trainable:
         return
     if suitable is not None:
         print_line("Then train on them:")
-    elif not is_divided:
+    elif not has_held_out:
         print_line("To train on these data, hold out examples for the evaluation:")
         print_line(f"  {prepare_command(replace(request, held_out=HELD_OUT_SHARE))}")
     else:
@@ -127,6 +132,7 @@ def suggest_build(request: Preparation, dataset: Path) -> None:
     print_line(f"  fedbus artifacts build --model {DEFAULT_MODEL} --train head --labels {users} -o {SUGGESTED_FOLDER}")
     print_line(f"  {prepare_command(replace(request, model=Path(SUGGESTED_FOLDER), for_new_model=False))}")
 
+    # The users' dataset is a subfolder of `out` only if examples are held out, which the demo needs.
     if request.out != dataset:
         print_line(f"  fedbus demo --data {users} --artifacts {SUGGESTED_FOLDER}")
 

@@ -55,11 +55,12 @@ class _Demo(BaseModel):
 def demo_folder(out: Path | None, settings: Settings) -> Iterator[DemoFolder]:
     """Yield the folder of a demo. Afterwards, delete what is only needed to continue it, unless it was interrupted.
 
-    An interrupted block raises ``typer.Exit``.
+    ``typer.Exit`` and ``KeyboardInterrupt`` from the block count as an interruption. After any other error, the data
+    that a new demo has prepared are deleted too.
 
     Args:
         out: the folder that the operator has chosen.
-        settings: the options that decide on the run. A demo continues only with the same ones.
+        settings: the options that determine the run. A demo continues only with the same ones.
     """
     options = {name: str(value) for name, value in flat(settings)}
     demo = _new_or_interrupted(out, options)
@@ -94,6 +95,7 @@ def _new_or_interrupted(out: Path | None, options: dict[str, str]) -> DemoFolder
 
 
 def _remove_state(folder: Path) -> None:
+    """Delete a demo's state, and also its folder if nothing else is in it."""
     shutil.rmtree(folder / STATE_FOLDER, ignore_errors=True)
     # A demo that failed at once leaves nothing.
     with contextlib.suppress(OSError):

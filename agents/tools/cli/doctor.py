@@ -106,6 +106,7 @@ def examine() -> Iterator[Finding]:
 
 
 def _several_builds() -> Iterator[Finding]:
+    """Yield a failed check if several packages of onnxruntime are installed, since they share one folder."""
     builds = sorted(f"{build.name} {build.version}" for build in installed_builds())
     if len(builds) > 1:
         result = f"{' and '.join(builds)} have overwritten each other's files"
@@ -133,6 +134,7 @@ async def _broker() -> Finding:
 
 
 def _engine() -> str:
+    """Return the engine that a native client would choose for the default model, and why."""
     choice = choose(offered=load_manifest(DEFAULT_ARTIFACTS).offered)
     return f"{choice.name}, {choice.reason}"
 
@@ -146,6 +148,7 @@ def _checked(name: str, check: Callable[[], str]) -> Finding:
 
 
 def _imported(module: str, purpose: str, advice: str, *, needed: bool = True) -> Finding:
+    """Check that a module can be imported, and report the version of its package."""
     name = f"{module.split('.')[0]} ({purpose})"
     try:
         importlib.import_module(module)
@@ -176,6 +179,7 @@ def can_build_page(version: str) -> bool:
 def _proxies() -> Iterator[Finding]:
     """Report proxies that environment variables set, without their logins."""
     proxies = getproxies_environment()
+    # The scheme "no" is the variable no_proxy, which lists exceptions.
     addresses = sorted({url.rpartition("@")[2] for scheme, url in proxies.items() if scheme != "no"})
     if addresses:
         advice = "fedbus does not use the proxy for addresses of this machine, such as 127.0.0.1"

@@ -25,7 +25,7 @@ WRONG_SHARE = 0.25
 BROWSER_FACTOR = 4.0
 """The time of a browser for frozen layers, as a multiple of a native client's."""
 KERNELS_FACTOR = 0.9
-"""The same for a ViT, for which fedbus has its own WebAssembly kernels."""
+"""Replaces ``BROWSER_FACTOR`` for a ViT, for which fedbus has its own WebAssembly kernels."""
 LABEL_S = 0.13
 """Seconds in which a core labels an image with ResNet-50."""
 TASK_S = 0.1
@@ -38,12 +38,14 @@ def expected_time(config: RunConfig, sources: RunSources, mix: ClientMix, *, lab
     """Return a sentence about the time of the run and of its steps, or an empty text if it is short or unknown.
 
     Args:
+        mix: the numbers of browser and native clients that the demo starts on this machine.
         labels_held_out: whether the held-out examples beside the users' dataset still need their labels.
     """
     manifest = load_manifest(sources.artifacts, verify=False)
     steps = config.steps
     cores = available_cores()
-    if "prefix" not in manifest.files or mix == ClientMix():
+    has_no_clients = mix == ClientMix()
+    if "prefix" not in manifest.files or has_no_clients:
         return ""
     engine = open_engine(manifest, artifact_paths(manifest, sources.artifacts))
     example = np.ones((1, *manifest.model.input_shape), np.float32)
@@ -55,15 +57,17 @@ def expected_time(config: RunConfig, sources: RunSources, mix: ClientMix, *, lab
     count = min(config.users * config.images_per_user, len(load_dataset(sources.users, verify=False)))
     copies = WRONG_SHARE * steps.augmentations
     if config.training.corrections == "fast":
+        # In this mode, clients skip half the patches of each augmented copy.
         copies /= 2
     # A native client uses one core, and a browser can use all.
     busy_cores = min(cores, mix.native + cores * mix.browser)
+    # In round 1, the examples of the selected users and their copies all pass through the frozen layers.
     first_s = count * config.fraction * (1 + copies) * example_s / busy_cores
 
     held_out = len(load_dataset(sources.users.parent / HELD_OUT, verify=False)) if labels_held_out else 0
     labels_s = 0.0
     if config.labelling.provider == "model":
-        # The evaluator measures the base model during the labelling.
+        # A local model labels all examples. Meanwhile, the evaluator runs the base model on the held-out ones.
         labels_s = ((count + held_out) * LABEL_S + held_out * native_s) / cores
     later_s = (config.rounds - 1) * config.selected_users * TASK_S
     if labels_s + first_s < SHORTEST_S:

@@ -1,4 +1,8 @@
-"""``fedbus fork``: continue a run from one of its rounds with other settings."""
+"""``fedbus fork``: continue a run from one of its rounds with other settings.
+
+``fork_of`` returns a ``Fork``. Its ``successor`` names the original run and round, and ``successor.file`` has the
+settings and sources of the new run. Its ``states`` are what users keep between rounds, such as control variates.
+"""
 
 from __future__ import annotations
 
@@ -88,7 +92,7 @@ def fork(
 
 
 def parse_changes(texts: list[str]) -> dict[str, Any]:
-    """Return the values of ``--set`` as settings in tables. Raise ``typer.BadParameter`` if one cannot be read."""
+    """Return the values of ``--set``, nested as in a run file. Raise ``typer.BadParameter`` if one cannot be read."""
     try:
         return nested(parse_settings(texts, "--set", as_json=True))
     except ValueError as error:
@@ -98,11 +102,15 @@ def parse_changes(texts: list[str]) -> dict[str, Any]:
 async def _copied(
     run: str, choice: RoundChoice, settings: dict[str, Any], folder: Path
 ) -> tuple[PreparedRun, CopiedSources]:
-    """Return the settings of the fork, and copy what it needs into memory and ``folder``."""
+    """Return the fork's settings, and copies of its data and model in memory and ``folder``. Print where it starts.
+
+    With the copies, the simulation no longer needs the original run's broker or recording.
+    """
     async with opened_run(run, command="fork") as source:
         bus = source.bus
         started = source.started
         if isinstance(bus, MemoryBus):
+            # The run comes from a recording, which can omit the examples and model files that are bundled with fedbus.
             bus.objects.contents.update(examples_and_model(started, bus.objects.contents))
         new = await fork_of(bus, started, choice, settings)
         copies = await copy_sources(bus, new.sources, folder)
@@ -114,6 +122,7 @@ async def _copied(
 
 
 async def _start_live(run: str, name: str, choice: RoundChoice, settings: dict[str, Any]) -> None:
+    """Start the fork on the running fedbus, whose object store already has the data and the model."""
     async with opened_run(run, command="fork") as source:
         if not isinstance(source.bus, Bus):
             raise typer.BadParameter("--live continues runs of the running fedbus, not recordings")

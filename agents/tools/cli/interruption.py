@@ -1,4 +1,4 @@
-"""End long commands on Ctrl-C: cancel a coroutine, or let a loop that starts processes ask for the signal."""
+"""End long commands on Ctrl-C: cancel a coroutine, or set a flag that a synchronous loop polls."""
 
 from __future__ import annotations
 
@@ -36,11 +36,13 @@ async def until_interrupted(work: Coroutine[Any, Any, T]) -> T | None:
 
 
 class Interruption:
-    """Notes the first Ctrl-C within its block, for a loop that asks for it. The second raises ``KeyboardInterrupt``.
+    """Turns the first Ctrl-C within its block into the flag ``is_noted``. The second raises ``KeyboardInterrupt``.
 
-    Python ignores a ``KeyboardInterrupt`` that is raised within some callbacks, such as those of ``os.fork``.
-    ``signal.signal`` works only in the main thread. In other threads, and if the program already handles the signal,
-    Ctrl-C keeps its effect.
+    A loop that starts processes needs this flag, because Python ignores a ``KeyboardInterrupt`` that is raised within
+    some callbacks, such as those of ``os.fork``.
+
+    The block changes nothing if the program has its own handler for the signal, or outside the main thread, where
+    ``signal.signal`` does not work.
     """
 
     def __init__(self) -> None:

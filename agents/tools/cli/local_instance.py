@@ -1,4 +1,4 @@
-"""The commands that attach something to the fedbus of this folder: an ``agent``, a shell's ``env``, or a browser.
+"""The commands ``agent``, ``env`` and ``dashboard``: attach an agent, a shell or a browser to this folder's fedbus.
 
 They read the addresses and logins of the broker and the gateway from ``.fedbus/connection.json``, which fedbus writes
 into the folder where it is started. ``fedbus agent`` uses environment variables instead if ``NATS_URL`` is set.

@@ -50,25 +50,29 @@ async def export(
         )
     choice = round_choice(number)
     check_folder(out)
-    before = set(out.glob("*"))
+    existing_files = set(out.glob("*"))
+    # These folders can supply files of the base model that the run or its recording lacks.
     bases = (base or DEFAULT_ARTIFACTS,)
     async with (
         opened_run(run, command="model") as source,
         fetched_model(source.bus, source.started, choice, artifacts=(*bases, *all_pretrained())) as model,
     ):
+        # Without --round, the newest model is exported. But if the run serves a model to web pages while it trains,
+        # the served model is exported, which can be an older one.
         if choice is None and model.run_shares_model:
             errors.print(f"{run}: exporting {name_of(model.round)}, which pages get", soft_wrap=True)
         if choice is None and model.round == 0 and not model.run_shares_model:
             errors.print(f"{run} has not produced a model yet; exporting its base model", soft_wrap=True)
         elif choice is None and model.warning:
+            # The warning says that this model is clearly worse than the run's best one.
             errors.print(model.warning, soft_wrap=True)
         elif choice == BEST:
             errors.print(f"{run}: {describe_best(model)}", soft_wrap=True)
         chosen = tuple(forms or ())
         if not chosen:
-            chosen, left_out = await asyncio.to_thread(possible_formats, model)
-            if left_out:
-                errors.print(left_out, soft_wrap=True)
+            chosen, note_on_omitted = await asyncio.to_thread(possible_formats, model)
+            if note_on_omitted:
+                errors.print(note_on_omitted, soft_wrap=True)
         paths = await asyncio.to_thread(write_model, model, out, chosen, bases=bases)
     for path in paths:
-        console.print(f"{path}{' (replaced)' if path in before else ''}", soft_wrap=True)
+        console.print(f"{path}{' (replaced)' if path in existing_files else ''}", soft_wrap=True)

@@ -74,6 +74,7 @@ def why_no_model(view: RoundView) -> str | None:
     """Return why a round has no model: its state, or the reason for its failure. Return ``None`` if it has a model."""
     if view.published_at is not None:
         return None
+    # `rules.failed` is the round's event round.failed, if it has one.
     if view.rules.failed is not None:
         took_s = seconds_between(view.started_at or view.planned_at, view.ended_at)
         after = "" if took_s is None else f" after {_seconds(took_s)} s"
@@ -84,7 +85,11 @@ def why_no_model(view: RoundView) -> str | None:
 
 
 def _waterfall(profiled: Profile) -> Table:
-    """Return a table of the steps. A bar reaches from the earliest start to the latest end of the step in any task."""
+    """Return a table of the steps. A bar reaches from the earliest start to the latest end of the step in any task.
+
+    "first" and "last" are the times since the round's start at which the first and the last task finished the step.
+    "median", "slowest" and "all" are the median, the maximum and the sum of the step's durations.
+    """
     table = Table(box=None, padding=(0, 1, 0, 0), pad_edge=False, header_style="dim", expand=True)
     table.add_column("seconds")
     for name in ("first", "last", "median", "slowest", "all"):
@@ -92,6 +97,7 @@ def _waterfall(profiled: Profile) -> Table:
     table.add_column("", ratio=1)
     for step in profiled.phases:
         times = (step.first_s, step.last_s, step.median_s, step.slowest_s, step.total_s)
+        # Leave room for the shortest bar, also for a step at the very end of the round.
         begins = min(step.began_s, profiled.seconds * (1 - MIN_BAR))
         bar = Bar(profiled.seconds, begins, max(step.last_s, begins + profiled.seconds * MIN_BAR))
         table.add_row(step.name, *map(_seconds, times), bar)

@@ -105,12 +105,14 @@ def replay(
     others = other_strategies(recording, strategy or ())
     if len(others) > 1:
         raise typer.BadParameter(f"choose one --strategy, not {' and '.join(others)}")
-    if others or strategy_set or without or attack or clip_to_median is not None:
+    asks_what_if = others or strategy_set or without or attack or clip_to_median is not None
+    if asks_what_if:
         if agent:
             raise typer.BadParameter(
                 "--agent repeats the recorded decisions, so it needs the recorded strategy and users"
             )
         settings = given_settings({"strategy_set": strategy_set}).get("strategy_settings", {})
+        # None keeps the recorded run's attack, and "none" removes it.
         forged: AttackSpec | Literal["none"] | None = None
         if attack is not None:
             forged = "none" if attack == "none" else AttackSpec.model_validate(attack)
@@ -123,14 +125,17 @@ def replay(
 
 
 def _allow_strategies(names: Sequence[str]) -> None:
-    """Add to the modules and classes that a recording may import as its strategy."""
+    """Add these names to the environment variable that lists the strategies which may be imported.
+
+    A recording names its strategy, and importing that runs code. So the user has to allow each module or class.
+    """
     if allowed := os.environ.get(STRATEGIES_VARIABLE):
         names = [allowed, *names]
     os.environ[STRATEGIES_VARIABLE] = ",".join(names)
 
 
 def _print_replay(recording: RecordingContent, roles: Sequence[Role], *, are_chosen: bool) -> None:
-    """Replay these agents, and print the result. Unless they ``are_chosen``, a run without helpers lists none."""
+    """Replay these agents, and print the result. ``are_chosen`` says whether the user named them with --agent."""
     held_out = None
     why_no_held_out = None
     with contextlib.ExitStack() as opened:
@@ -149,8 +154,10 @@ def _print_replay(recording: RecordingContent, roles: Sequence[Role], *, are_cho
     started = recorded_start(recording.events)
     has = contents_of(started)
     for role in roles:
+        # A run whose labels stay with its sites or visitors has no labeller.
         if role == "labeller" and not has.labels:
             continue
+        # Helpers are the parties of secure aggregation. Only a run that uses it has a text in `outcome.privacy`.
         if role == "helper" and not outcome.privacy and not are_chosen:
             continue
         count = sum(difference.role == role for difference in outcome.differences)
@@ -168,6 +175,7 @@ def _note_on_scores(started: RunStarted, why_no_held_out: str | None, *, has_exa
             "The models were not evaluated again; only their scores were checked against the recorded details: "
             f"{why_no_held_out}"
         )
+    # This note exists if sites measured the scores, on examples that no recording contains.
     if note := wording_of(started).replayed_scores:
         return note
     if started.config.code_digest:
@@ -202,8 +210,8 @@ def _print_verdict(outcome: Replay, roles: Sequence[Role], *, has_updates: bool)
 def other_strategies(recording: RecordingContent, names: Sequence[str]) -> list[str]:
     """Return the strategies to aggregate with instead of the recorded one.
 
-    If the run used a class of its operator, the names of the class and of its module are left out. They only allow the
-    recording to import it.
+    ``--strategy`` has two purposes. If the run used a custom strategy, ``MODULE:CLASS``, then naming that class or its
+    module only allows the import. Such names are left out here. Any other name asks for another aggregation.
     """
     started = first_start(recording.events)
     recorded = started.config.strategy if started else ""

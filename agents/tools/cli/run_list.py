@@ -40,6 +40,7 @@ def run_list(
 def _runs_table(summaries: list[ListedRun]) -> Table:
     """Return the list. It has columns for ε and for the best round only if some run fills them."""
     is_wide = console.width >= BEST_WIDTH
+    # The score's column is named after the measures that the runs use, such as accuracy or R².
     heading = list_heading(summary.started.config.kind for summary in summaries)
     columns = {
         "run": [summary.started.run for summary in summaries],
@@ -48,6 +49,7 @@ def _runs_table(summaries: list[ListedRun]) -> Table:
         "rounds": [summary.of_rounds(summary.models) for summary in summaries],
         heading: [summary.quality for summary in summaries],
     }
+    # Each character aligns one column: "<" to the left, and ">" to the right.
     sides = "<<<>>"
     epsilons = [summary.spent for summary in summaries]
     if any(epsilons):

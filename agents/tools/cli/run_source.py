@@ -32,9 +32,9 @@ RECORDING = "recording.jsonl.gz"
 """Name of the recording in the folders that ``fedbus simulate --out`` and ``fedbus demo`` write."""
 
 NO_UPDATES = "This recording has no updates, so no model was computed again."
-"""What commands print if they would need the updates."""
+"""The notice that commands print if they would need the updates, and the recording omits them."""
 KEPT_FROM = "The run keeps its updates from round {} on, so no earlier model was computed again."
-"""What they print for a run without a last round."""
+"""The notice for an endless run, which deletes old updates. It takes the number of the first round that is kept."""
 
 
 @dataclass(frozen=True)
@@ -49,7 +49,7 @@ def recording_path(run: str) -> Path | None:
     """Return the path of a recording if ``run`` is one or a folder with one. Return None if it is the name of a run.
 
     Raises:
-        MalformedRecordingError: ``run`` is another path.
+        MalformedRecordingError: ``run`` is a path, but does not lead to exactly one recording.
     """
     path = Path(run)
     if is_recording_name(path):
@@ -60,7 +60,8 @@ def recording_path(run: str) -> Path | None:
         return path / RECORDING
     if len(found) == 1:
         return found[0]
-    if path.name == run:
+    is_bare_name = path.name == run
+    if is_bare_name:
         return None
     problem = f"has {len(found) or 'no'} recordings" if path.is_dir() else "is neither a recording nor a folder"
     raise MalformedRecordingError(f"{run} {problem}", hint="give the path of a file that ends in .jsonl or .jsonl.gz")

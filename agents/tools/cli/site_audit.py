@@ -1,4 +1,8 @@
-"""``fedbus site audit``: print who did what with the data of sites, at the coordinator or at a site."""
+"""``fedbus site audit``: print who did what with the data of sites, at the coordinator or at a site.
+
+A site is an institution that trains on its own data, and the coordinator runs the server. The coordinator's audit trail
+is stored in the broker. A site reads its own log of sent messages (``SENT_LOG``) instead.
+"""
 
 from __future__ import annotations
 
@@ -60,6 +64,7 @@ def audit(
 
 
 async def _entries(site: str) -> list[AuditEntry]:
+    """Read the coordinator's audit trail: the entries about one site, or all entries if ``site`` is empty."""
     async with connected("cli", writes=True) as bus:
         entries = list(await audit_entries(bus))
         await warn_of_restore(bus)
@@ -71,7 +76,7 @@ async def _entries(site: str) -> list[AuditEntry]:
 
 
 def trail_lines(entries: Iterable[AuditEntry]) -> Iterator[str]:
-    """Yield a line for each entry. Equal reads of several sites share one, if they have the same second."""
+    """Yield a line for each entry. If a token reads the same item of several sites in one second, they share a line."""
     for _, group in groupby(entries, _line_key):
         first, *others = group
         sites = sorted({site for entry in (first, *others) for site in entry.sites})
@@ -79,12 +84,14 @@ def trail_lines(entries: Iterable[AuditEntry]) -> Iterator[str]:
 
 
 def _line_key(entry: AuditEntry) -> object:
+    """Return a key that consecutive entries share if they belong on one line. Only reads can share it."""
     if entry.action != "read":
         return entry.id
     return entry.token, entry.run, entry.detail, entry.time.replace(microsecond=0)
 
 
 def _sentence(entry: AuditEntry, sites: list[str]) -> str:
+    # Add the token's id to the reader's name, unless there is no token or the name already contains it.
     names_token = entry.token is None or entry.token in entry.by
     return _SENTENCES[entry.action].format(
         by=entry.by or "somebody",

@@ -3,6 +3,9 @@
 Each agent sends *heartbeats*, which also tell how many clients are connected. ``StallDiagnosis`` compares them with
 what the run's *view*, its state after all events so far, is waiting for. The result is lines for the operator, each
 with a command if one helps. ``fedbus watch`` and the commands that start runs print them.
+
+A *helper* is a party of secure aggregation, which must respond in each round. *Real users* are sites, such as
+hospitals, which keep their examples and labels. An *edge site* hosts some users of a run, and has its own gateway.
 """
 
 from __future__ import annotations
@@ -76,6 +79,7 @@ def awaited(view: RunView) -> tuple[str, ...]:
         return labeller
     match view.rounds[max(view.rounds)].phase:
         case "asked":
+            # The round is requested, but not planned yet.
             evaluator = ("evaluator",) if _waits_for_scores(view, max(view.rounds) - 1) else ()
             return (*labeller, "dispatcher", *evaluator)
         case "open":
@@ -89,7 +93,7 @@ def awaited(view: RunView) -> tuple[str, ...]:
 
 
 def _waits_for_scores(view: RunView, number: int) -> bool:
-    """Return whether the run's stop rule needs the scores of this round, which has none."""
+    """Return whether early stopping needs the scores of this round, and they are still missing."""
     assert view.started is not None
     return StopRule(view.started.config).waits_for(number) and number not in view.scored
 
@@ -100,7 +104,7 @@ def _waits_for_its_first_round(view: RunView) -> bool:
 
 
 def _how_to_start(helper: str) -> str:
-    """Return a clause with the command that starts a helper."""
+    """Return a clause with the command that starts a helper. The operator runs ``OWN_HELPER``, and others the rest."""
     if helper == OWN_HELPER:
         return f"start it: fedbus helper --name {helper}"
     return f"its owner starts it: fedbus helper --name {helper} --gateway URL --token TOKEN"
@@ -111,6 +115,7 @@ class Heartbeats:
 
     def __init__(self) -> None:
         self._newest: dict[tuple[str, str], tuple[Heartbeat, float]] = {}
+        """By role and process id: the heartbeat, and the monotonic time of its arrival."""
 
     async def read(self, beats: LiveReader[Heartbeat]) -> None:
         """Read heartbeats until cancelled."""
@@ -185,7 +190,9 @@ class StallDiagnosis:
         self._no_client = no_client
         self._logs = logs
         self._seen = (0, 0)
+        """The last event's sequence and the number of lost connections, as ``quiet_s`` last saw them."""
         self._moved_at = time.monotonic()
+        """The monotonic time of the last activity."""
 
     async def read_progress(self, progress: LiveReader[Progress]) -> None:
         """Count the progress of clients as activity, until cancelled."""
@@ -201,6 +208,7 @@ class StallDiagnosis:
         assert self.view.started is not None
         with contextlib.suppress(FedbusError, ValidationError):
             dataset = RunDataset.model_validate_json(await self._bus.objects.get(self.view.started.dataset))
+            # The edge's name is empty for a user whose examples are on the main server.
             waiting = {user.examples.edge for user in dataset.users if user.user not in self.view.labelled} - {""}
             running = {edge_of(beat.id) for beat in self.heartbeats.present() if beat.role == EDGE}
             return sorted(waiting - running)
@@ -208,6 +216,8 @@ class StallDiagnosis:
 
     def quiet_s(self, sequence: int | None = None) -> float:
         """Return the seconds since the last event or progress, or since the broker was last unreachable.
+
+        Call this regularly, because it dates a new event or a lost connection by the call that notices it.
 
         Args:
             sequence: stream sequence of the last event that counts. Default: that of the run's last event.
@@ -227,6 +237,7 @@ class StallDiagnosis:
         if _waits_for_its_first_round(self.view):
             return [f"no round was started; start the first: fedbus round start {self.view.run}"]
         roles = list(awaited(self.view))
+        # Awaited sites need a gateway in any phase, because they also join and send scores through it.
         if self.view.awaited_users and GATEWAY not in roles:
             roles.append(GATEWAY)
         missing = [role for role in roles if not self.present(role)]
@@ -239,6 +250,7 @@ class StallDiagnosis:
                 for edge in await self._missing_edges()
             ]
             return [*edges, *self.heartbeats.delays(self.view.run), *helpers]
+        # A run without labels on the server trains at sites or with website visitors, so a local client would not help.
         if helpers or not self.view.has.labels:
             return [*helpers, *await absent_users(self._bus, self.view)]
         return self._client_lines() if GATEWAY in roles else []
@@ -260,6 +272,7 @@ class StallDiagnosis:
                 refused = f"{number_of(outdated, 'clients')} with an outdated version {verb} refused"
                 return [f"{self._no_client} ({refused}: upgrade fedbus there)"]
             return [self._no_client]
+        # Gateways count, for each run, the connected clients that get none of its tasks.
         left_out = self.heartbeats.count(f"{LEFT_OUT} {self.view.run}")
         if left_out and left_out == self.heartbeats.clients():
             return [NO_MASKING_CLIENT_LINE if self.view.has.helpers else NO_WILLING_CLIENT_LINE]
@@ -272,17 +285,17 @@ class StallDiagnosis:
     async def report_when_quiet(self, report: Callable[[Sequence[str]], None]) -> None:
         """Report what is missing while the run does not advance, and an empty list once it does, until cancelled."""
         next_report: float | None = None
-        signs = (False, False)
+        problems = (False, False)
         while True:
             await asyncio.sleep(POLL_S)
             # Report at once when a delay of labelling or a storage problem begins or ends.
-            signs_before = signs
-            signs = (bool(self.heartbeats.delays(self.view.run)), bool(self.heartbeats.storage_problems()))
+            problems_before = problems
+            problems = (bool(self.heartbeats.delays(self.view.run)), bool(self.heartbeats.storage_problems()))
             if self.quiet_s() < QUIET_S:
                 if next_report is not None:
                     report(())
                 next_report = None
-            elif next_report is None or time.monotonic() >= next_report or signs != signs_before:
+            elif next_report is None or time.monotonic() >= next_report or problems != problems_before:
                 report(await self.missing())
                 next_report = time.monotonic() + REPORT_S
 
@@ -296,6 +309,7 @@ class StallDiagnosis:
         # The command has already said how to start the first round.
         if _waits_for_its_first_round(self.view) and not self.heartbeats.storage_problems():
             return
+        # After a lost connection, missing heartbeats prove nothing.
         if self._bus.statistics().losses == 0:
             for line in await self.missing():
                 print_notice(line)
@@ -309,10 +323,12 @@ class StallDiagnosis:
             has_joined = not any(user.problem for user in view.real_users.values()) and not view.absent_helpers
             return has_joined or view.finished is not None
         if view.has.places:
+            # Website visitors come when they like, so it is enough that tasks are on offer.
             return view.finished is not None or any(round_.tasks for round_ in view.rounds.values())
         if not view.rounds:
             return bool(view.labelled) or self.present("labeller") > 0
         if "gateway" not in awaited(view):
+            # No round is open, so only an earlier update shows that clients work.
             return view.finished is not None or any(round_.submitted for round_ in view.rounds.values())
         return bool(self.heartbeats.clients()) or any(round_.submitted for round_ in view.rounds.values())
 

@@ -15,6 +15,8 @@ from rich.live import Live
 from rich.segment import Segment
 
 Lines = list[list[Segment]]
+_COLUMN_GAP = 2
+"""Spaces between the left and the right column of a frame."""
 SPACED_HEIGHT = 14
 """Height, in lines, from which empty lines separate the tables of a display."""
 REFRESH_S = 0.25
@@ -58,9 +60,10 @@ def frame(
     lines = _lines_of(console, options, head)
     free = height - len(lines)
     if right:
-        start = _stacked(console, options.update(width=left_width), free, left)
-        end = _stacked(console, options.update(width=options.max_width - left_width - 2), free, right)
-        lines += _beside(start, end, left_width + 2)
+        right_width = options.max_width - left_width - _COLUMN_GAP
+        left_lines = _stacked(console, options.update(width=left_width), free, left)
+        right_lines = _stacked(console, options.update(width=right_width), free, right)
+        lines += _beside(left_lines, right_lines, left_width + _COLUMN_GAP)
     else:
         lines += _stacked(console, options, free, left)
     return _as_segments(lines[:height], options)

@@ -48,11 +48,17 @@ def _declaration(
         str, typer.Option("--token-file", metavar="FILE", help="Read the token from this file.")
     ] = "",
 ) -> None:
-    """Declare the options in the only way that all versions of typer have."""
+    """Declare the added options. This is never called: ``added_options`` lets typer build them from the signature.
+
+    That is the only way to create options that works in all versions of typer.
+    """
 
 
 def added_options(command: Any) -> list[Any]:
-    """Return the options that a command gets in addition to its own."""
+    """Return the options that a command gets in addition to its own.
+
+    A command with its own ``--token`` gets only ``--token-file``. One that is ``for_researchers`` gets all three.
+    """
     own_token = _token_option(command)
     if not (own_token or getattr(command.callback, "is_for_researchers", False)):
         return []
@@ -69,6 +75,7 @@ def applied_options(context: Any) -> Iterator[None]:
     """Take the added options out of a command's arguments, and apply them within the block."""
     values = context.params
     if file := values.pop("token_file", ""):
+        # The file's content becomes the value of --token, whether that is the command's own option or the added one.
         name = _token_option(context.command).name
         if context.get_parameter_source(name).name == "COMMANDLINE":
             raise typer.BadParameter("give either --token or --token-file", context)
@@ -81,6 +88,7 @@ def applied_options(context: Any) -> Iterator[None]:
 
 
 def _token_option(command: Any) -> Any:
+    """Return the command's option ``--token``, or None."""
     return next((option for option in command.params if "--token" in option.opts), None)
 
 

@@ -1,7 +1,10 @@
 """Describe in one line what an open run is waiting for, as far as its events tell.
 
-``fedbus watch`` shows this line. ``stall_diagnosis.py`` finds out why the wait is long. A *real user* is a site, and a
-*helper* a party that must answer in each round of a run with masked updates.
+``fedbus watch`` shows this line. ``stall_diagnosis.py`` finds out why the wait is long. A *real* or *named user* is a
+site, such as a hospital. A *helper* is a party that must answer in each round of a run with masked updates.
+
+A round's phases are asked (requested, but not planned), open, closed, published and evaluated, or else failed. Its
+field ``counted`` is the number of updates that count towards its quorum.
 """
 
 from __future__ import annotations
@@ -30,6 +33,7 @@ def progress_line(view: RunView, now: datetime) -> str:
     if round_ is None or left.round is None or view.has.named_users:
         return waiting_line(view)
     line = f"round {round_.number}: {round_.counted} of {round_.quorum} updates"
+    # Masked updates report no times.
     if view.has.user_figures:
         task_s = fmean(task.predict_s + task.train_s for task in round_.tasks.values() if task.counts)
         line += f", {task_s:.1f} s a user"
@@ -58,6 +62,7 @@ def waiting_line(view: RunView) -> str:
 def _phase_line(view: RunView, round_: RoundView, *, has_stop_rule: bool) -> str:
     """Return a line about what follows the present phase of the newest round."""
     failure = round_.rules.failed
+    # A run with website visitors goes on after some kinds of failure.
     if failure and not view.has.survives(failure.code):
         return f"round {round_.number} failed; waiting for the run to end"
     # A rule for early stopping needs the round's scores before the next round can begin.
@@ -66,6 +71,7 @@ def _phase_line(view: RunView, round_: RoundView, *, has_stop_rule: bool) -> str
         case "asked":
             return f"waiting for the plan of round {round_.number}"
         case "open" if view.has.places and round_.counted < round_.users:
+            # The round has a fixed number of places, which any visitors of the website can fill.
             return f"round {round_.number}: waiting for {view.wording.users}: {round_.counted} of {round_.users}"
         case "open" if not round_.counted and not view.has.named_users:
             return _first_tasks_line(view, round_)
@@ -84,7 +90,7 @@ def _phase_line(view: RunView, round_: RoundView, *, has_stop_rule: bool) -> str
 
 
 def awaited_users(view: RunView) -> dict[str, str]:
-    """Return a line for each real user that an open run waits for, by its name."""
+    """Return a line for each awaited site, by name. It names the site's problem, or else what the site has to send."""
     return {
         name: f"waiting for {name}: {view.real_users[name].problem or what}"
         for name, what in view.awaited_users.items()
@@ -108,6 +114,7 @@ def _first_tasks_line(view: RunView, round_: RoundView) -> str:
         return f"round {round_.number}: waiting for a device"
     verb = "works" if len(reports) == 1 else "work"
     line = f"round {round_.number}: {number_of(len(reports), 'clients')} {verb} on the first tasks"
+    # Clients that mask their updates report no counts.
     if view.has.user_figures:
         examples = sum(round_.tasks[report.user].assigned_images for report in reports if report.user in round_.tasks)
         seen = sum(report.images_seen for report in reports)

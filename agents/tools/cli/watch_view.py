@@ -3,6 +3,13 @@
 The *head* of a frame has the run's status, its progress and the charts of ``watch_charts.py``. The tables of
 ``watch_tables.py`` share the remaining lines. Everything comes from the run's *view*, the state that follows from its
 events. ``plain`` means that the terminal has no block characters.
+
+The flags of ``view.has`` decide which parts a run gets:
+
+- ``named_users``: the users are sites, such as hospitals, which get tables of their own.
+- ``places``: any visitor of a website can take a task, so there is no fixed list of users to draw.
+- ``pace``: rounds take a foreseeable time, so speeds and progress bars make sense.
+- ``user_counts``: the server learns how many examples each task has trained on.
 """
 
 from __future__ import annotations
@@ -72,7 +79,8 @@ STATES = {
     "excused": StateLook("excused", "o", "o", "dim"),
     "rejected": StateLook("rejected", "×", "x", "red"),
 }
-"""The states of a user. A stale update does not count, for example because its round had already ended."""
+"""The states of a user. A stale update does not count, for example because its round had already ended. An excused user
+is a site without which the round goes on. A waiting user has no labels yet."""
 
 
 @dataclass(frozen=True)
@@ -101,10 +109,12 @@ class RunPicture:
             return frame(console, options, self.height, head, [rounds, work, latest])
         width = TABLE_WIDTH
         if self.view.criterion != Criterion():
+            # Another measure than the default selects the best round. Its column needs room for the mark of that round.
             width += 1 + len(BEST_MARK)
         return frame(console, options, self.height, head, [rounds], [work, latest], width)
 
     def _head(self, width: int, *, plain: bool) -> Iterator[RenderableType]:
+        """Yield the lines above the tables. A low terminal gets only the first privacy note and the first score."""
         view = self.view
         is_tall = self.height >= FULL_HEIGHT
         yield self._headline()
@@ -131,6 +141,7 @@ class RunPicture:
             yield labelled_row(label, line)
 
     def _headline(self) -> RenderableType:
+        """Return the first line: the run's name, status, rounds, elapsed time and time left."""
         view = self.view
         status = NO_DEVICE_STATUS if NO_CLIENT in self.missing else view.status
         took = seconds_between(view.started_at, view.last_at if view.finished else self.now) or 0
@@ -150,16 +161,18 @@ class RunPicture:
             yield one_line((waits, "dim"), wraps=view.has.named_users)
         elif view.finished.reason:
             reason = view.finished.reason
+            # Append the error code of the round that ended the run, but not of failures that the run survived.
             for round_ in view.rounds.values():
                 failure = round_.rules.failed
                 if failure and failure.code and not view.has.survives(failure.code):
                     reason += f" [{failure.code}]"
-            # A run is complete if it has stopped early, or spent its privacy budget.
+            # A completed run can have a reason too, such as early stopping or a spent privacy budget. That is no error.
             style = "" if view.status == "completed" else "red"
             yield one_line((reason, style), wraps=True)
         yield from (one_line((line, "yellow"), wraps=True) for line in self.missing if line != waits)
 
     def _progress(self, round_: RoundView, width: int, *, plain: bool) -> RenderableType:
+        """Return the bar that shows how much of its quorum the open round has."""
         text = f" {round_.counted} of {round_.quorum} updates"
         left = time_left(self.view, self.now).round
         # The speed of one site says nothing about that of another.
@@ -227,6 +240,7 @@ def _users(
     for state, count in counts.items():
         sign = characters[state], STATES[state].style
         text = f" {count} {STATES[state].label}"
+        # `packed` takes each entry with its width, and wraps the legend without breaking an entry.
         legend.append((1 + len(text), (sign, f"{text}  ")))
     for line in packed(legend, width, gap=2):
         rows.append([part for entry in line for part in entry])

@@ -1,7 +1,8 @@
 """Store the files that administrators upload in the dashboard, within the gateway's limits on number, size and age.
 
-An upload announces its totals first. Its files then arrive in parts, which may be repeated after a lost answer. The
-datasets and the model that are made from them go into the same folder.
+An upload announces its totals first (``begin``). Its files then arrive in parts (``write``), which the browser may send
+again if a response was lost, until ``complete`` checks the totals. The datasets and the model that are made from the
+files go into the same folder.
 """
 
 from __future__ import annotations
@@ -228,6 +229,7 @@ class DataFolder:
         photos = None
         with contextlib.suppress(OSError, ValidationError):
             photos = DataSummary.model_validate_json((folder / SUMMARY_FILE).read_bytes()).photos
+        # The summary of uploaded photos names their labeller. All other data get the default of LabelledSources.
         labeller = LabelledSources.labeller if photos is None else photos.labeller
         return LabelledSources(artifacts=folder / MODEL, users=folder / PREPARED_FOLDER / USERS, labeller=labeller)
 
@@ -250,11 +252,12 @@ class DataFolder:
             try:
                 path.parent.mkdir(parents=True, exist_ok=True)
                 is_new = part.path not in received.files
-                before = 0 if is_new else path.stat().st_size
-                if part.offset > before:
+                stored_size = 0 if is_new else path.stat().st_size
+                if part.offset > stored_size:
                     raise UploadError(f"a part of {_short(part.path)} is missing", hint="upload the files again")
                 count = len(received.files) + (1 if is_new else 0)
-                size = received.size + max(0, part.offset + len(content) - before)
+                # Only bytes beyond the file's present end count, so that a repeated part is not counted twice.
+                size = received.size + max(0, part.offset + len(content) - stored_size)
                 if count > entry.files or size > entry.size:
                     raise UploadError("more files or bytes arrived than were announced", hint="upload the files again")
                 with path.open("r+b" if path.exists() else "wb") as file:
@@ -320,6 +323,7 @@ def _scan(folder: Path) -> _Received:
 
 
 def _short(path: str) -> str:
+    """Return the end of a path in quotes, for a message."""
     if len(path) > _SHOWN_PATH:
         path = "…" + path[-(_SHOWN_PATH - 1) :]
     return json.dumps(path, ensure_ascii=False)

@@ -1,7 +1,8 @@
-"""Give administrators the code that puts a run with visitors into their page, with a token for the page's origin.
+"""Give administrators the two lines of HTML that embed a run in their website, with a token for the site's origin.
 
-The code is two lines of HTML. With them, the visitors of the owner's website use the run's model, and can consent to
-train it in their browsers. Anybody can read the token there, so it opens only this run.
+With these lines, the website's visitors use the run's model, and can consent to train it in their browsers. The *owner*
+is the person or company behind the website, whom the consent names. Anybody can read the token in the page's source, so
+the token gives access to only this run.
 """
 
 from __future__ import annotations
@@ -98,10 +99,12 @@ class Embedding:
         limits = TokenLimits(clients=PAGE_CLIENTS)
         token, record = new_token("train", run=started.run, origins=(origin,), note="from the dashboard", limits=limits)
         await self._runs.as_operator(lambda bus: store_token(bus, record, request.scope[GRANT].person))
+        # Let this gateway accept cross-origin requests from the page at once.
         self._driver.access.origins.learn(record)
         owner = page.owner.strip()
         policy = page.policy.strip()
         lines = embed_code(page.gateway, token, owner=owner, policy=policy)
+        # The preview is shown in the dashboard, where a relative link would lead to the wrong host.
         absolute_policy = origin + policy if policy.startswith("/") else policy
         embedded = {
             "html": "\n".join(lines),
@@ -115,6 +118,7 @@ class Embedding:
         return JSONResponse(embedded, 201)
 
     async def _read(self, request: Request) -> OwnersPage:
+        """Parse the request's body. Refuse it if the gateway is open, which means that it requires no tokens yet."""
         page = await read_body(request, OwnersPage)
         if self._driver.access.table.is_open:
             raise InvalidRequestError(

@@ -20,12 +20,13 @@ PHOTOS_S = 30.0
 
 
 class RunPhotos:
-    """The endpoint. It serves one request at a time, and keeps the last answer until its run has a new event."""
+    """The endpoint. It serves one request at a time, and caches the last response until that run has a new event."""
 
     def __init__(self, bus: EventBus) -> None:
         self._bus = bus
         self._turn = asyncio.Lock()
         self._sequence = 0
+        """The stream sequence of the run's newest event at the time when ``_answer`` was computed."""
         self._answer = ""
 
     async def __call__(self, request: Request) -> Response:

@@ -1,7 +1,8 @@
 """Read the dashboard's short form "Learn from visitors".
 
-It asks for the kind of examples, the classes and the visitors in a round. From these follows the request for a run that
-solves a new head for a pretrained encoder from class sums. The form also shows the command that starts the same run.
+The form asks for the kind of examples, the classes, and the number of website visitors in a round (its *places*). This
+module turns these into the request for a run, and into the command that starts the same run. The run uses *class sums*:
+visitors send sums of a pretrained encoder's features, from which the server solves a linear head.
 """
 
 from __future__ import annotations
@@ -28,9 +29,10 @@ ENCODERS: dict[Examples, str] = {
     "multilingual": "sentence-transformers/paraphrase-multilingual-MiniLM-L12-v2",
     "photos": "facebook/dinov2-small",
 }
-"""The model for what visitors bring. The form cannot name another, which could be a path on the gateway's machine."""
+"""The encoder for each kind of example. The list is fixed, since a free name could be a path on the gateway's disk."""
 _BEFORE_DESCRIPTION = re.compile(r":(?:\s|$)|\N{FULLWIDTH COLON}|\t")
-"""The colon in ``16:9`` belongs to the name. A tab comes from two columns of a spreadsheet."""
+"""Separates a class from its description. A colon needs a space after it, so that ``16:9`` stays one name. A tab comes
+from pasting two columns of a spreadsheet."""
 _COMMA = re.compile(r"[,\N{FULLWIDTH COMMA}\N{IDEOGRAPHIC COMMA}]")
 
 
@@ -91,6 +93,7 @@ class VisitorForm(Body):
         return ",".join(classes)
 
     def _problem_of_classes(self) -> str:
+        """Return what is wrong with the entered classes, or an empty text."""
         rows = self._described()
         classes = dict(rows)
         if len(classes) < len(rows):

@@ -2,6 +2,9 @@
 
 The users are divided into groups. Each fold is a whole run that trains without one group, and is evaluated on that
 group's examples. It gets its own copy of the datasets, standardised without the held-out users.
+
+An *owner* is the user to whom the dataset assigns an example. A *central baseline* trains on a fold's examples in one
+place. ``manifest.images`` lists the examples of any kind.
 """
 
 from __future__ import annotations
@@ -33,7 +36,7 @@ from fedbus.data.wording import some_of
 
 DEFAULT_FOLDS = 5
 EACH_USER = "users"
-"""Number of folds that holds out one user at a time."""
+"""The value of ``folds`` that gives each user a fold of their own."""
 MAX_FOLDS = 1_000
 """Most folds. Each is a whole run with its own copy of the data."""
 _SAME_SCALING = 0.01
@@ -100,7 +103,8 @@ def plan_folds(
     planned = []
     code = sources.code
     if code and code.data:
-        # Only the user's own code can read these data. So all users count as equally large, and nothing is copied.
+        # Only the requester's own training code can read these data. So each user counts as one unlabelled example,
+        # and nothing is copied. `unseen` names the users who evaluate instead of training.
         equal_counts = counts_of([*code.data], [None] * config.users)
         groups = folds_of(equal_counts, _count(folds, config.users), config.seed)
         for number, group in enumerate(groups, 1):
@@ -109,8 +113,9 @@ def plan_folds(
         return planned
 
     dataset = load_dataset(sources.users)
-    examples, is_scaled_here = _all_examples(dataset, sources)
+    examples, needs_rescaling = _all_examples(dataset, sources)
     owners = [entry.user or "" for entry in examples.entries]
+    # Windows of running text and the numeric labels of a regression are no classes to balance across the folds.
     has_classes = not dataset.manifest.has_windows and quantity_of(dataset.manifest) is None
     counts = counts_of(owners, [entry.label if has_classes else None for entry in examples.entries])
     groups = folds_of(counts, _count(folds, len(counts)), config.seed)
@@ -122,16 +127,19 @@ def plan_folds(
         training = examples.at(row for row, owner in enumerate(owners) if owner not in group)
         held_out = examples.at(row for row, owner in enumerate(owners) if owner in group)
         parts = [training, held_out]
-        # A statistical fit undoes the scaling, and recognises missing values by their encoding in the table's schema.
-        if is_scaled_here and not config.fit:
+        # Measure the scaling again, so that nothing of the held-out users leaks into the training. A statistical fit
+        # (a linear or additive model) keeps the old scaling: it undoes that, and needs it to find missing values.
+        if needs_rescaling and not config.fit:
             parts = _standardised_anew(parts)
-        place = folder / str(number)
+        fold_folder = folder / str(number)
         for name, part in zip((USERS, HELD_OUT), parts, strict=True):
             header = dataset.manifest.model_copy(update={"scaling": part.scaling, "skipped": ()})
-            write_dataset(place / name, header, part.entries, part.values)
+            write_dataset(fold_folder / name, header, part.entries, part.values)
         sizes = [counts[owner].total() for owner in counts.keys() - group]
+        # With BY_USER, each owner becomes one user of the run, so the run's size depends on the fold.
         changes = _size_settings(config, original_sizes, sizes) if sources.partition == BY_USER else {}
-        planned.append(fold_of(number, group, replace(sources, users=place / USERS, held_out=None), **changes))
+        # With held_out=None, the run finds its held-out dataset beside that of the users.
+        planned.append(fold_of(number, group, replace(sources, users=fold_folder / USERS, held_out=None), **changes))
         progress(number, len(groups))
     return planned
 
@@ -159,6 +167,7 @@ def _size_settings(config: RunConfig, original_sizes: Sequence[int], sizes: Sequ
 
 def _prepared_parts(dataset: Dataset, sources: RunSources) -> list[Dataset]:
     """Return the users' dataset, and the held-out one that was prepared with it, if there is one."""
+    # A held-out dataset is either named, or lies beside a folder with the name USERS.
     can_have_held_out = sources.held_out or sources.users.name == USERS
     if not can_have_held_out or not (sources.evaluated_on / MANIFEST_NAME).is_file():
         return [dataset]
@@ -175,9 +184,10 @@ def _prepared_parts(dataset: Dataset, sources: RunSources) -> list[Dataset]:
 
 
 def _all_examples(dataset: Dataset, sources: RunSources) -> tuple[Examples, bool]:
-    """Return the examples of both prepared parts, and whether each fold has to standardise them anew.
+    """Return the training and held-out examples together, and whether each fold has to standardise them anew.
 
-    It has to if the scaling was measured on the training part. A scaling that came from an earlier dataset is kept.
+    A scaling that was measured on the training examples includes users whom a fold holds out, so it must be measured
+    again. A scaling that came from an earlier dataset is kept.
     """
     manifest = dataset.manifest
     parts = _prepared_parts(dataset, sources)
@@ -188,7 +198,7 @@ def _all_examples(dataset: Dataset, sources: RunSources) -> tuple[Examples, bool
                 f"cross-validation needs the user of each example; {part.directory} has none for {some_of(unowned, 3)}",
                 hint="use fedbus data prepare --user COLUMN, or give each user a file or a folder",
             )
-    # Two sources can have the same ids, such as "row 2".
+    # Number the examples anew, because both datasets can have the same ids, such as "row 2".
     entries = [entry for part in parts for entry in part.manifest.images]
     entries = [entry.model_copy(update={"id": str(number)}) for number, entry in enumerate(entries)]
     values = np.concatenate([part.examples for part in parts])
@@ -200,8 +210,8 @@ def _all_examples(dataset: Dataset, sources: RunSources) -> tuple[Examples, bool
         return examples, False
     # If the training part gives the same scaling again, the scaling was measured on it.
     (rescaled,) = standardise([_unscaled(examples.at(range(len(dataset))))])
-    is_scaled_here = np.allclose(rescaled.values, dataset.examples, atol=_SAME_SCALING)
-    return examples, is_scaled_here
+    needs_rescaling = np.allclose(rescaled.values, dataset.examples, atol=_SAME_SCALING)
+    return examples, needs_rescaling
 
 
 def _unscaled(examples: Examples) -> Examples:
@@ -212,7 +222,7 @@ def _unscaled(examples: Examples) -> Examples:
 
 
 def _standardised_anew(parts: Sequence[Examples]) -> list[Examples]:
-    """Standardise the parts of a fold by the first one.
+    """Standardise a fold's training and held-out examples, in this order, by the statistics of the training examples.
 
     Missing values (gaps) keep their encoding, because all folds share one model.
     """

@@ -58,6 +58,7 @@ def draw(
         measure = RunMeasure.parse(metric)
     except RunFileError:
         raise PlotError(f"a figure cannot show {metric!r}", hint=scores) from None
+    # A plain score such as "accuracy" has the kind "final". Other kinds, such as "best" or "seconds", have no curve.
     if measure.kind not in ("final", "users"):
         raise PlotError(f"{metric} is one number for each run", hint=scores)
     if x not in COSTS:
@@ -67,6 +68,7 @@ def draw(
         if measure != USERS:
             figure = draw_curves(panels, measure, x, plotted.repeats)
         elif plotted.repeats == "folds":
+            # A cross-validation has a single panel, whose title is empty.
             figure = draw_fold_bars(panels[""])
         else:
             figure = draw_user_bars(panels)
@@ -80,8 +82,8 @@ def draw(
 def _selected(panels: Mapping[str, Sequence[Method]], only: Sequence[str]) -> dict[str, list[Method]]:
     """Return the wanted panels with their wanted methods that have runs.
 
-    ``only`` narrows the panels, the federated methods and the baselines separately. If it names none of a kind, all of
-    that kind stay.
+    ``only`` narrows three groups separately: the panels, the federated methods and the central baselines. If it names
+    no member of a group, the whole group stays.
     """
     all_methods = [method for methods in panels.values() for method in methods]
     finished = [method for method in all_methods if method.runs]
@@ -111,4 +113,5 @@ def _matching(names: list[str], wanted: Sequence[str]) -> list[str]:
 
 
 def _narrowed(names: list[str], wanted: Sequence[str]) -> list[str]:
+    """Return the wanted names, or all names if none of them is wanted."""
     return _matching(names, wanted) or names

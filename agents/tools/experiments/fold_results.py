@@ -28,7 +28,12 @@ if TYPE_CHECKING:
 
 @dataclass(frozen=True)
 class FoldResults:
-    """The folds, the scores of those that have finished by the digest of their run, and the wanted measures."""
+    """The results of a cross-validation so far.
+
+    Attributes:
+        scores: the scores of each finished run, by the digest that identifies the run.
+        wanted: the measures that the user has asked for, if any.
+    """
 
     folds: Sequence[Fold]
     scores: Mapping[str, RunScores]
@@ -36,12 +41,12 @@ class FoldResults:
 
     @property
     def measures(self) -> Sequence[RunMeasure]:
-        """The wanted measures, or else the last round's accuracy or R², and ``further_measures``."""
+        """The wanted measures. Default: the final accuracy or R², the runs' criteria, and scores of a rare class."""
         return self.wanted or [FINAL, *further_measures(self.scores.values())]
 
     @property
     def trainings(self) -> list[bool]:
-        """The values of ``central`` for which there are runs."""
+        """The values of ``central`` to loop over: False for the federated runs, and True if they have baselines."""
         return [False, True] if self.folds[0].central else [False]
 
     def finished(self, *, central: bool = False) -> list[RunScores]:
@@ -90,12 +95,14 @@ class FoldResults:
         return f"{CENTRAL} {name}" if central else name
 
     def _summary(self, measure: RunMeasure, *, central: bool) -> str:
+        """Return the sentence on one measure, or an empty text if no finished run has that measure."""
         values = values_of(self.finished(central=central), measure)
         spread = spread_of(values)
         if spread is None:
             return ""
         name = f"{self.name_of(measure, central=central)} for new users"
         metric = common_metric(self.scores.values())
+        # A cost such as "rounds until 80% accuracy" is infinite for a run that never reaches the target.
         if never := values.count(math.inf):
             return f"{name}: never in {never} of {len(values)} folds"
         mean, low, high = (measure.text(value, metric) for value in (spread.mean, min(values), max(values)))
@@ -106,7 +113,7 @@ class FoldResults:
         return f"{name}: mean {mean}{deviation}, from {low} to {high} in {count} folds"
 
     def text_table(self) -> TextTable:
-        """Return the table for people: a row for each finished run, and then one with the mean of each training."""
+        """Return the table for people: a row for each finished run, then the federated and the central means."""
         metric = common_metric(self.scores.values())
         measures = [FINAL, LOSS] if self.measures == [FINAL] else self.measures
         rows = []
@@ -129,7 +136,7 @@ class FoldResults:
         headings = ["fold", "held-out users", "users who train", "examples"]
         headings += [measure.heading(metric).removeprefix("final ") for measure in measures]
         caption = f"mean ± standard deviation over {len(self.folds)} folds"
-        return TextTable("; ".join([caption, *self._notes]), headings, rows, 2)
+        return TextTable("; ".join([caption, *self._notes]), headings, rows, labels=2)
 
     def table(self) -> ResultTable:
         """Return a row for each finished fold, with the results of its baseline. Accuracies are fractions of 1."""

@@ -1,7 +1,7 @@
 """Put the difference between two methods into words, for ``fedbus compare``.
 
 The difference is always B minus A, over runs with the same seeds (``paired.py``). It counts as shown if its confidence
-interval excludes 0.
+interval excludes 0. The ends of that interval, ``low`` and ``high``, are None if there are too few pairs of runs.
 """
 
 from __future__ import annotations
@@ -23,7 +23,10 @@ def verdict_text(
     """Return the result of a comparison as one sentence, in which the methods are called A and B.
 
     Args:
-        detect: the difference that a larger comparison should show. Default: that of the measure's unit.
+        measure: the compared number, such as the final accuracy or the rounds until a target.
+        metric: the runs' main score, accuracy or R², on which the measure's unit depends.
+        detect: the smallest difference of interest. If no difference is shown, the sentence says how many seeds would
+            detect this one. Each unit has a default.
     """
     unit = measure.unit(metric)
     if difference.mean == 0 and difference.deviation == 0:
@@ -59,7 +62,7 @@ def interval_text(difference: PairedDifference, unit: Unit) -> str:
 def column_texts(values: Sequence[float], unit: Unit) -> list[str]:
     """Format differences with their signs and the same number of decimal places.
 
-    There are more than usual if all differences would be shown as 0.
+    Decimal places are added until the largest difference no longer rounds to 0.
     """
     digits = unit.digits
     shown = [unit.factor * value for value in values]
@@ -70,6 +73,7 @@ def column_texts(values: Sequence[float], unit: Unit) -> list[str]:
 
 
 def _needed_seeds_text(difference: PairedDifference, wanted: float, unit: Unit) -> str:
+    """Say how many seeds would detect the ``wanted`` difference, or what the present ones detect if they suffice."""
     needed = pairs_to_detect(wanted, difference.deviation)
     size = _in_units(wanted, unit)
     if needed is None:

@@ -19,12 +19,17 @@ if TYPE_CHECKING:
 
 
 _CAPTION = r"[^\n]*(?:one seed|standard deviation over \d+ (?:seeds|folds))"
+"""Matches a table's caption up to the words on its seeds or folds."""
 _OWN_FILE_PATTERNS = {
+    # A CSV file is recognised by its header. In a sweep, the columns of the varied settings come first. The second
+    # alternative for results.csv is the header of a cross-validation.
     "results.csv": r"(?:[^\n]*,)?seeds,final_\w+_mean,final_\w+_std,|fold,training_users,",
     "runs.csv": r"(?:[^\n]*,)?seed,final_\w+,best_\w+,final_loss,",
     "curves.csv": r"(?:[^\n]*,)?seed,central,round,megabytes,seconds\b",
-    # The caption follows the rows. If the table is too large for it to be read, the rows have to suffice.
+    # In Markdown, the caption follows the rows. Only the first HEAD_BYTES of a file are checked, so the second
+    # alternative accepts a long table whose rows fill all of these bytes.
     "table.md": rf"(?:\|[^\n]*\n)+\n{_CAPTION}|(?=.{{{HEAD_BYTES}}})(?:\|[^\n]*\n)+(?:\|[^\n]*)?\Z",
+    # In LaTeX, two comments come first: the caption, and the package that the table needs.
     "table.tex": rf"% {_CAPTION}[^\n]*\n% \\usepackage\{{booktabs\}}\n",
 }
 """For each table, a regular expression for the beginning of those that a sweep or a cross-validation has written."""

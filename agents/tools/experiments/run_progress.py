@@ -50,7 +50,7 @@ class RunDone:
 
 @dataclass(frozen=True)
 class RunElsewhere:
-    """Another experiment in the same folder simulates this run. Only the first such run is reported."""
+    """Another process with the same output folder is simulating this run. Only the first such run yields this step."""
 
     run: PlannedRun
 
@@ -64,6 +64,7 @@ class ExperimentProgress:
 
     Attributes:
         runs: all runs. Those with the same digest are simulated once.
+        running: the latest step of each run that has begun and not ended, by digest.
         scores: the scores of the finished runs, by digest.
         problems: why runs failed, by digest.
     """
@@ -73,7 +74,7 @@ class ExperimentProgress:
     scores: dict[str, RunScores] = field(default_factory=dict)
     problems: dict[str, str] = field(default_factory=dict)
     _done: float = 0.0
-    """Work that this experiment has done in runs that ended."""
+    """Work that this experiment has done in runs that ended, in trained examples (``_work_of``)."""
     _left: float = 0.0
     """Work of the runs that have not ended."""
 
@@ -123,6 +124,7 @@ class ExperimentProgress:
         Args:
             elapsed_s: seconds since the first run began.
         """
+        # Running runs count with the share of their rounds that is done. The rest is assumed to go at the same speed.
         partly = sum(
             _work_of(step.run) * min(1.0, step.round / step.run.config.rounds) for step in self.running.values()
         )
@@ -141,8 +143,12 @@ class ExperimentProgress:
 
 
 def _result_text(scores: RunScores) -> str:
-    """Return the accuracy, with that of the users and the F1 of a rare class if there are any, or else the loss."""
+    """Return a run's final accuracy or R², or its loss if it reports neither.
+
+    The mean accuracy of the users and the F1 of a rare class follow, if the run has them.
+    """
     metric = scores.metric
+    # This measure ranks runs: the loss if there is no accuracy, the F1 if a class is rare, and otherwise FINAL.
     deciding = deciding_measure([scores])
     deciding_value = deciding.text(scores.of(deciding), metric)
     if scores.of(FINAL) is None:

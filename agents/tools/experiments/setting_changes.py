@@ -1,4 +1,7 @@
-"""Parse a method of ``fedbus compare`` that is written as changes to the settings: ``proximal=0.1 epochs=2``."""
+"""Parse a method of ``fedbus compare`` that is written as changes to the settings: ``proximal=0.1 epochs=2``.
+
+A *table* is a section of a run's TOML file. A setting's *dotted name* includes its table, as in ``training.epochs``.
+"""
 
 from __future__ import annotations
 
@@ -15,15 +18,17 @@ from fedbus.agents.tools.experiments.planned_run import DEVICES, Speed
 
 _QUOTED = r""""[^"]*"|'[^']*'"""
 _WORD = re.compile(rf"""(?:\[(?:[^\]"']|{_QUOTED})*\]|{_QUOTED}|\\.|[^\s"'])+""")
-"""A word, with its quotes. A list can have spaces."""
+"""Matches one NAME=VALUE: any sequence of lists in brackets, quoted texts, escaped characters and other characters.
+Only a space outside these ends it."""
 
 
 def changes_of(text: str) -> dict[str, Any]:
-    """Return the settings in a text. Values with spaces are quoted.
+    """Return the settings in a text, by their dotted names. Values with spaces must be quoted.
 
     Raises:
         RunFileError: a part is not ``NAME=VALUE``, or no setting has this name.
     """
+    # Apart from spaces, only an unclosed quote can be left over when all words are removed.
     if _WORD.sub("", text).strip():
         raise RunFileError(f"{text!r} cannot be read: a quote is not closed", hint="close the quotes")
     changes = {}
@@ -34,11 +39,12 @@ def changes_of(text: str) -> dict[str, Any]:
             name, value = parse_setting(word if has_list else _without_quotes(word), as_json=True)
         except ValueError:
             raise RunFileError(f"{word!r} is not NAME=VALUE", hint='write changes as "proximal=0.1 epochs=2"') from None
-        # `model=linear` names a statistical fit. Any other plain `model` is the labeller's setting of that name.
+        # Two tables have a `model`. A statistical model such as `linear` is the one to train. Any other value names
+        # the model that labels the examples.
         is_fit = name == "model" and value in FITS
         name = "sources.model" if is_fit else _dotted_name(name)
         if f"{name}.fraction" in all_settings() and isinstance(value, int | float):
-            # A number stands for the table's fraction, as for the options --stragglers and --quorum.
+            # For example, `quorum=0.8` is short for `quorum.fraction=0.8`, as with the option --quorum.
             name = f"{name}.fraction"
         is_list = name in all_settings() and get_origin(all_settings()[name].value_type) is tuple
         if is_list and isinstance(value, str):
@@ -67,7 +73,7 @@ def _dotted_name(name: str) -> str:
         if setting.option or setting.table in ("", "training"):
             settings.append(setting)
             by_name.setdefault(setting.name, setting.key)
-    # These names are accepted, but not suggested.
+    # The names of options (without their "--") and of the fields in events are accepted too, but not suggested.
     by_other_name = {setting.option[2:].replace("-", "_"): setting.key for setting in settings if setting.option}
     by_other_name |= {setting.field_name: setting.path for setting in settings}
     if name not in by_name and name not in by_other_name:

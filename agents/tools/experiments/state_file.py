@@ -39,6 +39,8 @@ class RunState(Frozen):
     state: Literal["waiting", "running", "done", "failed"]
     round: int = 0
     score: float | None = Field(default=None, description="accuracy or R² of the latest model")
+    # The keys of BASIC_MEASURES follow: the score of the last round, that of the best round, the last loss, the mean
+    # score of the last few rounds (`late`), and `users`.
     final: float | None = None
     best: float | None = None
     loss: float | None = None
@@ -52,6 +54,7 @@ class EntryState(Frozen):
     """The runs with the same settings, one for each seed."""
 
     name: str
+    # The entry's value in each dimension, as text.
     labels: tuple[str, ...]
     rounds: int
     runs: tuple[RunState, ...]
@@ -79,6 +82,7 @@ class SweepState(Frozen):
     is_percentage: bool
     measure: Literal["final", "best", "loss", "late", "users"] = "final"
     dimensions: tuple[str, ...]
+    # The dimensions that the rows and the columns of the sweep's table stand for.
     rows: tuple[str, ...]
     columns: tuple[str, ...]
     entries: tuple[EntryState, ...]
@@ -94,11 +98,13 @@ class StateWriter:
         self._folder = folder
         self._sweep = sweep
         self._recordings = recordings
-        self._lead = measure
-        self._measure: Any = next((name for name, basic in BASIC_MEASURES.items() if basic == measure), "final")
+        self._ranking_measure = measure
+        self._measure_name: Any = next((name for name, basic in BASIC_MEASURES.items() if basic == measure), "final")
+        """The field of ``RunState`` that holds the ranking measure, or "final" if no field does."""
         self._began = time.monotonic()
         self._written = -math.inf
         folder.mkdir(parents=True, exist_ok=True)
+        # Refuse to overwrite a sweep.json that fedbus did not write.
         check_output(folder / STATE, r'\{"version":')
 
     def write(self, progress: ExperimentProgress, *, is_over: bool = False) -> None:
@@ -107,7 +113,7 @@ class StateWriter:
         if now - self._written < WRITE_S and not is_over:
             return
         self._written = now
-        results = SweepResults(self._sweep, progress.scores, self._lead)
+        results = SweepResults(self._sweep, progress.scores, self._ranking_measure)
         sweep = self._sweep
         metric = results.metric
         scores = results.scores
@@ -129,7 +135,7 @@ class StateWriter:
             remaining_s=None if is_over else progress.remaining_s(now - self._began),
             metric=metric.name,
             is_percentage=metric.is_percentage,
-            measure=self._measure,
+            measure=self._measure_name,
             dimensions=tuple(dimension.name for dimension in sweep.dimensions),
             rows=sweep.rows,
             columns=sweep.columns,
@@ -162,13 +168,14 @@ def read_state(folder: Path) -> SweepState:
 def _run_state(
     run: PlannedRun, scores: RunScores | None, progress: ExperimentProgress, recordings: RunRecordings
 ) -> RunState:
+    """Return the state of one run. ``scores`` is None unless the run is done."""
     seed = run.config.seed
     if scores:
         path = recordings.find(run)
         recording = f"{recordings.folder.name}/{path.name}" if path else ""
         measured: dict[str, Any] = {name: scores.of(measure) for name, measure in BASIC_MEASURES.items()}
         return RunState(
-            seed=seed, state="done", round=scores.rounds, score=scores.of(RunMeasure()), recording=recording, **measured
+            seed=seed, state="done", round=scores.rounds, score=scores.of(FINAL), recording=recording, **measured
         )
     if problem := progress.problems.get(run.digest):
         return RunState(seed=seed, state="failed", problem=problem)

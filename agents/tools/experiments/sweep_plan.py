@@ -27,7 +27,7 @@ class SweepEntry:
         name: the labels in words, such as "FedProx, fraction 0.5". It can be empty.
         labels: the label of each dimension's value.
         settings: what a run file would have, without the seed.
-        baseline: the position of the entry with its central baseline, if the sweep has these.
+        baseline: the index in ``SweepPlan.entries`` of this entry's central baseline, if it has one.
     """
 
     name: str
@@ -49,7 +49,7 @@ class SweepPlan:
     Attributes:
         rows, columns: the dimensions that the rows and the columns of the table stand for. Without ``columns``, the
             table has a column for each measure.
-        measures: those that the sweep file asks for.
+        measures: the results that the sweep file asks for, such as the final accuracy.
     """
 
     dimensions: tuple[Dimension, ...]
@@ -76,12 +76,14 @@ def with_central(sweep: SweepPlan) -> SweepPlan:
     Raises:
         RunFileError: the users of an entry have too many examples for a baseline.
     """
+    # A digest covers all that decides a run's result. So entries whose baselines have the same digest can share one.
     digests = [central_run(entry.runs[0]).digest for entry in sweep.entries]
     groups: dict[str, list[SweepEntry]] = {}
     for digest, entry in zip(digests, sweep.entries, strict=True):
         groups.setdefault(digest, []).append(entry)
-    places = {digest: index for index, digest in enumerate(groups, len(sweep.entries))}
-    entries = [replace(entry, baseline=places[digest]) for digest, entry in zip(digests, sweep.entries, strict=True)]
+    # The baselines are appended after the existing entries, in the order of the groups.
+    indices = {digest: index for index, digest in enumerate(groups, len(sweep.entries))}
+    entries = [replace(entry, baseline=indices[digest]) for digest, entry in zip(digests, sweep.entries, strict=True)]
     dimensions = [dimension.name for dimension in sweep.dimensions]
     for group in groups.values():
         labels = shared_labels(sweep, group, dimensions)
@@ -93,7 +95,10 @@ def with_central(sweep: SweepPlan) -> SweepPlan:
 
 
 def shared_labels(sweep: SweepPlan, entries: Sequence[SweepEntry], names: Sequence[str]) -> tuple[str, ...]:
-    """Return the labels that these entries have in each named dimension. The text is empty if they have all of them."""
+    """Return one text for each named dimension, with the labels that occur among these entries, as in "0.1 / 0.5".
+
+    The text is empty if all of the dimension's labels occur, because it would then not distinguish these entries.
+    """
     texts = {}
     for index, dimension in enumerate(sweep.dimensions):
         labels = dict.fromkeys(entry.labels[index] for entry in entries)
@@ -102,7 +107,7 @@ def shared_labels(sweep: SweepPlan, entries: Sequence[SweepEntry], names: Sequen
 
 
 def as_central(labels: Sequence[str]) -> tuple[str, ...]:
-    """Return the labels of a baseline in a table: "central" fills the first empty one, or precedes the first one."""
+    """Mark a baseline's labels with "central". The word replaces the first empty label, or else precedes all labels."""
     marked = list(labels)
     if "" in marked:
         marked[marked.index("")] = CENTRAL

@@ -25,7 +25,11 @@ KEYS = {
 
 
 class TableFiles(ABC):
-    """Writes each of ``TABLES`` into ``FOLDER/RUN`` whenever a round's metrics are final."""
+    """Writes each of ``TABLES`` into ``FOLDER/RUN``. A subclass supplies the file format.
+
+    This is an ``Exporter``: ``fedbus export`` calls ``begin`` once, ``take`` whenever the metrics of further rounds are
+    final, and ``end`` last. Each gets the run's ``view``, its state after the events so far.
+    """
 
     ENDING: ClassVar[str]
     """File name extension, with its dot."""
@@ -34,6 +38,7 @@ class TableFiles(ABC):
         self._folder = folder / run
         self._paths = {name: self._folder / f"{name}{self.ENDING}" for name in TABLES}
         self.hint = f"{shlex.quote(str(self._folder))}/{{{','.join(TABLES)}}}{self.ENDING}"
+        """Tells the user where the files are, as a shell pattern such as ``out/run/{rounds,users}.csv``."""
 
     @abstractmethod
     def encode(self, table: ResultTable) -> bytes:

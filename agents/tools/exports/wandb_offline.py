@@ -42,7 +42,7 @@ def earlier_folders(folder: Path, run: str) -> Iterator[tuple[Path, Mapping[str,
 
 
 def _config(file: Path) -> dict[str, Any]:
-    """Return the config in wandb's binary log of a run, or nothing if the log is unreadable."""
+    """Return the config in wandb's binary log of a run, or an empty dict if the log is unreadable."""
     record = import_package("wandb.proto.wandb_internal_pb2", EXTRA).Record
     damaged = import_package("google.protobuf.message", EXTRA).DecodeError
     try:
@@ -71,7 +71,7 @@ def _records(stream: BinaryIO) -> Iterator[bytes]:
         header = stream.read(FRAGMENT_HEADER)
         if len(header) < FRAGMENT_HEADER:
             return
-        # The header begins with a checksum of four bytes.
+        # The header is a checksum of four bytes, which is skipped, the fragment's size in two, and its type in one.
         size, kind = struct.unpack_from("<HB", header, 4)
         record += stream.read(size)
         position += FRAGMENT_HEADER + size

@@ -1,7 +1,8 @@
 """Keep the pretrained model of ``fedbus lesson`` in a folder.
 
-A lesson teaches the model to tell a few *things* apart, and the folder has ordinary training artifacts for each number
-of them. It contains only plain files, so a teacher can carry it to a computer without torch and without internet.
+In a lesson, the pupils of a class train an image classifier on their phones. Its classes are a few objects, called
+*things*. The size of the model's head depends on their number, so the folder has training artifacts for each number.
+It contains only plain files, so a teacher can carry it to a computer without torch and without internet.
 """
 
 from __future__ import annotations
@@ -20,7 +21,7 @@ from fedbus.artifacts.missing_packages import missing_package_error
 from fedbus.artifacts.options import FEW_PHOTOS_MODEL, BuildOptions
 
 _BUILD = "MobileNetV3 for lessons 1"
-"""Name of the model in its artifacts. Increase the number if earlier folders no longer fit the recipe."""
+"""Name of the model in its artifacts. Increase the number if ``prepare`` changes so that old folders are unusable."""
 _COMMAND = "fedbus lesson --prepare"
 _ELSEWHERE = f"run `{_COMMAND}` on a computer with internet, and copy the folder that it names"
 _FOLDERS = {things: f"{things}-things" for things in range(FEWEST_THINGS, MOST_THINGS + 1)}
@@ -57,7 +58,7 @@ def prepare(folder: Path, *, report: Callable[[str], None]) -> None:
     except ModuleNotFoundError as error:
         needed = missing_package_error(error)
         raise ExportError(f"{lacks}, and {needed.message}", hint=f"{needed.hint}; or {_ELSEWHERE}") from error
-    # Phones have no WebGPU over plain HTTP, so they need no files for it.
+    # Build only the plain ONNX training step. Phones have no WebGPU over plain HTTP, so they need no files for that.
     options = BuildOptions("head", backbone_dtype="float16", engines=(STEP,))
     for things in missing:
         try:
@@ -74,7 +75,7 @@ def prepare(folder: Path, *, report: Callable[[str], None]) -> None:
 
 
 def ensure_lesson_artifacts(folder: Path, things: int) -> Path:
-    """Return the artifacts for 2 to 5 things, after a check of their files. Only the head is trained. It starts at 0.
+    """Check the artifacts for this number of things, and return their folder. Unlike ``prepare``, build nothing.
 
     Raises:
         ManifestError: the folder lacks them, they are damaged, or they are not those of this version's lessons.

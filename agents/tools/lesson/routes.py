@@ -1,7 +1,11 @@
-"""The HTTP paths of a lesson. They replace those of the dashboard, whose events would tell a pupil who cheats.
+"""Serve the HTTP paths of a lesson, in which the phones of a school class train one image classifier.
 
-In a lesson, the phones of a class train one model. A phone joins with the code from the projector, and gets a *seat*
-with a token of its own. The teacher's page sends orders. All pages follow the lesson by long polling for their view.
+A phone joins with the code from the projector, and gets a *seat* with a token of its own. The teacher's page sends
+*orders*, which change the state of the *room*. All pages long-poll for their *view* of that state, and
+``lesson.notify()`` wakes these requests. The model's classes are called *things*.
+
+To demonstrate poisoning, the teacher can let phones cheat in secret. The dashboard's events would reveal which phones
+these are, so the lesson's paths replace those of the dashboard.
 """
 
 from __future__ import annotations
@@ -35,9 +39,9 @@ PAGE = "lesson.html"
 SEAT_H = 3
 """Hours for which a phone's token is valid."""
 _LAST_POLL_S = 0.5
-"""Seconds for which a request waits once the lesson is over. A longer wait would delay the deletion."""
+"""Seconds for which a poll waits once the lesson is over. A longer wait would delay the deletion of its data."""
 _TABS = 4
-"""Connections of one phone. The gateway may still count that of a page that was reloaded."""
+"""Connections that one phone may have. After a reload, the gateway may still count the connection of the old page."""
 _OF_CLIENTS = ("/ws", "/objects/{sha256}", "/healthz")
 """The gateway's usual paths that a lesson keeps, besides the files of the page."""
 _PRIVATE = {"Cache-Control": "no-store"}
@@ -54,9 +58,10 @@ class LessonRoutes:
         self._choice = random.SystemRandom()
 
     def among(self, usual: list[BaseRoute]) -> list[BaseRoute]:
-        """Return the lesson's routes, and those of the gateway that its clients need."""
+        """Return the lesson's routes, and those of the gateway's ``usual`` routes that phones need for training."""
 
         def route(method: str, path: str, handler: Handler, role: Required | None = None) -> Route:
+            """Return a route that needs a token with this role, or a public route if there is no role."""
             app = request_response(reporting_errors(handler))
             endpoint = reporting_errors(handler) if role is None else self._driver.access.guard(role, app)
             return Route(path, endpoint, methods=[method])
@@ -113,6 +118,7 @@ class LessonRoutes:
         return self._done()
 
     async def _add_photo(self, request: Request) -> Response:
+        """Add a photo from the teacher. ``?thing=`` is the index of the class that it shows."""
         thing = request.query_params.get("thing", "")
         file = await read_bytes(request, "image/jpeg", MAX_PHOTO_BYTES)
         # The classroom refuses -1 like any other index that it does not have.
@@ -125,10 +131,12 @@ class LessonRoutes:
         return Response(file, 200, _PRIVATE, "image/jpeg") if file else PlainTextResponse("no such photo\n", 404)
 
     async def _kept_model(self, _: Request) -> Response:
+        """Let the teacher download the newest model, as a page that works without a server."""
         headers = _PRIVATE | {"Content-Disposition": "attachment"}
         return Response(await self._lesson.kept_model(), 200, headers, "text/html")
 
     async def _join(self, request: Request) -> Response:
+        """Give a phone a seat and a token if its code is right. Wrong codes are limited for each address."""
         joining = await read_body(request, messages.Joining)
         code = "".join(joining.code.split())
         now = time.monotonic()
@@ -147,6 +155,8 @@ class LessonRoutes:
         return JSONResponse(messages.Seat(token=token).model_dump())
 
     async def _phone_view(self, request: Request) -> Response:
+        """Serve a phone's poll, which also counts as a sign that the phone is still there."""
+        # The route's guard has put the checked token into the scope. Phones are stored under the ids of their tokens.
         if (phone := self._room.phones.get(request.scope[GRANT].name)) is None:
             return _no_seat()
         now = time.monotonic()
@@ -164,11 +174,15 @@ class LessonRoutes:
         return self._done()
 
     def _done(self) -> Response:
+        """Wake the waiting polls after a change, and return an empty response."""
         self._lesson.notify()
         return JSONResponse({})
 
     async def _next_view(self, request: Request, view_at: Callable[[float], PhoneView | TeacherView]) -> Response:
-        """Answer as soon as the view has another tag than ``?after=``, or after ``POLL_S`` seconds."""
+        """Respond as soon as the view has changed, or after ``POLL_S`` seconds.
+
+        A view's tag is a hash of its content. The page sends the tag of its present view as ``?after=``.
+        """
         began = time.monotonic()
         while True:
             now = time.monotonic()

@@ -16,5 +16,6 @@ def run_to_end(work: Coroutine[Any, Any, T]) -> T:
         asyncio.get_running_loop()
     except RuntimeError:
         return asyncio.run(work)
+    # This thread already runs a loop, and asyncio.run cannot be nested.
     with ThreadPoolExecutor(1) as thread:
         return thread.submit(asyncio.run, work).result()

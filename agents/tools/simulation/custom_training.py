@@ -1,6 +1,6 @@
 """Train simulated users with the function of ``fedbus.simulate(train=...)``, for instance with another framework.
 
-Unlike the file of ``--code``, the function runs in the caller's own Python.
+Unlike the file of ``--code``, the function runs in the caller's own Python. A *protected* run masks its updates.
 """
 
 from __future__ import annotations
@@ -45,13 +45,14 @@ states.
 
 
 def check_function_settings(config: RunConfig) -> None:
-    """Check that a training function can carry out these settings, because fedbus does not change its steps.
+    """Refuse settings that change the local training, because fedbus cannot apply them inside the caller's function.
 
     Raises:
         TrainingFunctionError: a setting would have no effect.
     """
     training = config.training
     ignored = [name for name in LocalMethods.model_fields if getattr(training, name)]
+    # Stragglers that are dropped need nothing from the function. Otherwise it would have to train fewer epochs.
     if training.stragglers is not None and not training.stragglers.drop:
         ignored.append("stragglers")
     if ignored:
@@ -77,6 +78,7 @@ class CustomLearner(EngineLearner):
     """
 
     forks = False
+    """Worker processes must start afresh, because the function's framework may not survive a fork."""
 
     def __init__(self, data: RunData, train: TrainUser, *, keeps_states: bool) -> None:
         super().__init__(data)
@@ -92,6 +94,7 @@ class CustomLearner(EngineLearner):
     def train(self, tasks: Sequence[TaskAssigned], shared: RoundInputs) -> Iterator[TrainedUpdate]:
         """Train the tasks of a round, and yield their updates in the same order."""
         for task in tasks:
+            # Only labelled examples count.
             metrics = metrics_of(len(task.labels) - task.labels.count(None))
             trained, state = self._trained(task, shared)
             yield checked_update(task.user, TaskResult(trained - shared.base, metrics, state), shared)
@@ -107,7 +110,7 @@ class CustomLearner(EngineLearner):
                 )
             return self._examples(task)
 
-        # Torch trains in place, in the memory of the array that it was given.
+        # Give the function a copy, because a framework such as torch trains in place.
         base = shared.base.copy()
         control = shared.control
         user = UserTask(
@@ -118,11 +121,13 @@ class CustomLearner(EngineLearner):
             shared.spec.learning_rate,
             decode,
             state=shared.state_of(task.user),
+            # SCAFFOLD's control variate is the beginning of the server's state, which can have further vectors.
             control=None if control is None else control[: len(base)],
             shapes=self._shapes,
             _split=lambda: split(base, self._shapes, {}),
         )
         try:
+            # `arithmetic` is the stopwatch for the time that the simulation spends on training.
             result = self.arithmetic.timed(self._train)(base, user)
             trained, state = checked_result(result, user, has_control=shared.spec.has_control)
         except WrongResult as error:

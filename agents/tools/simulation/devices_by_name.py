@@ -32,6 +32,7 @@ def open_fleet(devices: str, seed: int) -> SimulatedFleet | TracedFleet:
     Raises:
         FleetError: a name, setting or file is missing or invalid.
     """
+    # The name of a file can contain commas, so try the whole text first.
     head, *rest = [devices] if Path(devices).is_file() else devices.split(",")
     has_only_settings = "=" in head and not Path(head).is_file()
     if has_only_settings:
@@ -39,6 +40,7 @@ def open_fleet(devices: str, seed: int) -> SimulatedFleet | TracedFleet:
         head = "phones"
     settings = dict(map(_setting, rest))
     available = None
+    # `available` is either a number, or the path of a second trace with the periods in which devices are available.
     if isinstance(settings.get("available"), str):
         available = read_trace(Path(str(settings.pop("available"))))
         if available.periods is None:
@@ -50,6 +52,7 @@ def open_fleet(devices: str, seed: int) -> SimulatedFleet | TracedFleet:
         if available is None:
             return SimulatedFleet(spec, seed)
         _check_unused(spec, _PERIOD_SETTINGS, available.source)
+        # Only the periods come from a file. Speeds and bandwidths are still drawn from the distributions.
         return TracedFleet(None, spec, seed, available)
     looks_like_path = any(character in head for character in "./\\")
     if not Path(head).exists() and not looks_like_path:
@@ -59,7 +62,7 @@ def open_fleet(devices: str, seed: int) -> SimulatedFleet | TracedFleet:
 
 def _traced_fleet(trace: Trace, settings: dict[str, float | str], seed: int, available: Trace | None) -> TracedFleet:
     """Return the devices of a file. The properties that it lacks are those of phones with these settings."""
-    # A file of real devices need not have any that fail.
+    # The built-in phones drop out at random. Measured devices should do so only if the settings ask for it.
     spec = spec_with(FLEETS["phones"].model_copy(update={"dropout": 0.0}), settings)
     if trace.examples_per_s is not None:
         _check_unused(spec, _SPEED_SETTINGS, trace.source)
@@ -75,7 +78,7 @@ def with_files(devices: str, renamed: Callable[[str], str]) -> str:
 
     Args:
         devices: a text as for ``open_fleet``.
-        renamed: returns the new name for a part that can be the name of a file. Other parts stay as they are.
+        renamed: is called with each part that may name a file. It returns the new name, or else the part unchanged.
     """
     # The name of a file can contain commas.
     whole = renamed(devices)
@@ -92,6 +95,7 @@ def with_files(devices: str, renamed: Callable[[str], str]) -> str:
 
 
 def _setting(text: str) -> tuple[str, float | str]:
+    """Parse NAME=VALUE. The value must be a number, except that ``available`` can name a file."""
     try:
         name, value = parse_setting(text)
     except ValueError as error:

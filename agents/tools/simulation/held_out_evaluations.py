@@ -1,7 +1,10 @@
 """Produce the evaluator's events for a simulated run.
 
 A crew of processes scores each model in the background, while the next round trains. Each event compares these scores
-with those of the base model, from which the run started.
+with those of the base model, from which the run started. The base model counts as round 0.
+
+An engine of fedbus returns ``ModelScores``, with results by class. *Own code*, the requester's Python file or Flower
+app, can evaluate instead, and returns ``PooledSums`` of its metrics.
 """
 
 from __future__ import annotations
@@ -34,17 +37,17 @@ log = logging.getLogger(__name__)
 
 
 class Evaluations(Protocol):
-    """Evaluates the models of a simulated run, in their order."""
+    """Evaluates the models of a simulated run in order. The run calls ``begin`` for each, and later ``next``."""
 
     @property
     def are_waiting(self) -> bool:
-        """Whether ``next`` has an event."""
+        """Whether an evaluation has begun whose event ``next`` has not returned yet."""
 
     def begin(self, model: Ref, end: RoundEnd) -> None:
         """Begin to evaluate the model of a round."""
 
     def next(self) -> Payload:
-        """Return the next event to publish, and wait for it."""
+        """Wait for the next event to publish, and return it."""
 
 
 class HeldOutEvaluations:
@@ -52,7 +55,7 @@ class HeldOutEvaluations:
 
     Args:
         classes: the names of the model's classes.
-        objects: has the models, and gets the results by class.
+        objects: the store from which models are read, and to which the results by class are written.
         keeps_models: whether to keep all models. Otherwise, ``objects`` keeps the base model, the best and the newest.
     """
 
@@ -87,16 +90,20 @@ class HeldOutEvaluations:
         self._models.add(end.round, model)
 
     def _repeats_base(self, model: Ref, end: RoundEnd) -> bool:
-        """Return whether the base model's scores hold for a round. Those of own code also depend on round and state."""
+        """Return whether a round's model equals the base model, so that the base model's scores can be reused.
+
+        Own code is always run again, because its scores can also depend on the round and on the users' states.
+        """
         started = self._started
         return end.round > 0 and model.sha256 == started.base_model.sha256 and not started.config.code_digest
 
     def next(self) -> ModelEvaluated | EvaluationFailed:
-        """Return the event with the scores of the oldest model without any, and wait for them."""
+        """Wait for the scores of the oldest waiting model, and return its event."""
         model, end = self._waiting.popleft()
         try:
             scores = self._base if self._repeats_base(model, end) else self._crew.scores()
         except OwnCodeError as error:
+            # Tolerate only an exception that the code raises for the base model.
             if end.round or error.problem != "code_failed":
                 raise
             return self._without_base(model, error)
@@ -108,12 +115,16 @@ class HeldOutEvaluations:
         return evaluated
 
     def _without_base(self, model: Ref, error: OwnCodeError) -> EvaluationFailed:
-        """Go on without a base score, as sites do. Flower never evaluates before the first training."""
+        """Record an empty base score and report the failure, so that the run goes on, as a live run at sites would.
+
+        Flower never lets a client evaluate before its first training, so a working Flower app can fail here.
+        """
         log.warning("the first model gets no score, and the run goes on: %s", error.message)
         self._base = PooledSums(0)
         return EvaluationFailed(run=self._started.run, round=0, model=model.sha256, reason="evaluate raised an error")
 
     def _event(self, end: RoundEnd, model: Ref, base: Scores, scores: Scores) -> ModelEvaluated:
+        """Return a round's event, including the metrics that its training reported. Store any results by class."""
         number = end.round
         if isinstance(scores, PooledSums):
             assert isinstance(base, PooledSums)

@@ -1,7 +1,7 @@
 """Train many simulated users in one call of onnxruntime, for ``--together``.
 
-This needs the model's training step as a plain ONNX graph (``STEP``). Rounds with personal models or class sums fall
-back to one user at a time.
+This needs the model's training step as a plain ONNX graph (``STEP``). Two kinds of round fall back to one user at a
+time: those with personal models, and those whose users send sums of features instead of training (``spec.sums``).
 """
 
 from __future__ import annotations
@@ -35,10 +35,10 @@ class TogetherError(FedbusError):
 
 
 class ManyUsersLearner(EngineLearner):
-    """Trains many users in one call, for ``--together``. That is faster for small models, but rounds differently.
+    """Trains many users in one call. That is faster for small models, but changes the floating-point rounding.
 
     Raises:
-        TogetherError: the artifacts have no files for it.
+        TogetherError: the model's artifacts lack the training step.
     """
 
     def __init__(self, data: RunData) -> None:
@@ -55,7 +55,7 @@ class ManyUsersLearner(EngineLearner):
         return "onnxruntime native, users together"
 
     def at_once(self, spec: TaskSpec) -> int:
-        """Return how many users it trains in one call. It is 1 for a large model, personal models and sums."""
+        """Return how many users to train in one call. A large model allows only one."""
         if spec.has_personal_models or spec.sums:
             return 1
         # Without a batch size, a step has one example and its augmented copies.
@@ -64,6 +64,7 @@ class ManyUsersLearner(EngineLearner):
 
     @cached_property
     def _many_users_engine(self) -> ManyUsersEngine:
+        """The engine, loaded on first use. The stopwatch ``arithmetic`` measures the time that is spent in it."""
         # Imported here, because onnx loads slowly.
         from fedbus.artifacts.engines.many_users import ManyUsersEngine
 

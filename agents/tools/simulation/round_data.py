@@ -3,6 +3,9 @@
 The learner gets the tasks of a round with ``RoundInputs``, and returns a ``TrainedUpdate`` for each. It can be in
 another process, so all these values can be pickled. A user's *state* is what one training leaves for the next, such as
 a control variate or personal layers.
+
+A *protected* run uses secure aggregation: each update gets one mask for each *helper*, a party that later helps to
+unmask the sum. *Own code* is the requester's Python file or Flower app, which replaces an engine of fedbus.
 """
 
 from __future__ import annotations
@@ -41,15 +44,15 @@ class RoundInputs:
     """What all tasks of a round share.
 
     Attributes:
+        spec: the round's training settings.
         base: the trainable parameters that the round starts from.
         largest: the largest allowed magnitude of a value in an update.
-        most_trained: the number of examples after which a user's device has no time left; users without one train to
-            the end.
+        most_trained: for each user with a time limit, the number of examples that the device can train within it.
         control: the server's control variate, if the run has one.
         states: the states of users who have one, as bytes.
         masks_from: the run's seed, if the updates of a protected run get masks.
         predicts: whether the users' examples are predicted before the training.
-        summing: the run's config, if workers may return partial sums.
+        summing: the run's config if a worker process may add up its updates and return only their sum, or else None.
     """
 
     spec: TaskSpec
@@ -64,7 +67,7 @@ class RoundInputs:
 
     @cached_property
     def uploads(self) -> RoundUploads:
-        """The client's rules for the round."""
+        """The client's way to encode and check this round's updates, with or without masks."""
         return uploads_for(self.spec)
 
     def mask_seeds(self, user: str, helpers: int) -> list[bytes]:
@@ -75,7 +78,7 @@ class RoundInputs:
         return [mask_seed(seed, position, self.spec.round, user) for position in range(helpers)]
 
     def states_of(self, tasks: Sequence[TaskAssigned]) -> dict[str, bytes]:
-        """Return the states of these tasks' users. Those of all users can take much memory."""
+        """Return the states of only these tasks' users, because those of all users can take much memory."""
         return {task.user: self.states[task.user] for task in tasks if task.user in self.states}
 
     def state_of(self, user: str) -> Vector | None:
@@ -116,7 +119,7 @@ class TrainedUpdate:
         state: the user's new state, if the run keeps one.
         problem: why the task cannot be done; empty if it was.
         summed_bytes: the size of the encoded update, if a worker has summed it.
-        total: the partial sum of this update and of the summed ones since the last such sum.
+        total: set in the last of a series of updates that a worker has summed. It is the sum of that series.
         training: the metrics that own code has returned.
     """
 

@@ -35,7 +35,7 @@ class TorchLearner(ManyUsersLearner):
     """
 
     scored_values = 1 << 24
-    """A GPU needs large batches: these are a hundred images of 224 x 224 pixels."""
+    """Most input values in one batch of an evaluation. A GPU needs large ones: about 100 images of 224 x 224."""
 
     def __init__(self, data: RunData, device: str) -> None:
         if STEP not in data.graph.offered:
@@ -54,15 +54,20 @@ class TorchLearner(ManyUsersLearner):
 
     @cached_property
     def _model(self) -> RememberedFeatures:
+        """The engine with which the base classes evaluate, and train one user at a time."""
         return _Remembering(_OneUser(self._torch), self._data, self._label)
 
     @cached_property
     def _many_users_engine(self) -> Any:
+        """The engine with which ``ManyUsersLearner.train`` trains a group of users."""
         return _Remembering(self._torch, self._data, self._label)
 
 
 class _OneUser:
-    """An ``Engine`` for one user at a time, which personal models and evaluations need."""
+    """Adapts a ``TorchEngine`` to the ``Engine`` of one user, which personal models and evaluations need.
+
+    The torch engine takes and returns a list with an entry for each user. Here, the only user has the index 0.
+    """
 
     def __init__(self, engine: TorchEngine) -> None:
         self._engine = engine
@@ -80,7 +85,10 @@ class _OneUser:
 
 
 class _Remembering(RememberedFeatures):
-    """An engine that remembers the features of whole batches, because single examples would leave a GPU idle."""
+    """Wraps an engine, and caches the features of whole batches. All other methods are the wrapped engine's.
+
+    The base class caches single examples, which would leave a GPU idle.
+    """
 
     def __init__(self, engine: Any, data: RunData, label: str) -> None:
         super().__init__(engine, None)
@@ -88,6 +96,7 @@ class _Remembering(RememberedFeatures):
         assert data.graph.step is not None
         self._shape = data.graph.step.features
         self.has_frozen_layers = "prefix" in files
+        # The cache is shared, so keys begin with a digest of what computes the features: device, graph and weights.
         layers = [label, *(files[role].sha256 for role in ("prefix", "weights") if role in files)]
         self._digest = hashlib.sha256(" ".join(layers).encode()).digest()
         self._store = shared_features() if self.has_frozen_layers else None
@@ -96,13 +105,14 @@ class _Remembering(RememberedFeatures):
         return getattr(self._engine, name)
 
     def features(self, inputs: Tensor, /) -> Tensor:
+        """Return the features of a batch, which the cache identifies by the hash of its content."""
         if self._store is None:
             return self._engine.features(inputs)
         key = hashlib.sha256(np.ascontiguousarray(inputs).data).digest()
         return self.recall(Copies(key, lambda: inputs))
 
     def recall(self, copies: Copies, /) -> Tensor:
-        """Return the features of a batch from the cache. Only if it lacks them, make the batch and compute them."""
+        """Return the features of the batch with ``copies.key``. Call ``copies.make`` only if the cache lacks them."""
         if not self._store:
             return self._engine.features(copies.make())
         key = self._digest + copies.key

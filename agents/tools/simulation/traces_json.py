@@ -66,6 +66,7 @@ def read_json_devices(path: Path) -> Table | None:
     values = content.values() if isinstance(content, Mapping) else content
     if not values or not all(isinstance(value, Mapping) for value in values):
         return None
+    # The first record must have a field that describes a device. `meaning_of` recognises column names, such as a speed.
     if not any(name in _DEVICE_FIELDS or meaning_of(name) for name in next(iter(values))):
         return None
     rows = [row for number, (name, record) in enumerate(records, 1) for row in _rows(path, number, name, record)]
@@ -84,16 +85,22 @@ def _may_be_json(path: Path) -> bool:
 
 
 def _rows(path: Path, number: int, name: str | None, record: Mapping[str, Any]) -> Iterator[dict[str, Any]]:
-    """Yield the rows of one device."""
+    """Yield a row for each period in which a device is available, or a single row if its record has no periods.
+
+    ``number`` is the record's position, for errors. ``name`` is its key, or None if the file is a list. The column
+    ``repeat_s`` is the length of the trace, after which the periods repeat.
+    """
     device: dict[str, Any] = {} if name is None else {"device": name}
     periods: Sequence[_Period] | None = None
     try:
         for field, value in record.items():
             match field:
+                # FedScale: milliseconds to predict one example, and the bandwidth in kbit/s.
                 case "computation":
                     device["ms_per_example"] = _FORWARD_AND_BACKWARD * value
                 case "communication":
                     device["network_kbit_s"] = value
+                # FLASH: the bandwidths in KiB/s.
                 case "down_u":
                     device["download_bytes_s"] = 1024 * value
                 case "up_u":
@@ -101,13 +108,16 @@ def _rows(path: Path, number: int, name: str | None, record: Mapping[str, Any]) 
                 case "periods":
                     periods = [(float(start), float(end)) for start, end in value]
                 case "active" if isinstance(value, list):
+                    # FedScale: "active" lists the starts of the periods, and "inactive" their ends.
                     # A phone that is still available at the end of the trace has no last time in "inactive".
                     device["repeat_s"] = record["finish_time"]
                     pairs = zip_longest(value, record["inactive"], fillvalue=record["finish_time"])
                     periods = [(start, end) for start, end in pairs if start < end]
                 case "messages":
+                    # FLASH: the log of a phone's changes of state.
                     periods, device["repeat_s"] = _periods_of_phone(value)
                 case "inactive" | "finish_time" if "active" in record:
+                    # The case "active" reads these fields.
                     pass
                 case _ if name is None:
                     device[field] = value
@@ -142,7 +152,7 @@ def _periods_of_phone(messages: str) -> tuple[list[_Period], float]:
     state = {_CHARGING: False, _WIFI: False, _LOCKED: False}
     periods: list[_Period] = []
     midnight: datetime | None = None
-    since: float | None = None
+    period_start: float | None = None
     now = 0.0
     lines = [line.strip().partition("\t") for line in messages.split("\n") if line.strip()]
     for time, _, change in lines:
@@ -157,14 +167,14 @@ def _periods_of_phone(messages: str) -> tuple[list[_Period], float]:
             condition, holds = effect
             state[condition] = holds
         may_train = all(state.values())
-        if may_train and since is None:
-            since = now
-        elif not may_train and since is not None:
-            periods.append((since, now))
-            since = None
+        if may_train and period_start is None:
+            period_start = now
+        elif not may_train and period_start is not None:
+            periods.append((period_start, now))
+            period_start = None
     if lines and midnight is None:
         first_time, _, _ = lines[0]
         raise ValueError(f"{first_time[:40]!r} is not a time")
-    if since is not None:
-        periods.append((since, now))
+    if period_start is not None:
+        periods.append((period_start, now))
     return periods, max(1, math.ceil(now / DAY_S)) * DAY_S

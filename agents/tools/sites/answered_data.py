@@ -1,7 +1,9 @@
-"""Remember each version of its data on which a site has answered, as a keyed hash for each row.
+"""Remember each version of a site's data from which the site has sent results, as a keyed hash for each row.
 
-The difference between two answers to the coordinator describes the rows that differ. If these are few, it reveals them.
-So ``DataWatch`` holds back new data that differ from an earlier version by fewer than ``--min-count`` rows.
+A site, such as a hospital, *answers* when it sends the coordinator anything computed from its data. The coordinator can
+subtract two answers, and the difference describes just the rows that changed between them. If these rows are few, that
+reveals individuals. So ``DataWatch`` does not use new data that differ from an earlier version by fewer than
+``--min-count`` rows.
 """
 
 from __future__ import annotations
@@ -28,14 +30,20 @@ from fedbus.data.tables.table import Table
 from fedbus.data.wording import count_of
 
 ANSWERED = ".answered"
-"""The folder in a site's folder that has the key, and a file for each version."""
+"""The subfolder of a site's folder with the secret key of the hashes, and a file for each version."""
 _KEY = "key"
 _KEY_BYTES = 32
 _PARTS = ("data", "held_out")
 
 
 class _Hashed(NamedTuple):
-    """The row hashes of the data and of separate held-out data. A table that lacks the columns has only its length."""
+    """One version of the data.
+
+    Attributes:
+        columns: the columns from which the hashes are computed.
+        parts: the sorted row hashes of the data, and those of separate held-out data (``_PARTS``). If a table lacks
+            the columns, its part is an int, the number of its rows.
+    """
 
     columns: tuple[str, ...]
     parts: list[Keys | int]
@@ -43,7 +51,7 @@ class _Hashed(NamedTuple):
 
 @dataclass
 class ComparedRows:
-    """A version of the data beside the earlier ones.
+    """The present version of the data, and the result of comparing it with the earlier ones.
 
     Attributes:
         too_close: the number of differing rows, for the file of each earlier version that differs by too few.
@@ -56,6 +64,7 @@ class ComparedRows:
     too_close: dict[Path, int]
 
     def __post_init__(self) -> None:
+        # The file is named after the content, so each version is stored only once.
         digest = hashlib.sha256(json.dumps(self.present.columns).encode())
         for part in self.present.parts:
             digest.update(hashlib.sha256(np.asarray(part).tobytes()).digest())
@@ -67,6 +76,7 @@ class ComparedRows:
             try:
                 answered = datetime.fromtimestamp(path.stat().st_mtime, UTC)
             except FileNotFoundError:
+                # The site's operator has deleted the record, and so accepted the risk.
                 continue
             return (
                 f"they differ by only {count_of(count, 'row')} from those on which it answered on "
@@ -89,7 +99,9 @@ class ComparedRows:
 
 
 def compare_rows(setup: SiteSetup, site_folder: Path) -> ComparedRows:
-    """Read the data as they are before ``--map``, and compare them with each version on which the site has answered.
+    """Read the data, and compare them with each version on which the site has answered.
+
+    The rows are compared as the files have them, before ``--map`` renames columns or replaces values.
 
     Raises:
         WrongUsageError: the record of the versions is damaged. The readers of files raise their own errors.
@@ -98,10 +110,13 @@ def compare_rows(setup: SiteSetup, site_folder: Path) -> ComparedRows:
     key, earlier = _read_record(folder)
     with open_source(setup.data, setup.held_out, setup.without, lambda sentence: None) as source:
         headers = source.data.columns if isinstance(source.data, Table) else {}
+        # Ids are not compared, because an export may renumber them. But columns that the operator has released with
+        # --allow are compared, and that option names them as they are called after --map.
         names = zip(headers, new_names(headers, setup.mapping), strict=True)
         allowed_headers = [header for header, mapped_name in names if mapped_name in setup.allowed]
         present_columns = compared_columns(source, allowed_headers)
-        # Each version is compared on its own columns, so that a new column hides no new row.
+        # Compare with each earlier version on that version's columns. Otherwise, an added column would make all rows
+        # differ, and a single new row would go unnoticed.
         selections = {present_columns, *(version.columns for version in earlier.values())}
         now = {}
         for columns in selections:
@@ -115,6 +130,7 @@ def compare_rows(setup: SiteSetup, site_folder: Path) -> ComparedRows:
 
 
 def _hashed(keys: Keys | int, secret: bytes) -> Keys | int:
+    """Hash the 64-bit fingerprint (key) of each row with the secret, and sort them. Return a row count unchanged."""
     if isinstance(keys, int):
         return keys
     hashes = b"".join(hashlib.blake2s(key.to_bytes(8), key=secret, digest_size=8).digest() for key in keys.tolist())
@@ -137,5 +153,6 @@ def _read_record(folder: Path) -> tuple[bytes, dict[Path, _Hashed]]:
 def _read_version(path: Path) -> _Hashed:
     with np.load(path) as saved:
         arrays = [saved[name] for name in _PARTS]
+        # A row count is stored as an array without dimensions.
         parts = [array if array.ndim else int(array) for array in arrays]
         return _Hashed(tuple(saved["columns"].tolist()), parts)

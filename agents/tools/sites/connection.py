@@ -1,10 +1,11 @@
 """Send a site's messages to the coordinator's gateway, and write each to the site's log before it leaves.
 
-``SiteGateway`` does this for HTTP requests, and ``SiteSocket`` for the frames of the WebSocket. The operator can end an
-approval at any time, so both call a ``Check`` right before they send.
+``SiteGateway`` does this for HTTP requests, and ``SiteSocket`` for the frames of the WebSocket. The site's operator can
+withdraw the approval of a run at any time, so both call a ``Check`` right before they send.
 
-Site and gateway are upgraded separately. The gateway states its revision of the protocol with each list of runs. One of
-revision 1 refuses unknown fields, so it gets only those that it can read (``client_protocol.vocabulary``).
+Site and gateway are upgraded separately. The gateway states its revision of the protocol with each list of runs. A
+gateway of revision 1 refuses unknown fields. So messages to it are reduced to its *vocabulary*, the messages and fields
+that this revision defines.
 """
 
 from __future__ import annotations
@@ -79,7 +80,7 @@ class SiteGateway(GatewayConnection):
         """Send a message about a run, and repeat that until the gateway has it or does not need it any more."""
         reports_waiting = isinstance(message, UserJoined) and message.problem in WAITING
         if reports_waiting and not self._supports_waiting:
-            # An earlier version would take this for an error, and fail a run on which no site has decided yet.
+            # An older gateway would take this report for an error, and fail a run that no site has approved yet.
             return
         path = "/site/joined" if isinstance(message, UserJoined) else "/site/evaluations"
         text = self.readable(message)
@@ -98,7 +99,7 @@ class SiteGateway(GatewayConnection):
             await self.send(message, check)
 
     def readable(self, message: BaseModel) -> str:
-        """Return the JSON of a message, as far as the gateway can read it."""
+        """Return the JSON of a message, without the fields that the gateway would refuse."""
         if self._revision != FIRST_REVISION:
             return message.model_dump_json()
         if isinstance(message, SiteEvaluation):
@@ -134,13 +135,15 @@ class SiteGateway(GatewayConnection):
 
 
 def _without_training(message: SiteEvaluation) -> SiteEvaluation:
-    """Remove the metrics of the training from a score.
+    """Remove the metrics that were measured during training from an evaluation's score.
 
-    A gateway of revision 1 does not get the sums of the training, and the score has to follow from those that it gets.
+    The gateway checks that the score follows from the sums in the message. Revision 1 has no field for the sums of the
+    training, so the score may keep only the metrics of the held-out examples.
     """
     score = message.event.score
     if not (score and message.sums and message.sums.training):
         return message
+    # `parts` are the sums over the held-out examples. Only the names of their metrics are needed, so one part suffices.
     held_out_means = message.sums.parts[0].means
     metrics = {name: mean for name, mean in score.metrics.items() if name in held_out_means}
     score = score.model_copy(update={"metrics": metrics})
@@ -200,7 +203,7 @@ class SiteSocket:
         return text
 
     def _logged_binary(self, frame: bytes) -> bytes:
-        """Log a frame that contains a whole update, and return it as it is to be sent."""
+        """Return a binary frame as it is to be sent. Log it if it contains a whole update, and not only a chunk."""
         whole = parse_whole(frame)
         if whole is None:
             # This is a chunk. The log has the size and the digest of its update from `upload.begin`.

@@ -1,7 +1,8 @@
 """Track which version of its data a running site may use, while other programs change the files.
 
-The site reads changed files once they are completely written. It holds the new version back if it is unreadable, or if
-it differs from an earlier one by so few rows that two answers would reveal them (``answered_data.py``).
+A site, such as a hospital, *answers* when it sends the coordinator anything computed from its data. It reads changed
+files once they are completely written. It *holds back* the new version, and so sends no answers, in two cases: the
+files are unreadable, or so few rows have changed that the difference of two answers would reveal these rows.
 """
 
 from __future__ import annotations
@@ -39,7 +40,12 @@ log = logging.getLogger(__name__)
 
 @dataclass(frozen=True)
 class DataVersion:
-    """The site's data at one moment. Data that only its own code can read have neither a summary nor rows."""
+    """The site's data at one moment.
+
+    Attributes:
+        summary: the counts and sums of the columns, as JSON. None if the site's own training code reads the files.
+        rows: the comparison with earlier versions. None if fedbus cannot read the rows, or need not compare them.
+    """
 
     summary: bytes | None
     rows: ComparedRows | None
@@ -55,7 +61,7 @@ class DataVersion:
         return self.summary is None and self.rows is None
 
     def remember(self) -> None:
-        """Record that the site answers on this version."""
+        """Store the row hashes on disk, to compare later versions with them. Call this before an answer leaves."""
         if self.rows:
             self.rows.remember()
 
@@ -77,8 +83,10 @@ class DataWatch:
         self._changed_at: float | None = None
         """When the site saw the latest change, unless it has read the files since then."""
         self._unreadable = ""
+        """Why the last reading failed, or an empty text."""
         self._reported_reason: str | None = None
         self._ended_mid_line = self._ends_mid_line()
+        """Whether the last readable version lacked a final line break. The lack is then no sign of a stalled writer."""
         self._version = self._read()
         self.usable: DataVersion | None = None
 
@@ -118,7 +126,8 @@ class DataWatch:
         return rows.objection() if rows else ""
 
     async def _notice_change(self) -> None:
-        # Code may write caches among files that only it can read.
+        """If the files have changed, clear ``usable`` and begin to wait until they settle."""
+        # Do not watch files that only own code can read. That code may write caches there, which look like changes.
         if self._version.is_opaque:
             return
         stamp = await asyncio.to_thread(self._present_stamp)
@@ -131,6 +140,7 @@ class DataWatch:
         self.usable = None
 
     def _has_settled(self) -> bool:
+        """Return whether there is an unread change, after which the files have stayed the same for long enough."""
         if self._changed_at is None:
             return False
         is_cut_off = self._ends_mid_line() and not self._ended_mid_line
@@ -138,6 +148,7 @@ class DataWatch:
         return time.monotonic() - self._changed_at >= settle_s
 
     async def _read_again(self) -> None:
+        """Read the changed files, or note why that fails. Then check that they have not changed during the reading."""
         try:
             self._version = await asyncio.to_thread(self._read, had_rows=self._version.rows is not None)
             self._ended_mid_line = self._ends_mid_line()
@@ -150,9 +161,11 @@ class DataWatch:
         await self._notice_change()
 
     def _read(self, *, had_rows: bool = False) -> DataVersion:
+        """Read the present version. With ``had_rows``, the previous one was comparable, so this one has to be too."""
         summary = self._summarise(self._setup)
         if self._setup.budget:
-            # The noise covers a small change, and to hold it back would tell that it was small.
+            # The site has a budget of differential privacy, whose noise hides a small change. Holding the data back
+            # would itself reveal that the change was small.
             return DataVersion(summary, None)
         if summary is None and self._setup.data.is_dir():
             return DataVersion(None, None)
@@ -162,14 +175,15 @@ class DataWatch:
         try:
             return DataVersion(summary, compare_rows(self._setup, self._folder))
         except Exception as error:
-            # Own code may read a format that fedbus does not support.
+            # Own code may read a format that fedbus does not support, which is no error. But a WrongUsageError, as for
+            # a damaged record of earlier versions, always is one.
             should_be_readable = summary is not None or had_rows
             if should_be_readable or isinstance(error, WrongUsageError):
                 raise
             return DataVersion(None, None)
 
     def _report(self, reason: str) -> None:
-        """Log and record why the data are held back, if that has changed. An empty reason releases them."""
+        """Log why the data are held back, and store it for the site's operator. An empty reason means they are not."""
         if reason == self._reported_reason:
             return
         StudyBook(self._folder).note_held_back(reason)
@@ -200,6 +214,7 @@ class DataWatch:
                     yield Path(parent, name)
 
     def _ends_mid_line(self) -> bool:
+        """Return whether a text table lacks its final line break. In UTF-16, that break can end with a zero byte."""
         for path in self._paths:
             if path.suffix.lower() in _LINE_FORMATS:
                 with contextlib.suppress(OSError), path.open("rb") as file:

@@ -28,7 +28,7 @@ _EXAMPLES_AT_ONCE = 32
 
 
 class HeadLearner(GraphLearner):
-    """A learner that sends class sums. They depend on nothing in a task, so a second task learns nothing new."""
+    """A learner that computes its class sums once, and sends them for each task. So a second task reveals no more."""
 
     def __init__(self, setup: SiteSetup, run: SiteRun) -> None:
         if not isinstance(run.manifest, ArtifactManifest):
@@ -36,10 +36,15 @@ class HeadLearner(GraphLearner):
         self._run = run
         self._manifest = run.manifest
         self._shape = head_shape(run.started.config, run.manifest)
+        # This comes last, because it calls `_pass_frozen_layers`, which needs the shape.
         super().__init__(setup, run)
 
     def _pass_frozen_layers(self, check: Callable[[], None]) -> None:
-        """Add up the features of the training examples. Without a class of ``--min-count``, the sums stay zeros."""
+        """Add up the features of the training examples. ``GraphLearner.__init__`` calls this after reading the data.
+
+        ``check`` raises an error if the site has to stop.
+        """
+        # If no class has --min-count examples, the sums would describe too few people, so they stay zero.
         count = len(self._labels) if self._has_full_class else 0
         if count > MAX_WEIGHT:
             message = f"this site has {count:,} training examples, and class sums take up to {MAX_WEIGHT:,}"
@@ -53,6 +58,7 @@ class HeadLearner(GraphLearner):
 
     def train(self, parameters: Vector, task: LocalTask) -> Trained:
         """Return the class sums and the Gram matrix. Raise SiteProblemError if the task asks for something else."""
+        # Both sides of the comparison are numbers of values in an update.
         if task.spec.sums != self._shape.sums(with_gram=True):
             hint = "ask the coordinator whether your versions differ"
             raise SiteProblemError("failed", "the task does not ask for the sums of the run's head", hint=hint)
@@ -63,6 +69,8 @@ class HeadLearner(GraphLearner):
         files = dict(self._files)
         if tokenizer := self._manifest.files.get(TOKENIZER):
             files[TOKENIZER] = self._run.file_of(tokenizer.ref)
+        # Begin as the coordinator does, for texts with the features of the class names, which need the tokenizer.
+        # Then add this site's sums as if they were the total of round 1, and solve for the head.
         memory = first_memory(self._manifest, files, self._shape).with_total(self._sums, number=1)
         return memory.model(self._manifest.trainable_count)
 
@@ -73,5 +81,9 @@ class HeadParticipant(Participant):
     learner: HeadLearner
 
     def _alone(self, number: int, model: Ref, check: Callable[[], None]) -> Score | None:
+        """Score the head of this site alone. ``Participant`` calls this when it scores the model of round ``number``.
+
+        Return None if the evaluation reports a problem instead of sums.
+        """
         sums = self.learner.evaluate(self.learner.head_alone(), self._own_task(number, model, check))
         return self._score(sums) if isinstance(sums, UserSums) else None

@@ -22,15 +22,21 @@ def note_mapped_values(setup: SiteSetup, run: SiteRun, source: SiteSource) -> No
 
 
 def write_own_schema(setup: SiteSetup, run: SiteRun, source: SiteSource, schema: TableSchema) -> None:
-    """Save the schema with the site's own headers, so that its export reads rows like those of its training."""
+    """Save the run's schema under the site's own headers, so that the exported model can read the site's files."""
     table = source.contents.table
-    in_file = own_headers(source, setup.mapping)
-    in_schema = table.naming(column.name for column in schema.columns).columns
-    headers = {name: in_file.get(mapped, mapped) for name, mapped in zip(in_schema, table.columns, strict=False)}
+    # A column has three names: in the site's file, after --map (`table.columns`), and in the run's schema. The last two
+    # can still differ in case or blanks. `naming` returns the table with the schema's spelling, in the same order.
+    file_header_of = own_headers(source, setup.mapping)
+    schema_names = table.naming(column.name for column in schema.columns).columns
+    # This maps each name in the schema to the header in the file.
+    headers = {
+        name: file_header_of.get(mapped, mapped) for name, mapped in zip(schema_names, table.columns, strict=False)
+    }
     columns = [column.model_copy(update={"name": headers.get(column.name, column.name)}) for column in schema.columns]
     own_schema = schema.model_copy(update={"columns": tuple(columns)})
     scaling = run.dataset.scaling
     if scaling is not None:
+        # The means and deviations for standardising are labelled with the columns' names too.
         scaling = scaling.model_copy(update={"columns": own_schema.value_names})
     write_atomically(run.own_schema, schema_file(own_schema, scaling).to_json())
     note_mapped_values(setup, run, source)

@@ -37,7 +37,7 @@ class RoundFiles:
         return self.of(rounds[-1]) if rounds else None
 
     def drop_outdated(self, last: int) -> None:
-        """Delete the files before the newest one up to the round ``last``."""
+        """Delete the files that are older than the one that ``newest(last)`` reads."""
         for number in self._until(last)[:-1]:
             self._path(number).unlink()
 

@@ -1,8 +1,10 @@
-"""Give a site's own code seeds that the coordinator cannot compute, so that it cannot subtract the code's noise.
+"""Give a site's own training code random seeds that the coordinator cannot compute.
 
-The secret stays in the site's folder, so a restarted site repeats a task with the same result. The coordinator could
-also cancel the noise by subtracting two results that share it. So a seed depends on all that the coordinator chooses
-for a call, and not only on the round.
+Such code may add noise for privacy. A coordinator who knew the seed could generate the same noise, and subtract it. So
+seeds are derived from a secret. It stays in the site's folder, so a restarted site repeats a task with the same result.
+
+The coordinator could also cancel the noise by subtracting two different results that have the same noise. So a seed
+depends on everything that the coordinator chooses for a call, and not only on the round.
 """
 
 from __future__ import annotations
@@ -19,12 +21,12 @@ from fedbus.agents.tools.sites.learner import SiteSetup
 from fedbus.bus.process.files import replacing
 
 SECRET_FILE = "seed-secret"
-"""The file in the site's folder. An operator empties it to get the seeds of a rehearsal."""
+"""The file in the site's folder. The site's operator can empty it to get the same seeds as a simulation of the run."""
 log = logging.getLogger(__name__)
 
 
 def with_secret(setup: SiteSetup, folder: Path) -> SiteSetup:
-    """Return the setup of a live site with the secret in its folder. Create one at the first start with own code."""
+    """Return the setup with the secret from the site's folder, if the site has own code. Create a missing secret."""
     if not setup.code:
         return setup
     path = folder / SECRET_FILE
@@ -43,10 +45,12 @@ def seeds_for(secret: bytes, seed: int, *facts: object) -> Seeds:
     """Return the seeds of a call of the code. Without a secret, ``seed`` stays as it is.
 
     Args:
-        facts: JSON values that describe the call.
+        seed: the public seed, which the coordinator knows.
+        facts: JSON values with everything else that the coordinator has chosen for the call.
     """
     if not secret:
         return Seeds(seed)
     digest = hmac.digest(secret, json.dumps([seed, *facts]).encode(), "sha512")
-    # The two parts are independent, so a guess of the short seed reveals nothing about the global generators.
+    # The code gets the 32-bit `seed`, and the 256-bit `entropy` seeds the global random generators. They come from
+    # different bytes of the digest, so guessing the short seed reveals nothing about those generators.
     return Seeds(seed=int.from_bytes(digest[:4]), entropy=int.from_bytes(digest[32:]))

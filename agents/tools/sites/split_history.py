@@ -1,9 +1,11 @@
-"""Remember how a site has divided its examples in each run, so that a run that continues another one does the same.
+"""Remember each run's *split* of a site's examples into training and held-out ones.
 
-Otherwise, the site would score a model on examples that it has trained on in the earlier run.
+A run that continues another one must use the same split. Otherwise, the site would score a model on examples that it
+has trained on in the earlier run.
 
-The site decides this alone, so it works with any server. Its log of sent messages names each model that it has scored.
-A run in that log without a record was joined by an earlier version, which divided the examples by position.
+The site finds that earlier run without help from the server: its log of sent messages names each model that it has
+scored. Older versions of fedbus kept no records, and split the examples by their position instead of their content. So
+a run that is in the log, but has no record, has a split ``by_position``.
 """
 
 from __future__ import annotations
@@ -25,7 +27,7 @@ SPLITS = ".splits"
 
 
 class _Record(Frozen):
-    """The split of a run, and when this version first opened that run."""
+    """The split of a run, and the time at which this record was first written."""
 
     run: str
     since: datetime
@@ -42,9 +44,11 @@ class _Scored(NamedTuple):
 
 
 def choose_split(sent_log: Path, work: Path, started: RunStarted, untrained: str) -> Path:
-    """Return the file that records a run's split. Call it before the run's work folder is made.
+    """Choose and record a run's split unless it has one, and return the path of the record.
 
-    ``untrained`` is the SHA-256 of the parameters with which the run's model was built.
+    Args:
+        work: the site's work folder for the run. For a new run, it must not exist yet.
+        untrained: the SHA-256 of the parameters with which the run's model was built.
     """
     path = sent_log.parent / SPLITS / f"{work.name.lstrip('.')}.json"
     if path.exists():
@@ -56,7 +60,7 @@ def choose_split(sent_log: Path, work: Path, started: RunStarted, untrained: str
         split = _split_of(origin, path.parent)
     else:
         split = Split()
-    # The log has whole seconds.
+    # `since` is compared with times in the log, which has only whole seconds.
     record = _Record(run=started.run, since=datetime.now(UTC).replace(microsecond=0), split=split)
     path.parent.mkdir(mode=0o700, exist_ok=True)
     write_atomically(path, record.model_dump_json().encode())
@@ -64,7 +68,7 @@ def choose_split(sent_log: Path, work: Path, started: RunStarted, untrained: str
 
 
 def read_split(run: SiteRun) -> Split:
-    """Return the split of a run, as far as it is settled."""
+    """Return the recorded split of a run. A new split lacks its details until ``keep_split`` has stored them."""
     return _read(run.split_file).split if run.split_file else Split()
 
 
@@ -82,12 +86,12 @@ def _read(path: Path) -> _Record:
 
 
 def _origin(scored: Sequence[_Scored], started: RunStarted, untrained: str) -> _Scored | None:
-    """Return an entry of the run that has trained this run's first model, if the site has taken part in that."""
+    """Return a log entry of the earlier run that trained this run's base model, or None if the site knows of none."""
     base = started.base_model.sha256
     # Round 0 does not count, because unrelated runs begin with the same untrained model.
     trained = [entry for entry in scored if entry.round > 0]
     entries = [entry for entry in trained if entry.model == base]
-    # The site has not scored that model if it was away then, or if the run was cancelled.
+    # The site has not scored the base model if it was away or the earlier run was cancelled. A fork names that run.
     if not entries and started.forked_from is not None:
         entries = [entry for entry in scored if entry.run == started.forked_from.run]
     # A trained model of unknown origin may come from any run that began with the same untrained one.
@@ -97,20 +101,25 @@ def _origin(scored: Sequence[_Scored], started: RunStarted, untrained: str) -> _
 
 
 def _split_of(origin: _Scored, folder: Path) -> Split:
-    """Return the split with which the site has scored a model. Several runs can have had the same name."""
+    """Return the split with which the site has scored a model.
+
+    Several runs can have had the same name, so take the last record of that name from before the log entry.
+    """
     records = [_read(path) for path in folder.glob("*.json")]
     records = [record for record in records if record.run == origin.run]
     records.sort(key=lambda record: record.since)
     earlier = [record for record in records if record.since <= origin.time]
     if earlier:
         return earlier[-1].split
-    # The site may have been upgraded later in that run, and has then recorded its positions.
+    # No record is that old, so an older version of fedbus scored the model. If the site was upgraded during that run,
+    # the first record belongs to it, and says which example had which position.
     if records and records[0].split.by_position:
         return records[0].split
     return Split(by_position=True)
 
 
 def _scored_models(sent_log: Path) -> Iterator[_Scored]:
+    """Yield the evaluations in the site's log of sent messages, oldest first."""
     if not sent_log.exists():
         return
     with sent_log.open(encoding="utf-8", errors="replace") as lines:

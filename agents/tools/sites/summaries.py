@@ -25,8 +25,10 @@ def summary_of(setup: SiteSetup) -> bytes:
     with opened_data(setup) as (source, _):
         if isinstance(source.data, Table):
             for name in setup.allowed:
+                # The lookup raises an error if --allow names a column that the table lacks.
                 source.data.column(name, "--allow")
         summary = summarise(source, setup.min_count, setup.allowed)
+        # The summary of images has a single column, which counts their labels.
         if summary.data == "images" and not summary.columns[0].count:
             hint = "name a folder that has a folder for each class, or label them first: fedbus data labels run"
             raise errors.PreparationError(f"the images in {setup.data} have no labels", hint=hint)
@@ -34,7 +36,8 @@ def summary_of(setup: SiteSetup) -> bytes:
 
 
 def summary_json(summary: Summary, setup: SiteSetup) -> bytes:
-    """Return a summary with a line for each column. Raise SiteProblemError if it is too large."""
+    """Return a summary as JSON with one line for each column. Raise SiteProblemError if it is too large."""
+    # Cut off the closing brace of the other fields, to append the columns in their compact form.
     head = summary.model_dump_json(indent=1, exclude_unset=True, exclude={"columns"}).removesuffix("\n}")
     columns = ",\n  ".join(column.model_dump_json(exclude_unset=True) for column in summary.columns)
     content = f'{head},\n "columns": [\n  {columns}\n ]\n}}'.encode()
@@ -47,7 +50,16 @@ def summary_json(summary: Summary, setup: SiteSetup) -> bytes:
 def merged_schema(
     summaries: Mapping[str, bytes], label: str | None, event: str | None = None, classes: Sequence[str] = ()
 ) -> tuple[bytes, list[str]]:
-    """Return the content of ``schema.json`` and the conflicts. Raise PreparationError if the summaries allow none."""
+    """Return the content of ``schema.json``, and a sentence on each conflict between the sites.
+
+    Args:
+        summaries: the JSON from each site, by the site's name.
+        label: the column to predict.
+        event: in a survival analysis, the column that says whether the event occurred.
+
+    Raises:
+        PreparationError: no schema can be made from these summaries.
+    """
     valid = {}
     conflicts = []
     for site, content in sorted(summaries.items()):
@@ -56,6 +68,7 @@ def merged_schema(
         except ValidationError:
             conflicts.append(f"the summary of {site} is invalid; it may have another version of fedbus")
             continue
+        # The output of `fedbus data prepare` is already encoded, so it cannot adapt to a new schema.
         if summary.data == "prepared table":
             conflicts.append(f"{site} has a prepared table, which fits only if it was prepared --like this schema")
         else:

@@ -2,6 +2,8 @@
 
 Own code is the requester's Python file or Flower app, which trains in place of an engine of fedbus. It *has its own
 model* if its function ``initial``, or the file ``sources.initial``, gives the first weights.
+
+A request's ``draft`` holds its settings, and ``fields`` names them. Paths in it are relative to ``request.folder``.
 """
 
 from __future__ import annotations
@@ -18,13 +20,17 @@ from fedbus.artifacts.task_type_names import OWN_CODE
 
 
 def code_of(request: RunRequest) -> str | None:
-    """Return the request's code as ``read_source`` takes it. Refuse a learning rate for a Flower app."""
+    """Return the path of the request's code, or None if it has none. A Flower app keeps its prefix ``FLOWER``.
+
+    Raises:
+        WrongUsageError: the request sets a learning rate, which a Flower app would ignore.
+    """
     if request.source(fields.CODE) is None:
         return None
     code = str(request.draft.written(fields.CODE))
     if not code.startswith(FLOWER):
         return str(request.folder / code)
-    # The path of the decay begins in the same way.
+    # The prefix matches both training.learning_rate and training.learning_rate_decay.
     rates = [path for path in request.draft.paths() if path.startswith(fields.LEARNING_RATE.path)]
     if rates:
         raise WrongUsageError(f"a Flower app would ignore `{rates[0]}`", hint="set its config with `params`")
@@ -32,7 +38,8 @@ def code_of(request: RunRequest) -> str | None:
 
 
 def python_of(request: RunRequest) -> Path | None:
-    """Return the interpreter of the request's code. A name without a folder is searched in ``PATH``."""
+    """Return the interpreter of the request's code. A bare name stays as it is, to be looked up in ``PATH`` later."""
+    # Both are the same setting: `path` is resolved against the request's folder, and `interpreter` is as written.
     path = request.source(fields.PYTHON)
     interpreter = request.draft.get(fields.PYTHON)
     if path is None or interpreter is None:
@@ -51,7 +58,7 @@ def with_code_settings(request: RunRequest, source: Source) -> RunRequest:
     request = request.with_defaults(fields.TRAIN_ON.to("all"), fields.EPOCHS.to(1))
     request = request.changed(fields.CODE_DIGEST.to(source.digest))
     if "initial" in source.functions or request.source(fields.INITIAL):
-        # An own model has no artifacts from which these two could come.
+        # The learning rate and the task type usually come from a model's artifacts, which an own model does not have.
         request = request.with_defaults(fields.LEARNING_RATE.to(LEARNING_RATE))
         request = request.changed(fields.TASK_TYPE.to(OWN_CODE))
     return request

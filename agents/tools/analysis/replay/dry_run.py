@@ -1,8 +1,11 @@
 """Carry out the decisions of dispatcher and aggregator without any effect, for replays and ``fedbus verify``.
 
-The rules of rounds only decide, and a *driver* does what they ask for: it stores objects and publishes events. This one
-keeps both in memory. It reads from an object store (``interface.Objects``), which ``RecordedStore`` makes of the bytes
-in a recording (``Objects``).
+The logic of rounds only decides, and a *driver* does what it asks for: the driver stores objects and publishes events.
+``DryRun`` overrides the methods that ``Driver`` calls for these effects. It keeps events in a list, and only computes
+the references of new objects. A *fit* is a statistical model that is solved from sums over the rows of tables.
+
+Two types have the same name: ``interface.Objects`` is an object store, and ``Objects`` is a recording's bytes by
+SHA-256. ``RecordedStore`` makes the first from the second.
 """
 
 from __future__ import annotations
@@ -31,10 +34,10 @@ class DryRun(Driver):
     """A driver that only collects its events, and stores nothing.
 
     Attributes:
-        time: the time of its decisions.
-        events: the events that it would have published.
-        spec: the settings of the tasks of the round that it planned last.
-        result: the result of the fit that it has solved last.
+        time: the time at which decisions are made. The caller sets it.
+        events: the events that a real driver would have published.
+        spec: the task settings of the last planned round.
+        result: the result of the last solved fit.
     """
 
     def __init__(self, objects: interface.Objects, *, uses_broker: bool = False) -> None:
@@ -45,7 +48,11 @@ class DryRun(Driver):
         self.result: FitResult | None = None
 
     async def last_event(self, aggregation: RoundAggregation) -> Payload | str | None:
-        """Add a round's updates, and return the aggregator's decision, or the reason why it cannot make one."""
+        """Aggregate a round, after clearing ``events``.
+
+        Return the event with the aggregator's decision, or a text with the error that prevents a decision. Return None
+        if there is nothing to decide.
+        """
         self.events = []
         try:
             if await self.aggregate(aggregation):
@@ -78,7 +85,11 @@ class DryRun(Driver):
         return _reference(memoryview(result.model_dump_json().encode()), JSON_TYPE)
 
     async def agrees_with(self, recorded: FitProgress | None, made: FitProgress | None) -> bool:
-        """Return whether a fit asks for the same sums as after the model that it has made, or has the same result."""
+        """Return whether the recorded progress of a fit equals the progress that this driver has just ``made``.
+
+        Until the fit has converged, its progress is the number of sums that the next round needs. After that, only the
+        numbers in the two results are compared, and not the digests of their JSON.
+        """
         if not (recorded and recorded.result and made and made.result and self.result):
             return recorded == made
         try:

@@ -12,9 +12,15 @@ from fedbus.bus.schemas.payload import Payload
 
 Role = Literal["labeller", "dispatcher", "gateway", "aggregator", "evaluator", "helper"]
 ROLES: tuple[Role, ...] = get_args(Role)
+"""The agents that can be replayed. A helper is a party of secure aggregation."""
 EventOrReason = Payload | MakeModel | str | None
-"""The event that the rules give in place of a recorded one. If they give none, it is the reason as a text, None, or
-``MakeModel`` if the aggregator would make the round's model instead."""
+"""The outcome of repeating the decision behind a recorded event:
+
+- ``Payload``: the event that the agent should have published.
+- ``MakeModel``: the aggregator should have made the round's model instead.
+- ``str``: the reason why the agent should have published nothing.
+- None: the agent should have published nothing, and no reason is known.
+"""
 
 
 @dataclass(frozen=True)
@@ -48,7 +54,7 @@ class Replay:
         models: SHA-256 of each round's model according to the replay.
         differences: all differences from the recording, in stream order.
         checked: number of replayed events by agent.
-        privacy: for a protected run, the ε that follows from its sums and what a replay cannot check, in words.
+        privacy: for a run with masked updates, sentences on its recomputed ε and on what a replay cannot check.
         first_round: the first round whose objects the run keeps. Of earlier ones, only the events are checked.
     """
 

@@ -40,6 +40,9 @@ class GatewayReplay:
 
     Accepted updates are validated again. Updates that the gateway rejected are not stored. So a rejection can be
     checked only if its reason is that the update came too late or twice.
+
+    Args:
+        has_updates: whether the recording includes the bytes of updates. A summary does not.
     """
 
     def __init__(self, dataset: RunDataset, objects: Objects, *, has_updates: bool = True) -> None:
@@ -48,12 +51,17 @@ class GatewayReplay:
         self._objects = objects
         self._runs = Runs()
         self._is_simulated = False
-        """Whether the run was simulated. Its updates have no seals then."""
+        """Simulated updates lack seals, the encrypted mask seeds for the helpers of secure aggregation."""
         self._has_predictions = True
         self._tasks: dict[TaskKey, tuple[TaskAssigned, Expected | None]] = {}
+        """Each task by run, round and user, with the facts against which the gateway checks its update."""
 
     def check(self, stored: Stored, outcome: Replay) -> EventOrReason:
-        """Repeat the decision on an update, if this event is one."""
+        """Apply the next event. If it is a decision on an update, repeat that, and add differences to ``outcome``.
+
+        For an accepted update, return the replayed event, or a text with the reason to refuse it. Return any other
+        event unchanged.
+        """
         data = stored.event.data
         decided: EventOrReason = data
         match data:
@@ -63,7 +71,8 @@ class GatewayReplay:
             case UpdateSubmitted():
                 decided = self._decision(data, outcome)
                 outcome.expect(stored, "gateway", f"the update of {data.user} in round {data.round}", decided)
-            # The aggregator can also reject an update, after the gateway has accepted it. AggregatorReplay checks that.
+            # If the attempt names an update in the event stream, the gateway has accepted that update, and the
+            # rejection is the aggregator's. AggregatorReplay checks those.
             case UpdateRejected() if not is_attempt_of_stream(data.attempt) and data.code in _LATE_CODES:
                 outcome.checked["gateway"] += 1
                 is_late = self._runs.why_over((data.run, data.round, data.user), stored.sequence) is not None
@@ -81,8 +90,10 @@ class GatewayReplay:
         if task is None or expected is None:
             return "unknown_task: the task was not assigned before this update"
         update = self._objects.get(data.update.sha256)
+        # An update may be missing only in a summary, or in an old round whose objects the run has deleted.
         if update is None and self._has_updates and data.round >= outcome.first_round:
             return "digest: the recording has no such object"
+        # Plain and masked updates have different checks. `rules.public` returns None for a figure that masks hide.
         rules = protection_of(expected.config)
         # Only a recording with all objects has the states of users.
         state = None if data.state is None else self._objects.get(data.state.sha256)
@@ -110,6 +121,10 @@ class GatewayReplay:
 
 
 def _norm_to_expect(replayed: float | None, recorded: float | None) -> float | None:
-    """Return the recorded norm unless it differs from a replayed one. Older gateways did not record it."""
+    """Return the norm to put into the replayed event, which is then compared exactly with the recorded event.
+
+    That is the recorded norm, unless both norms are known and differ by more than rounding. Older gateways did not
+    record a norm.
+    """
     is_same = recorded is None or replayed is None or math.isclose(replayed, recorded, rel_tol=NORM_TOLERANCE)
     return recorded if is_same else replayed

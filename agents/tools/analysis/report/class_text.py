@@ -1,7 +1,7 @@
 """Present a run's classes to people: which to show, under what names, and how training has changed their accuracy.
 
 Summaries in the terminal and the drawn confusion matrices use this. A *side* is the classes that have got better, or
-those that have got worse.
+those that have got worse. ``ClassReport.images`` counts a class's held-out examples, whether or not they are images.
 """
 
 from __future__ import annotations
@@ -59,6 +59,7 @@ def baseline_in_words(classes: Sequence[ClassReport]) -> str:
         return ""
     most_common = max(occurring, key=lambda report: report.images)
     share = most_common.images / sum(report.images for report in occurring)
+    # The cap of 1 lets a single class count as uneven too.
     if share < min(1.0, UNEVEN_RATIO / len(occurring)):
         return ""
     name = quoted_name(most_common.name)
@@ -106,13 +107,14 @@ def sides_in_a_line(classes: Sequence[ClassReport]) -> str:
 
 
 def _named(side: Sequence[Change]) -> str:
+    """List the first classes of a side with their changes, and count the others."""
     named = [f"{quoted_name(change.name)} {_amount(change)}" for change in side[:_SHOWN_CLASSES]]
     more = [f"{len(side) - _SHOWN_CLASSES} more"] if len(side) > _SHOWN_CLASSES else []
     return ", ".join(named + more) or "none"
 
 
 def _amount(change: Change) -> str:
-    """Return the change in points. A class with few examples gets their numbers, because each is many points."""
+    """Return the change in points. For a class with few examples, return the counts of correct predictions instead."""
     if change.examples >= _FEW_EXAMPLES:
         return in_points(change.points)
     return f"from {change.base * change.examples:.0f} to {change.final * change.examples:.0f} of {change.examples}"

@@ -2,6 +2,9 @@
 
 Each model has its main measure and its loss. A *further* column shows the *criterion* that selects the best round, if
 that is another measure. ``Criterion()`` is the default one: accuracy or R².
+
+A *protected* run masks its updates. Its report has ``privacy``, and lacks the figures of single users
+(``has_user_figures``), such as their accuracy and the number of examples that they trained on.
 """
 
 from __future__ import annotations
@@ -34,6 +37,7 @@ def summary_table(report: RunReport, *, note: str = "") -> Table:
     """
     title = f"{report.run}: {report.status}"
     total = f"{duration(report.wall_seconds)} in total"
+    # Sites ("real users") and website visitors keep their examples, so their table pools the scores that they report.
     if report.real_users or report.visitors:
         pooled = pooled_table(report)
         return ruled_table(pooled.headings, pooled.rows, ">", title=title, title_justify="left", caption=total)
@@ -43,7 +47,7 @@ def summary_table(report: RunReport, *, note: str = "") -> Table:
     has_backdoor = report.base is not None and report.base.backdoor is not None
     for heading in _metric_columns(report).headings:
         if metric.is_percentage:
-            # The title breaks before the last words.
+            # The width makes a heading such as "accuracy on held-out" wrap after "on".
             start = f"{metric.name} on"
             table.add_column(f"{start} {heading}", justify="right", max_width=max(len(heading), len(start)))
         else:
@@ -56,6 +60,7 @@ def summary_table(report: RunReport, *, note: str = "") -> Table:
         table.add_column(heading, justify="right")
     for name, *cells in model_rows(report, duration, with_backdoor=has_backdoor):
         table.add_row(name.removeprefix("round "), *cells)
+    # Without a batch size, a training step consists of one example and its augmented copies.
     has_copies = report.batch_size is None and bool(report.augmentations) and report.has_user_figures
     notes = [total]
     if has_copies:
@@ -72,6 +77,7 @@ def model_headings(report: RunReport) -> tuple[str, ...]:
 
 
 def _metric_columns(report: RunReport) -> MetricColumns:
+    """Return the columns of the main measure, such as the accuracy on the users' own and on held-out examples."""
     return MetricColumns(report.kind, report.has_user_figures)
 
 
@@ -101,6 +107,7 @@ def model_rows(report: RunReport, time_text: Callable[[float], str], *, with_bac
     own_accuracy = report.own_by_round
     further = _further(report)
     best_by = Criterion.parse(report.best_by)
+    # Mark no best round while only the base model has been evaluated.
     best_round = report.best.round if report.best and report.compared else None
 
     def cell(criterion: Criterion, number: int, model: ModelFigures) -> str:
@@ -132,7 +139,7 @@ def _effort_cells(row: RoundReport) -> tuple[str, str]:
     updates = f"{row.updates_accepted}/{expected}"
     trained = NONE if row.trained_images is None else str(row.trained_images)
     if row.seconds is not None and not expected:
-        # The simulation kept no events of users.
+        # The round has ended without any counted task, so this is a simulation that kept no events of single users.
         trained = updates = NONE
     if row.privacy:
         return epsilon_text(row.privacy.epsilon), updates

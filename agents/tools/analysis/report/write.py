@@ -28,7 +28,11 @@ _RUNS_MARK = "<!-- runs -->"
 
 
 async def recorded_to_view(bus: EventBus, events: Sequence[Stored]) -> bytes:
-    """Return a run as a compressed recording for the dashboard, without models and examples."""
+    """Return a run as a compressed recording for the dashboard, without models and examples.
+
+    Besides the events, it contains the JSON objects that the dashboard shows: the model's manifest, the estimates of a
+    statistical fit, and the details of each evaluation.
+    """
     refs: dict[str, Ref] = {}
     for stored in events:
         match stored.event.data:
@@ -73,7 +77,7 @@ def write_report(
         out_dir: folder for the files.
         measured: the accuracy for each user of the first run, if the page cannot compute it from the events.
         photos: the photos of the first run.
-        table: its rounds as CSV, which the page offers for download.
+        table: the first run's rounds as CSV, which the page offers for download.
 
     Raises:
         OutputTakenError: see ``check_report_outputs``.
@@ -91,7 +95,7 @@ def write_report(
 
 
 def write_site_report(run: str, site: str, recording: bytes, out_dir: Path) -> None:
-    """Write the report.html of a site, whose ``recorded_to_view`` lacks the events of the other sites."""
+    """Write report.html at a site, such as a hospital. Its ``recording`` lacks the events of the other sites."""
     if VIEWER.is_file():
         page = render_html(VIEWER.read_text(encoding="utf-8"), run, [recording], site=site)
         (out_dir / "report.html").write_text(page, encoding="utf-8")
@@ -106,7 +110,10 @@ def render_html(
     table: bytes = b"",
     site: str = "",
 ) -> str:
-    """Return the viewer's HTML with the recordings embedded. ``write_report`` describes the other arguments."""
+    """Return the viewer's HTML with the data embedded as script elements, which the page finds by their types.
+
+    ``site`` names the site whose report this is, if any. ``write_report`` describes the other arguments.
+    """
     parts = [("fedbus", run) for run in runs]
     if measured is not None:
         parts.append(("fedbus-users", measured.model_dump_json().encode()))

@@ -3,6 +3,10 @@
 ``connection.py`` calls the public functions here through Dask. A *caller* is the id of one such connection. A job is a
 pickled function, and its files arrive before it as *parcels*, which the worker stores under their digests. A worker
 imports this module in its event loop, so it imports little.
+
+Worker and child pass the job and its result through a *mailbox*, a shared file, and signal through a pipe. The worker
+sends empty bytes when a job is in the mailbox. The child sends an empty text when the result is there, or another text
+with an error. Any message of the child that is not a text is the job's progress.
 """
 
 from __future__ import annotations
@@ -38,6 +42,7 @@ IDLE_S = 120.0
 KEPT_S = 24 * 3600
 """Seconds after their last use for which a worker keeps files."""
 _LOCK = threading.RLock()
+"""Guards ``_CHILDREN``, their idle timers, and the renaming of complete parcels."""
 _GPU = threading.Lock()
 """Lets only one job at a time use the GPU, also of several callers."""
 
@@ -72,7 +77,10 @@ def _processor() -> str:
 
 
 def describe(dask_worker: Any) -> dict[str, Any]:
-    """Return a worker's name and software, whether it has a GPU, and the digests of its files. Delete the old ones."""
+    """Return a worker's name and software, whether it has a GPU, and under "has" the digests of its parcels.
+
+    First delete the parcels that have not been used for ``KEPT_S`` seconds.
+    """
     with contextlib.suppress(OSError):
         for folder in _store_of(dask_worker).iterdir():
             if folder.stat().st_mtime < time.time() - KEPT_S:
@@ -82,13 +90,14 @@ def describe(dask_worker: Any) -> dict[str, Any]:
 
 
 def _has_gpu(worker: Any, devices: Path = Path("/dev")) -> bool:
+    """Return whether the worker has a GPU: by its Dask resources, else by CUDA's variable, else by device files."""
     resources = worker.state.total_resources
     if "GPU" in resources:
         return bool(resources["GPU"])
     visible = os.environ.get("CUDA_VISIBLE_DEVICES")
     if visible is not None:
         return visible not in ("", "-1", "NoDevFiles")
-    # A container gets its GPUs under the numbers that they have on its host.
+    # Accept any number, because a container gets its GPUs under the numbers that they have on its host.
     return any(devices.glob("nvidia[0-9]*"))
 
 
@@ -103,6 +112,7 @@ def store_piece(digest: str, transfer: str, packed: bytes, is_last: bool) -> Non
 
     Args:
         transfer: a name that all pieces of this transfer share. Other callers may send the same parcel meanwhile.
+        packed: a pickled list of parts of files, each with its file's name, its offset and its bytes.
     """
     from distributed import get_worker
 
@@ -124,7 +134,7 @@ def store_piece(digest: str, transfer: str, packed: bytes, is_last: bool) -> Non
 
 
 def carry_out(caller: str, job: Any, parcels: Sequence[str]) -> bytes | str:
-    """Return the pickled result of a job, or why it has none. ``parcels`` are the digests of its files."""
+    """Return a job's pickled result as bytes, or a text with why it has none. ``parcels`` are its files' digests."""
     from distributed import get_worker
 
     worker: Any = get_worker()
@@ -133,6 +143,7 @@ def carry_out(caller: str, job: Any, parcels: Sequence[str]) -> bytes | str:
     for digest in parcels:
         if not (store / digest).is_dir():
             return "the worker has lost its files"
+        # Mark the parcel as used, so that `describe` does not delete it.
         os.utime(store / digest)
     gpu_lock = _GPU if _has_gpu(worker) else contextlib.nullcontext()
     with gpu_lock, _Child.of(caller, store) as child:
@@ -148,7 +159,10 @@ def carry_out(caller: str, job: Any, parcels: Sequence[str]) -> bytes | str:
 
 
 def _await_result(worker: Any, key: str, child: _Child) -> bytes | str | None:
-    """Pass on the progress of a job until it ends. Return None if Dask cancels its task, or the child dies."""
+    """Pass on the progress of a job until it ends, and return its pickled result or the child's error text.
+
+    Return None if Dask cancels the task ``key``, or the child dies.
+    """
     reported_at = 0.0
     while worker.state.tasks[key].state == "executing" and child.process.exitcode is None:
         if not child.connection.poll(CHECK_S):
@@ -190,7 +204,7 @@ class _Child:
     @classmethod
     @contextlib.contextmanager
     def of(cls, caller: str, store: Path) -> Iterator[_Child]:
-        """Yield an idle child of this caller, or a new one."""
+        """Yield an idle child of this caller, or a new one. After the block, the child is idle unless it has ended."""
         with _LOCK:
             of_caller = [child for child in _CHILDREN if child.caller == caller]
             idle = [child for child in of_caller if child._idle]
@@ -204,6 +218,7 @@ class _Child:
                 child._idle.start()
 
     def _wake(self) -> None:
+        """Cancel the idle timer, which also marks the child as busy."""
         if self._idle:
             self._idle.cancel()
         self._idle = None
@@ -224,6 +239,7 @@ def serve(descriptor: int, mailbox_descriptor: int) -> None:
     """Run the jobs of a ``_Child``. After each, send an empty text if its result is in the mailbox, or else why not."""
     connection = Connection(descriptor)
     mailbox = Mailbox(mailbox_descriptor)
+    # Relative import paths would break when the working directory changes.
     sys.path[:] = map(os.path.abspath, sys.path)
     # The paths in a job start at the folder with the parcels.
     os.chdir(connection.recv())

@@ -1,7 +1,10 @@
 """Read a site's table as the rows of a fit, which is a linear or additive model that is solved from sums.
 
 The table first passes the same ``Encoder`` and checks as for a neural network. That fills missing values (gaps) and
-rounds quantities, so the exact values are then read again from the cells, which each example's ``origin`` points to.
+rounds numeric labels, so the exact values are then read again from the cells, which the examples' ``origin`` points to.
+
+The ``Study`` describes the model's variables. A categorical variable has ``levels``. In a survival analysis, the label
+is a time, and ``study.event`` is the column that says whether the event occurred.
 """
 
 from __future__ import annotations
@@ -31,7 +34,13 @@ UNKNOWN_CLASS = -1
 
 
 def read_rows(setup: SiteSetup, run: SiteRun, study: Study) -> tuple[Rows, int]:
-    """Return the site's labelled rows, and how many of the first ones are for training. Raise SiteProblemError."""
+    """Return the site's labelled rows, and the number of training rows. These come first, and held-out rows follow.
+
+    Also store the findings of the data checks, and the split into both parts, which later runs have to repeat.
+
+    Raises:
+        SiteProblemError: the data are unusable for this run.
+    """
     with opened_data(setup) as (source, note):
         division = source.divided(read_split(run))
         encoder = Encoder(setup, run, source, note)
@@ -42,10 +51,12 @@ def read_rows(setup: SiteSetup, run: SiteRun, study: Study) -> tuple[Rows, int]:
         keep_findings(run, findings, division.fingerprint(), trains=True)
     keep_split(run, division.split)
     _check_magnitudes(rows, run.started.config.users)
-    return rows, len(parts[0])
+    training = parts[0]
+    return rows, len(training)
 
 
 def _rows_of(examples: Examples, run: SiteRun, study: Study) -> Rows:
+    """Return the exact inputs and outcomes of these examples, with NaN for missing values."""
     origin = examples.origin
     if origin is None:
         # These examples come from `fedbus data prepare`, and their cells are gone.
@@ -53,7 +64,7 @@ def _rows_of(examples: Examples, run: SiteRun, study: Study) -> Rows:
             raise PreparationError("a prepared table has no events", hint="name the table itself")
         return PreparedRows(run.dataset).rows(examples.values, _class_indices(examples, run.dataset.classes))
     assert examples.table is not None
-    # The examples have the mean in their gaps, which a real value may equal.
+    # Encode the cells again. In the examples, gaps are filled with the mean, and cannot be told from real values.
     values, _ = encode(origin.contents.table, examples.table.columns, origin.contents, known=True)
     values = values[origin.rows]
     if study.label.levels:
@@ -105,7 +116,7 @@ def _events(name: str, origin: Origin) -> Floats:
 
 
 def _check_outcomes(rows: Rows, setup: SiteSetup) -> None:
-    """Refuse a table without events or with one class, which usually is a wrong export."""
+    """Refuse a table without events or with one class, which usually is a wrong export. --min-count 1 allows both."""
     label = rows.study.label
     event = rows.study.event
     hint = "check the column; if it is right, join with --min-count 1, or ask the coordinator to leave this site out"
@@ -120,7 +131,10 @@ def _check_outcomes(rows: Rows, setup: SiteSetup) -> None:
 
 
 def _check_magnitudes(rows: Rows, sites: int) -> None:
-    """Name a column whose sum of squares would not fit into an update."""
+    """Raise SiteProblemError if a column's sum of squares is too large for the fixed-point numbers of an update.
+
+    The total over all sites must not exceed ``LARGEST_TOTAL``, so each site may use an equal share of that.
+    """
     for variable, values in zip(rows.study.variables, rows.columns, strict=True):
         squares = variable.standardised(values) ** 2
         if not variable.levels and np.nansum(squares) > LARGEST_TOTAL / sites:

@@ -1,10 +1,13 @@
 """Release the answers of one differentially private study from a site.
 
-Each answer gets noise, is stored in case the same *question* is asked again, and is paid for from the site's privacy
-budget (``budget.py``, which explains costs). A *version* is a digest of the site's files.
+A *study* is a run, and an *answer* is a vector of sums over the site's rows, which one row changes by at most 1. Each
+answer gets Gaussian noise, and is paid for from the site's privacy budget. Its *cost* is 1 / variance of the noise.
+Unlike values of ε, costs add up. A *question* is a text that identifies the coordinator's request, and a repeated
+question gets the stored answer. A *version* is a digest of the site's files.
 
-Training rows and held-out rows are different rows, so both can spend the study's whole cost. That needs the same
-division in all answers, so a study whose files have changed gets no scores.
+A row is either a training row or a held-out row, so both groups can spend the study's whole cost (parallel
+composition). That holds only if no row changes its group. So if the files change during a study, the site releases no
+sums over held-out rows, and the study gets no scores.
 """
 
 from __future__ import annotations
@@ -42,7 +45,8 @@ class Releases:
     """The answers of one study.
 
     Args:
-        sharing: the number of sites that add the noise of the training together.
+        sharing: the number of sites that each add a share of the noise of a training answer. Secure aggregation
+            reveals only the total of their answers, which has the whole noise.
 
     Attributes:
         cost: the most that the whole study may cost.
@@ -73,7 +77,11 @@ class Releases:
         self._budget.release(self._key)
 
     def of_training(self, question: str, share: float, version: str, sums: Floats) -> Integers:
-        """Return bounded sums over the training rows with noise. Raise SiteProblemError beyond the study's cost."""
+        """Return sums over the training rows with noise, and pay the fraction ``share`` of the study's cost.
+
+        Raises:
+            SiteProblemError: the study has spent its cost, or has already released its scores, which ends it.
+        """
         cost = self.cost * share
         with self._budget.lock:
             earlier = self._earlier(question)
@@ -81,16 +89,22 @@ class Releases:
                 return earlier
             account = self._account.model_copy()
             account.cost += cost
+            # `unshared` is the higher cost in case the other sites do not add their shares of the noise.
             account.unshared += cost * self._sharing
             account.versions |= {self._division(version)}
+            # ROUNDING is slightly above 1, because the shares may add up to a little more than the whole.
             if account.is_scored or account.cost > self.cost * ROUNDING:
                 message = "the coordinator asks for more answers than the study's ε pays for"
                 raise SiteProblemError("many_steps", message, hint="ask the coordinator why")
+            # Multiplying the cost divides the variance, so this adds only this site's share of the noise.
             answer = with_noise(sums, cost * self._sharing, self._budget.random_bytes)
             return self._paid(question, answer, account)
 
     def of_held_out(self, question: str, version: str, sums: Floats) -> Integers | None:
-        """Return bounded sums over the held-out rows with all the noise, or None if the study can have no more."""
+        """Return sums over the held-out rows, to which this site adds the whole noise itself.
+
+        Return None if the study was scored before, or unless all its training answers had this division of the rows.
+        """
         with self._budget.lock:
             earlier = self._earlier(question)
             if earlier is not None:
@@ -98,6 +112,7 @@ class Releases:
             account = self._account.model_copy()
             if account.is_scored or account.versions != {self._division(version)}:
                 return None
+            # Training has used other rows, so the larger of the two costs counts, and not their sum.
             account.cost = max(account.cost, self.cost)
             account.unshared = max(account.unshared, self.cost)
             account.is_scored = True
@@ -109,12 +124,17 @@ class Releases:
         return _digest(f"{self.seed} {version}".encode())
 
     def _file(self, question: str) -> Path:
-        # An answer with a share of the noise must not serve a run without masks that claims the same identity.
+        """Return the file for the answer to a question."""
+        # The name depends on all of the run's settings. Otherwise, a coordinator could repeat the run without secure
+        # aggregation, and would get a stored answer unmasked, although it has only a share of the noise.
         asked = f"{self._run.started.model_dump_json()} {question}"
         return self._run.folder / f"answer-{_digest(asked.encode())}"
 
     def _earlier(self, question: str) -> Integers | None:
-        """Return the paid answer that a question has had. With new noise, the coordinator could average the two."""
+        """Return the stored answer to a question if it is paid for, or else None.
+
+        A repeated question must not get fresh noise, because the coordinator could average the noise away.
+        """
         path = self._file(question)
         content = path.read_bytes() if path.exists() else b""
         return np.frombuffer(content, "<i8") if _digest(content) in self._account.answers else None
