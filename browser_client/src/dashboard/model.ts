@@ -4,6 +4,9 @@
  * `Model` is a model in the sense of model and view, and has nothing to do with a trained one. It follows the URL,
  * polls the gateway (the server of the dashboard), and keeps the opened runs. A report is the same dashboard without a
  * gateway.
+ *
+ * Each opened run has a `Playback`, which derives its state from its events, and a feed, the connection over which the
+ * gateway sends these events. A run from a recording (a file of events) has no feed.
  */
 import type { FunctionComponent } from 'preact';
 import { type ClientLine, type GatewayApi, GatewayError, type Me, openRuns, REFUSAL_CODES } from '../gateway/api';
@@ -112,15 +115,16 @@ export class Model {
   readonly dataUpload: DataUpload;
   /** Handles files dropped on the dashboard. If null, they are opened as recordings. */
   onDroppedFiles: ((files: readonly File[], transfer: DataTransfer) => void) | null = null;
-  /** The sweep that serves this page. Null for all other pages. */
+  /** The sweep (a series of runs with varied settings) whose folder serves this page, or null. */
   sweep: ServedSweep | null = null;
-  /** The run whose replay is open. It stays so when it reaches the last event. */
+  /** The run whose replay controls are open. They stay open when the replay reaches the last event. */
   replayed: Playback | null = null;
   /** Why the last file failed to open. */
   fileProblem = '';
   #objects: Promise<ObjectStore> | null = null;
   /** True if a run may be missing in `runList`. */
   #isListOld = true;
+  /** When the next refresh is due, by `performance.now()`. 0 means at the next tick, and Infinity stops the polling. */
   #refreshAt = 0;
   #drawnAt = 0;
   #isDrawPending = false;
@@ -160,6 +164,7 @@ export class Model {
     this.drawNow();
   }
 
+  /** Show the view of the new URL, and drop opened runs if their events take too much memory. */
   #onNewAddress(): void {
     // The dashboard's address was opened again in this tab, with a new token.
     if (/[#?&]token=/.test(location.hash)) return location.reload();
@@ -218,7 +223,10 @@ export class Model {
     return (this.runList ?? []).filter((line) => listedContents(line).labels);
   }
 
-  /** The run with visitors that this tab can join: that of its token, or else the only open run. */
+  /**
+   * The run that this tab can join as a website's visitor would, with its own examples. That is the run of its token,
+   * or else the only open run. It is null unless that run has `places`, which are tasks that any visitor may take.
+   */
   get visitedRun(): string | null {
     const candidates = this.me?.run ? [this.me.run] : openRuns(this.runList ?? []);
     if (candidates.length !== 1 || !this.hasRole('train')) return null;
@@ -283,6 +291,7 @@ export class Model {
     void this.#refresh(this.api);
   }
 
+  /** Request the token's role and the lists that the current view shows. A failure is stored in `link`. */
   async #refresh(api: GatewayApi): Promise<void> {
     try {
       this.me = await api.me();
@@ -297,14 +306,17 @@ export class Model {
       }
       const showsClients = view === 'run' || view === 'runs';
       if (showsClients) this.clients = this.hasRole('admin') ? await api.clients() : null;
+      // Events call the sites of a run real users.
       const hasSites = shown !== undefined && shown.playback.view.real_users.size > 0;
       const showsSites = view === 'runs' || view === 'new' || hasSites;
-      // The states are an addition, and a proxy may not pass their path.
+      // A token for a single run cannot list the sites. Pages also work without this list, so a failure is ignored,
+      // such as that of a proxy which does not forward the path.
       if (showsSites && this.me.run === null) this.sites = await api.sites().catch(() => []);
     } catch (error) {
       if (!(error instanceof GatewayError)) throw error;
       this.sites = [];
       const refused = REFUSAL_CODES.includes(error.code);
+      // Asking again with a refused token cannot help.
       if (refused) this.#refreshAt = Infinity;
       this.link = { state: refused ? 'refused' : 'lost', code: error.code, problem: error.message };
     }
@@ -324,6 +336,7 @@ export class Model {
     const feeds = runs.flatMap((run) => run.feed ?? []);
     const needing = runs.filter((run) => this.#needsFeed(run));
     const wanted = needing.flatMap((run) => run.feed ?? []);
+    // Only a few feeds may be open at once, so further ones take turns.
     const chosen = feedsInTurn(wanted, performance.now());
     for (const feed of feeds) if (!chosen.includes(feed)) feed.close();
     for (const feed of chosen) feed.open();
@@ -331,6 +344,7 @@ export class Model {
 
   #needsFeed({ playback, feed }: OpenRun): boolean {
     const { route } = this;
+    // The page for own examples chooses its run itself, so any opened run may be on screen there.
     const isShown = route.view === 'own' || runsOf(route).includes(playback.run);
     // Read all existing events first: the last evaluation can follow the end of a cancelled run.
     const ended = playback.isLive && playback.isRead && playback.view.finished_at !== null;
@@ -378,6 +392,7 @@ export class Model {
     return this.replayed === playback || !playback.isLive;
   }
 
+  /** Download a stored object, such as a model, through a cache that all runs share. */
   async #object(ref: Ref): Promise<Uint8Array<ArrayBuffer> | null> {
     const api = this.api!;
     const folder = new URL('objects/', api.base).href;
@@ -386,7 +401,7 @@ export class Model {
   }
 }
 
-/** Views whose URL contains a choice. After another choice, the person stays at the same place. */
+/** Views whose URL changes with each selection in them. Such a change must keep the focus and the scroll position. */
 const CHOOSING_VIEWS: readonly Route['view'][] = ['compare', 'events'];
 
 /** Start a new view at its top, for screen readers as well. Call this after it was drawn. */

@@ -1,10 +1,13 @@
 /** URLs of the views. Each view has one, after the #, so that links, reload and the back button work. */
 
-/** The forms for a new run. `settings` is `try` with all settings unfolded. */
+/**
+ * The forms for a new run: `try` for simulated users, `visitors` for the visitors of a website, and `sites` for
+ * institutions with their own data. `settings` is `try` with all settings unfolded.
+ */
 const WAYS = ['try', 'settings', 'visitors', 'sites'] as const;
 type Way = (typeof WAYS)[number];
 
-/** Without `way`, `like` and `data`, the view offers the ways to begin. */
+/** The page for a new run. If `way` is missing and `like` and `data` are empty, it lets the person choose a form. */
 export interface NewRunRoute {
   readonly view: 'new';
   readonly way?: Way;
@@ -25,14 +28,15 @@ export type Route =
   | { readonly view: 'user'; readonly run: string; readonly round: number; readonly user: string }
   /** What an attack finds in the user's update. */
   | { readonly view: 'audit'; readonly run: string; readonly round: number; readonly user: string }
+  /** `sequence` is the number of the selected event in the event stream. */
   | { readonly view: 'events'; readonly run: string; readonly filter: string; readonly sequence: number | null }
   | { readonly view: 'settings'; readonly run: string }
   | { readonly view: 'compare'; readonly runs: readonly string[] }
-  /** The sweep whose folder serves the dashboard. */
+  /** The results of a sweep, a series of runs with varied settings, if the dashboard is served from its folder. */
   | { readonly view: 'sweep' }
   | NewRunRoute
   | { readonly view: 'train' }
-  /** `first` is the run that the page shows at first. Without it, the page chooses one. */
+  /** The page "Your own examples". `first` is the run that it shows at first. Without it, the page chooses one. */
   | { readonly view: 'own'; readonly first?: string }
   | { readonly view: 'unknown'; readonly address: string };
 
@@ -47,6 +51,7 @@ export function parseRoute(hash: string): Route {
   return routeOf(parts, parameters) ?? { view: 'unknown', address: hash };
 }
 
+/** Return the route for the parts of a path, or null if no view has this path. */
 function routeOf([section, ...below]: readonly string[], parameters: URLSearchParams): Route | null {
   switch (section) {
     case undefined:
@@ -72,7 +77,10 @@ function routeOf([section, ...below]: readonly string[], parameters: URLSearchPa
   }
 }
 
-/** Parse the parts after `#/runs/`. */
+/**
+ * Parse the parts after `#/runs/`: `RUN`, `RUN/settings`, `RUN/events[/SEQUENCE]`, or
+ * `RUN/rounds/ROUND[/users/USER[/audit]]`. Returns null for any other page.
+ */
 function routeBelowRuns(parts: readonly string[], parameters: URLSearchParams): Route | null {
   const [run, page, numberText, ...belowRound] = parts;
   if (run === undefined) return { view: 'runs' };

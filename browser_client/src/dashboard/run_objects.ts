@@ -1,5 +1,9 @@
 /**
- * Loads the data of a run that its view does not keep. Most are stored objects, to which events refer by their digest.
+ * Loads the data of a run that are not part of its `RunView`, the state that is derived from its events. Most are
+ * stored objects, to which events refer by their digest.
+ *
+ * The hooks use `useLoaded`, which loads again whenever its first argument changes, and loads nothing if that is null.
+ * `run.object` resolves to null if the run comes from a recording that lacks the object.
  */
 import { keptRounds } from '../runs/best';
 import { type ClassResults, parseDetails } from '../runs/details';
@@ -19,6 +23,7 @@ import { type TableOrigin, UNKNOWN_ORIGIN } from './units';
  */
 export function useDetails(run: OpenRun, round: number | null = null): Loadable<ClassResults> {
   const { view } = run.playback;
+  // Web pages may get an older model than the latest one. `keptRounds` ends with the round whose model they get.
   if (round === null && view.has.shared_model) round = keptRounds(view).at(-1)?.round ?? null;
   const ref = run.playback.latestData('fedbus.model.evaluated', round)?.details;
   return useLoaded(
@@ -37,11 +42,15 @@ export function runStartOf(run: OpenRun): RunStart | null {
   return started === undefined ? null : (JSON.parse(started.json) as { data: RunStart }).data;
 }
 
-/** Load how a run's examples were made from the rows of a table. With `name` null, nothing is loaded. */
+/**
+ * Load how the examples of the run `name` were made from a table: its columns, and the scaling of their values. With
+ * `name` null, nothing is loaded.
+ */
 export function useTableOrigin(name: string | null): Loadable<TableOrigin> {
   const model = useModel();
   return useLoaded(name, async () => {
     const run = model.run(name!);
+    // Only a run at the gateway has a feed of events.
     if (run.feed !== null) {
       const [scaling, schema] = await Promise.all([
         model.api!.get(`runs/${name}/standardisation`, optional(Scaling)),
@@ -58,7 +67,7 @@ export function useTableOrigin(name: string | null): Loadable<TableOrigin> {
   });
 }
 
-/** Load the manifest of the run's training artifacts. */
+/** Load the manifest, which describes the run's model and lists the files for training it. */
 export function useManifest(run: OpenRun): Loadable<Manifest> {
   const ref = runStartOf(run)?.artifacts ?? null;
   return useLoaded(ref?.sha256 ?? null, async () => {

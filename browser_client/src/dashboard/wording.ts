@@ -1,8 +1,8 @@
 /**
- * The words that differ between kinds of runs.
+ * The words that differ between kinds of runs. Pages take them from `wordingOf`.
  *
- * A page decides what to show by asking what the run has (runs/contents.ts), and takes the words for it from
- * `wordingOf`. The defaults describe simulated users. Sites, visitors and fits each replace some of them.
+ * The defaults describe simulated users, whose examples are on the server. Three kinds of runs replace some of them:
+ * those at sites (institutions that keep their data), those with the visitors of a website, and fits of a regression.
  */
 import type { ListedContents } from '../runs/contents';
 import type { DataOf } from '../runs/entry';
@@ -56,6 +56,7 @@ export type Wording = Readonly<typeof OF_USERS>;
 const OF_SITES: Wording = {
   ...OF_USERS,
   worker: 'the site',
+  // For sites, the deadline limits how long one may be absent before the round goes on without it.
   deadline: 'a longest absence',
   deadlineLabel: 'Absence after which a site is excused',
   participants: (users) => quantity(users, 'sites'),
@@ -64,6 +65,7 @@ const OF_SITES: Wording = {
   trainedModel: () => 'together',
 };
 
+/** With visitors, the run's number of `users` is that of the places in each round: tasks that any visitor may take. */
 const OF_VISITORS: Wording = {
   ...OF_USERS,
   worker: 'a visitor',
@@ -92,7 +94,10 @@ const OF_FITS: Partial<Wording> = {
   exported: () => 'model and its coefficients',
 };
 
-/** Choose the words for a run with these contents. */
+/**
+ * Choose the words for a run by its capabilities. Only a run with visitors has `places`. Among the others, the server
+ * has the `labels` of simulated users but not those of sites. Only a fit has `coefficients`.
+ */
 export function wordingOf(has: ListedContents): Wording {
   if (has.places) return OF_VISITORS;
   const wording = has.labels ? OF_USERS : OF_SITES;

@@ -1,4 +1,9 @@
-/** The WebSocket connection to the gateway: handshake, heartbeats, and reconnection after a failure. */
+/**
+ * The WebSocket connection to the gateway: handshake, heartbeats, and reconnection after a failure.
+ *
+ * The client opens with `hello`, and the gateway replies with `welcome`. A lease is a client's claim on one task. It
+ * can outlast a connection, so that training goes on across a reconnect.
+ */
 import { CheckError, parseJson } from '../schemas/checks';
 import { PROTOCOL_VERSION, REPLACED, SILENT_HEARTBEATS } from '../schemas/generated/constants';
 import { type ClientMessage, ServerMessage, type Welcome } from '../schemas/generated/protocol';
@@ -36,11 +41,13 @@ export interface ConnectionOptions {
   readonly resume: () => readonly string[];
   /** The fields of `hello` that the gateway knows, if it may be older than this client. It rejects others. */
   readonly helloFields?: readonly string[];
-  /** True if the client trains only its own examples. It then gets places of visitors, and no other tasks. */
+  /** True for the visitor of a website. It gets only tasks to which it brings its own examples. */
   readonly isVisitor?: boolean;
   readonly onWelcome: (welcome: Welcome) => void;
+  /** Also receives the problems that the connection finds itself, as messages of the type `error`. */
   readonly onMessage: (message: Exclude<ServerMessage, Welcome>) => void;
   readonly onState: (state: ConnectionState) => void;
+  /** Tests replace the browser's functions through these four options. */
   readonly open?: (url: string) => Socket;
   readonly fetch?: typeof fetch;
   readonly now?: () => number;
@@ -56,6 +63,7 @@ export class Connection implements UploadChannel {
   #state: ConnectionState = 'closed';
   #socket: Socket | null = null;
   #welcome: Welcome | null = null;
+  /** Failed attempts since the last `welcome`. */
   #attempt = 0;
   /** Attempts in a row in which the WebSocket did not open although the gateway answered over HTTP. */
   #blocked = 0;
@@ -150,7 +158,8 @@ export class Connection implements UploadChannel {
       engine: options.engine(),
       resume: options.resume(),
       speed: options.speed(),
-      // Earlier clients lack these three abilities, and get no tasks that need them.
+      // The client can apply methods such as FedProx, mask its updates, and send sums of features by class. Earlier
+      // clients lack these three abilities, and get no tasks that need them.
       methods: true,
       protection: true,
       class_sums: true,
@@ -161,8 +170,9 @@ export class Connection implements UploadChannel {
   }
 
   /**
-   * Report that WebSockets are blocked. Browsers hide why one did not open, so this asks over HTTP. A bad network
-   * looks the same, so the connection keeps trying.
+   * Find out whether something blocks WebSockets, and if so report `message`. Browsers hide why a WebSocket did not
+   * open, so this checks whether the same path answers over HTTP. A bad network can look the same, so reconnecting goes
+   * on.
    */
   async #checkProxy(message: string): Promise<void> {
     const url = this.options.url.replace('ws', 'http');
@@ -198,7 +208,10 @@ export class Connection implements UploadChannel {
     }
   }
 
-  /** Replace the error of a gateway that is too old for this `hello`, since retrying cannot help. */
+  /**
+   * Turn a `bad_message` during the handshake into a `version` error, and return other messages unchanged. A gateway
+   * that cannot parse this `hello` is too old, so retrying cannot help.
+   */
   #explainOldGateway(message: Exclude<ServerMessage, Welcome>): Exclude<ServerMessage, Welcome> {
     if (this.#state !== 'connecting' || message.type !== 'error' || message.code !== 'bad_message') return message;
     const { host } = new URL(this.options.url);

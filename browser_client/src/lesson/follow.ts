@@ -1,6 +1,9 @@
 /**
- * Follows the state of a lesson by long polling, which needs no connection that a locked phone could lose. Each view of
- * that state has a tag. The server answers when the tag differs from the one in the request, or after `POLL_S` seconds.
+ * Follows the state of a lesson, in which the phones of a school class train a model with the teacher's laptop. It uses
+ * long polling, which needs no connection that a locked phone could lose.
+ *
+ * A view is the part of that state that one page shows, and its tag changes with it. The server answers when the tag
+ * differs from the one in the request, or after `POLL_S` seconds.
  */
 import { GatewayError, readAnswer } from '../gateway/answers';
 import { REFUSAL_CODES } from '../gateway/api';
@@ -36,6 +39,7 @@ export async function follow<View extends { readonly tag: string }>(
       if (!(error instanceof GatewayError)) throw error;
       handlers.onError(error);
       if (REFUSAL_CODES.includes(error.code)) return;
+      // No view has the empty tag, so the next answer comes at once and reaches `onView` even if nothing has changed.
       tag = '';
       await sleep(RETRY_MS);
     }

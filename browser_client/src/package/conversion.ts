@@ -8,8 +8,11 @@ import type { ConvertRequest } from './worker/local_model';
 import type { Labelled, RunSource } from './worker/messages';
 
 /**
- * Return the result of `LocalModel[method]` for these examples. If the page has loaded the run's model, its worker does
- * the work. Otherwise a worker is started for this one call. Throws FedbusError.
+ * Convert examples with a method of the worker's `LocalModel`. `convert` returns them as one file of tensors, and
+ * `convertEach` returns one for each example, so that the browser can keep and delete them singly. Throws FedbusError.
+ *
+ * If the page has loaded the run's model, its worker does the work, because a new one can take seconds to open a
+ * tokenizer. Otherwise a worker is started for this one call. The run must have `artifacts`, the manifest of its model.
  */
 export async function convertForRun<M extends 'convert' | 'convertEach'>(
   method: M,
@@ -18,6 +21,7 @@ export async function convertForRun<M extends 'convert' | 'convertEach'>(
   { run, artifacts }: RunLine,
 ) {
   const { renamed, cacheBytes } = engineSettings();
+  // Both methods take a `ConvertRequest`, but TypeScript cannot tell that for a generic `method`.
   const convertIn = (worker: WorkerCalls, source: RunSource) =>
     worker.call(method, { ...sent, source, cacheBytes } satisfies ConvertRequest as never);
   for (const [worker, source] of readyWorkers) {
@@ -27,11 +31,13 @@ export async function convertForRun<M extends 'convert' | 'convertEach'>(
     try {
       return await convertIn(worker, source);
     } catch (error) {
+      // If the page has closed that model, its worker is gone, and another one has to do the work.
       if ((error as FedbusError).code !== 'closed') throw error;
       readyWorkers.delete(worker);
     }
   }
   const source = await gateway.sourceOf(run, artifacts!);
+  // The worker loads from these URLs: the gateway, and the package's files that the page's bundler has renamed.
   const calls = new WorkerCalls([source.url, ...Object.values(renamed!)]);
   return convertIn(calls, source).finally(() => calls.close());
 }

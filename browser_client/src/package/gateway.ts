@@ -32,7 +32,9 @@ const TIMEOUT_MS = 30_000;
 const RunLine = record({
   run: text(),
   status: text(),
+  // In a run with masked updates, these parties unmask the sum. Each has null until it has signed the run's terms.
   helpers: optional(named(optional(SignedStatement))),
+  // This refers to the manifest of the run's model.
   artifacts: optional(Ref),
   is_at_sites: optional(flag),
   has_visitors: optional(flag),
@@ -43,10 +45,13 @@ export type RunLine = Checked<typeof RunLine>;
 /** The part of a manifest that gives the size of the download. */
 const ManifestFiles = record({ files: named(optional(Ref)), engines: withDefault(named(list(text())), {}) });
 
-/** The state of a gateway, as far as a token opens it. */
+/** What a page finds out about a gateway before it trains. It includes only the runs that the token may see. */
 export interface Survey {
   readonly info: ClientInfo;
-  /** The runs that the page can train. One with visitors must be the only open run. */
+  /**
+   * The unfinished runs that the page can train. Runs at sites are left out, because only the invited institutions
+   * train them. A run that learns from visitors' examples is included only if no other run is open.
+   */
   readonly open: readonly RunLine[];
   /** The only open run, or else the only run. */
   readonly only: RunLine | undefined;
@@ -62,7 +67,9 @@ export class Gateway {
     readonly token: string,
   ) {}
 
-  /** Return the gateway at a page's address. Throws FedbusError if the page cannot reach it. */
+  /**
+   * Return the gateway at the address that a page has given. Throws FedbusError if the browser could not request it.
+   */
   static at(address: string | URL, token?: string): Gateway {
     if (!isFullAddress(address)) {
       throw new FedbusError('options', `the gateway's address "${address}" must begin with https:// or http://`);
@@ -71,6 +78,7 @@ export class Gateway {
     return new Gateway(gatewayBase(url.href, url), token?.trim() ?? '');
   }
 
+  /** Return the model that the run gives to web pages now. */
   model(run: string): Promise<SharedModel> {
     return this.#get(`runs/${run}/model`, SharedModel);
   }
@@ -95,7 +103,7 @@ export class Gateway {
 
   /** Return the state of the gateway. Throws FedbusError if this page cannot train for it. */
   async survey(): Promise<Survey> {
-    // Whatever answers at a wrong address does not get the token.
+    // The first request has no token, so that a stranger's server at a mistyped address does not get it.
     const info = await this.#get('client.json', ClientInfo, '').catch((error) => this.#explainSilence(error));
     if (!info.protocols.includes(PROTOCOL_VERSION)) {
       throw new FedbusError('version', `this package cannot train for fedbus ${info.version}`);
@@ -122,7 +130,10 @@ export class Gateway {
     return { open, only, isOver: isForOneRun && lines.length > 0 && open.length === 0 };
   }
 
-  /** Return what the visitor has to agree to for these runs, as `agreementFor` describes. */
+  /**
+   * Return what the visitor has to agree to for these runs, or null while the terms of one are not signed yet. `own`
+   * describes the visitor's own examples, if any. Throws FedbusError if the page must not train for the runs.
+   */
   agreement(open: readonly RunLine[], own: OwnKind | null): Promise<Agreement | null> {
     return agreementFor(this, open, own);
   }
@@ -141,6 +152,7 @@ export class Gateway {
     if (code === 'unreachable' && permission?.state === 'denied') {
       throw new FedbusError('local_network', `this page may not reach the local network, so perhaps not ${this.url}`);
     }
+    // The gateway has answered, but does not accept the host name under which it was addressed.
     if (code === 'host') throw new FedbusError(code, message, 'Or give the IP address of the gateway.');
     throw new FedbusError('unreachable', `no gateway that serves client.js answers at ${this.url}`);
   }

@@ -4,6 +4,10 @@
  * A session lasts from `start` to `stop`. It begins with a survey, which asks the gateway for the token's runs, and
  * then loads one of two scripts. In a run with visitors, a `Visitor` sends the answers that the page gives to `add`. In
  * any other run, a `Visit` trains the gateway's tasks, and also the "own" examples that the page gives to `use`.
+ *
+ * A run with visitors has no training examples on the server. It learns from answers, which are the examples that the
+ * people at a website have labelled. An `Agreement` contains the text that such a person reads (`offer`), and the least
+ * privacy that tasks must then have (`policy`).
  */
 import { sleep } from '../objects/requests';
 import { NAME } from '../schemas/generated/constants';
@@ -42,7 +46,7 @@ export class Client {
   #tab: Visit | null = null;
   /** Does the work in a run with visitors. */
   #visitor: Visitor | null = null;
-  /** Counts the calls of `pause` and `stop`. An earlier `add` must not undo them. */
+  /** Counts the calls of `pause` and `stop`. `add` starts the client only if there was none while it was at work. */
   #stops = 0;
   #own: Own | null = null;
   /** Resolves when all calls of `use` and `add` so far have ended. */
@@ -123,7 +127,8 @@ export class Client {
       const { noun, each: keepables } = await convertForRun('convertEach', sent, this.#gateway(), onlyRun(survey));
       const isKept = await visitor.add(noun, keepables, survey.open);
       if (!isKept) return false;
-      // A client that has started before the run is waiting for tasks with the server's examples.
+      // A client that started before the run existed has made a `Visit`. End that session, so that the next one uses
+      // the `Visitor`.
       if (this.#tab !== null) this.#end('idle');
       if (stops === this.#stops) this.start();
       return true;
@@ -138,7 +143,10 @@ export class Client {
     return visitor.forget(id);
   }
 
-  /** After the first answer, ask only for the runs. Each request delays an answer, and the visitor may leave. */
+  /**
+   * Return a current survey for `add`. Once there is a `Visitor`, only the list of runs is requested again, because
+   * each request delays the upload, and the person may leave the page.
+   */
   async #surveyForAnswer(): Promise<Survey> {
     const gateway = this.#gateway();
     const earlier = this.#visitor?.survey;
@@ -150,7 +158,7 @@ export class Client {
 
   /** Copy examples now, and pass them to `work` after those of all earlier calls. */
   #inTurn<T>(examples: Examples, labels: Labels, work: (sent: Labelled) => Promise<T>): Promise<T> {
-    // This throws outside of a web page.
+    // This call is only a check: it throws outside of a web page.
     engineSettings();
     const done = Promise.all([labelled(examples, labels), this.#conversions]).then(([sent]) => work(sent));
     this.#conversions = Promise.allSettled([this.#conversions, done]).then(() => undefined);
@@ -166,7 +174,7 @@ export class Client {
     if (line.has_visitors) throw new FedbusError('options', `the run ${line.run} has visitors`, 'Call `add`.');
     const converted = await convertForRun('convert', sent, gateway, line);
     const own = { ...converted, run: line.run };
-    // This throws if the run is too weak for own examples.
+    // This throws if the run's masked sums have too little noise or too few users for a person's own examples.
     await gateway.agreement([line], own);
     return own;
   }
@@ -195,6 +203,7 @@ export class Client {
     return this.#visitor;
   }
 
+  /** Call the page's `consent` option, and return whether the visitor agrees. */
   async #ask(offer: Offer): Promise<boolean> {
     try {
       return (await this.#options.consent(offer)) === true;
@@ -203,10 +212,11 @@ export class Client {
     }
   }
 
+  /** Store the examples of `use`, and pass them on to a connected session. */
   #replaceOwn(own: Own | null): void {
     const isSameKind = own?.noun === this.#own?.noun && own?.run === this.#own?.run;
     this.#own = own;
-    // Until it connects, the session looks at the examples itself.
+    // A session that has not connected yet needs no notice, because `#begin` checks whether `#own` has changed.
     if (this.#tab === null) return;
     if (isSameKind) return this.#tab.apply(this.#agreed!, own);
     // Examples of another kind or run may need another consent, for which a new session asks.
@@ -221,30 +231,31 @@ export class Client {
 
   /** Survey the gateway, ask for consent and connect. Start over if `use` replaces the examples in the meantime. */
   async #begin(settings: ReturnType<typeof engineSettings>, signal: AbortSignal): Promise<void> {
-    // Return a result only while the session lasts.
-    const within = async <T>(work: T): Promise<Awaited<T>> =>
+    // Await `work`, and then throw if the session has ended in the meantime.
+    const inSession = async <T>(work: T): Promise<Awaited<T>> =>
       Promise.resolve(work).finally(() => signal.throwIfAborted());
     // React's strict mode starts, stops and starts again at once. Only the last start must have an effect.
-    await within(sleep(0));
+    await inSession(sleep(0));
     const gateway = this.#gateway();
     const block = (message: string): void => this.#fail(new FedbusError('content_policy', message));
     watchPolicy(document, [gateway.url, ...Object.values(settings.renamed!)], block, signal);
     for (;;) {
       // 1. Find out which kind of run the token opens.
-      await within(this.#conversions);
+      await inSession(this.#conversions);
       const own = this.#own;
-      const survey = await within(gateway.survey());
+      const survey = await inSession(gateway.survey());
       if (survey.only?.has_visitors) {
-        const visitor = await within(this.#visitorOf(survey));
+        const visitor = await inSession(this.#visitorOf(survey));
         return visitor.start(signal);
       }
       if (survey.isOver) return this.#end('finished');
 
-      // 2. Get the terms. A protected run has none until its helpers have signed them.
-      const agreement = await within(gateway.agreement(survey.open, own));
+      // 2. Get the terms. A run with masked updates has none until its helpers, which unmask the sums, have signed
+      // them.
+      const agreement = await inSession(gateway.agreement(survey.open, own));
       if (agreement === null) {
         this.#set({ phase: 'waiting' });
-        await within(sleep(POLL_MS));
+        await inSession(sleep(POLL_MS));
         continue;
       }
       if (own !== this.#own) continue;
@@ -252,7 +263,7 @@ export class Client {
       // 3. Ask the visitor, unless they have agreed to these terms.
       if (this.#agreed === null || !covers(this.#agreed, agreement)) {
         this.#set({ phase: 'asking' });
-        const agrees = await within(this.#ask(agreement.offer));
+        const agrees = await inSession(this.#ask(agreement.offer));
         if (!agrees) return this.#end('declined');
         this.#agreed = agreement;
       }
@@ -260,7 +271,7 @@ export class Client {
       // 4. Load the script that trains, and connect.
       this.#set({ phase: 'connecting' });
       const script = import('./visit').catch(() => Promise.reject(fileMissing('client-run.js')));
-      const { Visit } = await within(script);
+      const { Visit } = await inSession(script);
       // The visitor has not agreed to examples that were added in the meantime.
       if (own !== this.#own) continue;
       this.#tab = new Visit({ ...settings, makeWorker }, this.#options, gateway, survey, this.#state.updates, {
@@ -272,7 +283,7 @@ export class Client {
     }
   }
 
-  /** Take over what the `Visit` or the `Visitor` reports. */
+  /** Copy what the `Visit` or the `Visitor` reports into `state`, and end the session if it has failed or finished. */
   #show({ error: problem = this.#state.error, ...state }: Partial<VisitState>): void {
     const reported = problem && new FedbusError(problem.code, problem.message, problem.hint);
     // The same problem must remain the same object, or each report would count as a change.

@@ -20,9 +20,13 @@ export const SUITE = new CipherSuite({
   kdf: new HkdfSha256(),
   aead: new Aes128Gcm(),
 });
+/** The public metrics of every masked upload. The real ones would reveal something about the user's examples. */
 const BLANK: UpdateMetrics = { predictions: [], examples: 1, mismatched_images: 0, trained_images: 0 };
 
-/** The task that a seal is for. The caller must have checked that `spec` has the digest of the spec that it used. */
+/**
+ * The task that a seal is for. `spec` refers to the round's settings. The caller must have checked that its digest is
+ * that of the settings with which it has trained, because the seal is bound to this digest.
+ */
 export type SealedTask = Pick<Task, 'run' | 'round' | 'user' | 'spec'>;
 
 export interface MaskedUpload {
@@ -39,14 +43,19 @@ export async function maskUpdate(
   helpers: readonly Helper[],
 ): Promise<MaskedUpload> {
   const accuracy = 1 - metrics.mismatched_images / Math.max(1, metrics.examples);
+  // `words` are 32-bit integers. The report holds values from 0 to 1, so the loss is a fraction of a fixed maximum.
   const words = toIntegers(delta, clipNorm, accuracy, (metrics.loss_last ?? 0) / LARGEST_REPORTED_LOSS);
   return mask(words, metrics.platform ?? null, task, helpers);
 }
 
-/** Mask class sums, without clipping and with a report of zeros. Throws RefusalError for an invalid seal key. */
+/**
+ * Mask class sums, the sums of the examples' features for each class, which some runs take in place of a trained
+ * update. They are not clipped, and their report is zeros. Throws RefusalError for an invalid seal key.
+ */
 export function maskSums(sums: Float64Array, task: SealedTask, helpers: readonly Helper[]): Promise<MaskedUpload> {
   const bytes = new Uint8Array(encodedSize('masked', sums.length));
-  // A failed task would be public, and an operator could choose a model that fails only on certain examples.
+  // Sums that are too large or not finite are sent as zeros. A failed task would be public, so an operator could find
+  // out who has certain examples by choosing a model that overflows only on those.
   if (canEncodeSums(sums)) bytes.set(encodeSums(sums));
   return mask(new Uint32Array(bytes.buffer), 'browser', task, helpers);
 }
@@ -72,11 +81,12 @@ async function mask(
   return { bytes: new Uint8Array(words.buffer), seals, metrics: { ...BLANK, platform } };
 }
 
-/** Return the argument `info` of HPKE. A seal opens only with the same one. */
+/** Return the argument `info` of HPKE. A seal opens only with the same one, so it cannot be used for another task. */
 export function sealInfo({ run, round, user, spec }: SealedTask, helper: string): Uint8Array<ArrayBuffer> {
   return new TextEncoder().encode(['fedbus seal 1', run, round, user, helper, spec.sha256].join('\n'));
 }
 
+/** Encrypt a seed for a helper. The result is HPKE's encapsulated key followed by the ciphertext, in base64url. */
 async function seal(seed: Uint8Array<ArrayBuffer>, task: SealedTask, { name, sealKey }: Helper): Promise<string> {
   try {
     const recipientPublicKey = await SUITE.kem.deserializePublicKey(fromBase64Url(sealKey));

@@ -1,16 +1,17 @@
 /**
  * Decides whether a client takes part in a run, by comparing the run's `Terms` with the client's `Policy`.
  *
- * In a protected run, updates are masked, and only all helpers together can unmask a sum. Each helper signs the terms
- * under which it does so. A plain run has no masks, and so no terms. Nothing that the gateway merely claims is relied
- * on.
+ * In a protected run, a client adds one random mask to its update for each helper, a party beside the run's server. It
+ * sends each helper the seed of its mask in encrypted form, as a seal. Only all helpers together can unmask a sum. Each
+ * signs the terms under which it does so, so the client need not trust the gateway. A plain run has no masks and no
+ * terms.
  */
 import { DEFAULT_MIN_USERS, DEFAULT_NOISE, OWN_HELPER } from '../schemas/generated/constants';
 import type { Statement } from '../schemas/generated/protocol';
 
 export interface Helper {
   readonly name: string;
-  /** Its Ed25519 key, which is the same in all runs. */
+  /** The Ed25519 key with which it signs. It is the same in all runs. */
   readonly key: string;
   /** Its X25519 key for the seals of this run. */
   readonly sealKey: string;
@@ -74,7 +75,7 @@ export function whyRefused(terms: Terms | null, policy: Policy): string | null {
   return changed === undefined ? null : `the helper ${changed.name} has another key than before`;
 }
 
-/** Return the helpers that are not the operator's own. Only they can protect anybody from the operator. */
+/** Return the helpers that the server's operator does not run. Only they can protect anybody from the operator. */
 export const outsideHelpers = ({ helpers }: Terms): readonly Helper[] =>
   helpers.filter(({ name }) => name !== OWN_HELPER);
 
@@ -83,8 +84,11 @@ export const withChangedKeys = (terms: Terms, known: Keys): readonly Helper[] =>
   outsideHelpers(terms).filter(({ name, key }) => known.has(name) && known.get(name) !== key);
 
 /**
- * Return why a protected run is too weak for a person's own examples, or null. Weaker runs are for simulated users.
- * Class sums need no noise: it would drown a round's few answers, and each of them is in one sum only.
+ * Return why a protected run is too weak for a person's own examples, or null. Runs below the default noise and number
+ * of users are meant for simulations.
+ *
+ * No noise is required if the client sends class sums, the sums of its examples' features for each class. Noise would
+ * drown the few examples of a round, and each example enters only one sum.
  */
 export function whyTooWeak(terms: Terms, sendsClassSums = false): string | null {
   const minNoise = sendsClassSums ? 0 : DEFAULT_NOISE;

@@ -21,17 +21,21 @@ export interface MeasuredClass extends Measures {
 /** Keeps results, because each drawing needs them and a matrix can have a million cells. */
 const measuredByMatrix = new WeakMap<object, readonly MeasuredClass[]>();
 
-/** Return the measures of the classes that have held-out examples, in the model's order. */
+/**
+ * Return the measures of the classes that have held-out examples, in the model's order. An evaluation has results for
+ * the model from which the run started (`base`), and for that of its round (`updated`).
+ */
 export function measuredClasses(details: ClassResults, model: 'base' | 'updated'): readonly MeasuredClass[] {
+  // A row of the matrix is a true class, and a column a predicted one.
   const { confusion, auc } = details[model];
   const measure = (name: string, index: number): MeasuredClass[] => {
     const examples = sum(confusion[index] ?? []);
     if (examples === 0) return [];
     const hits = confusion[index]![index] ?? 0;
-    const guesses = sum(confusion.map((row) => row[index] ?? 0));
-    const precision = hits / Math.max(guesses, 1);
+    const predicted = sum(confusion.map((row) => row[index] ?? 0));
+    const precision = hits / Math.max(predicted, 1);
     const recall = hits / examples;
-    const f1 = (2 * hits) / (examples + guesses);
+    const f1 = (2 * hits) / (examples + predicted);
     return [{ name, index, examples, precision, recall, f1, auc: auc[index] ?? null }];
   };
   if (!measuredByMatrix.has(confusion)) measuredByMatrix.set(confusion, details.classes.flatMap(measure));
@@ -60,6 +64,7 @@ export function guessOf(measured: readonly MeasuredClass[]): Guess | null {
   if (measured.length < 2) return null;
   const largest = measured.reduce((most, candidate) => (candidate.examples > most.examples ? candidate : most));
   const share = largest.examples / sum(measured.map(({ examples }) => examples));
+  // A constant prediction ranks no example above another, so each AUC is that of chance.
   const always = { precision: share, recall: 1, f1: (2 * share) / (1 + share), auc: 0.5 };
   const never = { precision: 0, recall: 0, f1: 0, auc: 0.5 };
   const classes = measured.map((candidate) => ({ ...candidate, ...(candidate === largest ? always : never) }));
@@ -73,7 +78,10 @@ export function rareClasses(classes: readonly MeasuredClass[]): MeasuredClass[] 
   return rare.sort((a, b) => a.examples - b.examples);
 }
 
-/** Return the classes that a summary begins with: the one that the criterion `best_by` names, then the rarest. */
+/**
+ * Return the classes that a summary begins with. If the run selects its best model by one class, as with the `best_by`
+ * of `recall:fraud`, that class is first. The rarest ones follow. `kind` is the run's task type.
+ */
 export function leadingClasses(
   classes: readonly MeasuredClass[],
   { kind, best_by }: { readonly kind: string; readonly best_by: string },

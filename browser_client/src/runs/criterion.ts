@@ -3,6 +3,9 @@
  *
  * A criterion is a measure (`accuracy`, `f1`), a measure of one class (`recall:fraud`), or a named mean (`min:rmse`). A
  * named mean is a metric that the users' own training code returns. Mirrors agents/core/schemas/criterion.py.
+ *
+ * A `Score` has a field for each built-in measure, and keeps the named means in `metrics`. The prefix of a named mean
+ * says whether less (`min:`) or more (`max:`) is better.
  */
 import type { Score } from '../schemas/generated/events';
 import { MEASURES } from '../schemas/generated/measures';
@@ -13,28 +16,28 @@ export const CLASS_MEASURE_KEYS = Object.keys(CLASS_MEASURES) as readonly ClassM
 
 export const MEASURE_KEYS = Object.keys(MEASURES) as readonly (keyof typeof MEASURES)[];
 
-/** Return the key of a criterion's measure. One of a later version counts as the accuracy. */
+/** Return the key of a criterion's measure. An unknown measure, as from a later version, counts as the accuracy. */
 export const keyOf = (criterion: string): keyof typeof MEASURES =>
   MEASURE_KEYS.find((key) => key === criterion.split(':')[0]) ?? DEFAULT_CRITERION;
 
 /** Return true if only classifiers have the criterion. Other models have an accuracy or R², and a loss. */
 export const needsClasses = (criterion: string): boolean => MEASURES[keyOf(criterion)].needs === 'classes';
 
-/** Return a criterion's measure if each class has one, or else null. */
+/** Return a criterion's measure if it is computed for each class, like the recall, or else null. */
 export const measureOf = (criterion: string): ClassMeasure | null =>
   CLASS_MEASURE_KEYS.find((measure) => measure === criterion.split(':')[0]) ?? null;
 
 /** Return the name after the colon, which is that of a class or of a named mean. It is empty if all classes count. */
 export const classOf = (criterion: string): string => criterion.split(':').slice(1).join(':');
 
-/** Begins the criterion of a mean of own code whose better direction is unknown. Only displays use it. */
-const NAMED = 'metrics:';
+/** The prefix of a named mean for which it is unknown whether more is better. Only displays use it, never `best_by`. */
+const UNDIRECTED_PREFIX = 'metrics:';
 /** Return true if the criterion names a mean that the users' own code returns, such as `min:rmse`. */
 export const isNamed = (criterion: string): boolean => /^(metrics|max|min):/.test(criterion);
 
 /** Return whether a higher value is better, or null if that is unknown. */
 export function isMoreBetter(criterion: string): boolean | null {
-  if (criterion.startsWith(NAMED)) return null;
+  if (criterion.startsWith(UNDIRECTED_PREFIX)) return null;
   if (isNamed(criterion)) return criterion.startsWith('max:');
   return MEASURES[keyOf(criterion)].is_more_better;
 }
@@ -44,23 +47,30 @@ export function isMoreBetter(criterion: string): boolean | null {
  * `best_by` names keeps its `min:` or `max:`.
  */
 export function criteriaIn(score: Score, best_by: string = DEFAULT_CRITERION): string[] {
-  const declared = ['accuracy', 'loss'].filter((key) => valueIn(score, key, key) !== null);
+  const builtIn = ['accuracy', 'loss'].filter((key) => valueIn(score, key, key) !== null);
   const names = Object.keys(score.metrics).filter((name) => name !== 'loss');
   const isChosen = (name: string): boolean => isNamed(best_by) && classOf(best_by) === name;
-  return [...declared, ...names.map((name) => (isChosen(name) ? best_by : NAMED + name))];
+  return [...builtIn, ...names.map((name) => (isChosen(name) ? best_by : UNDIRECTED_PREFIX + name))];
 }
 
-/** Return a criterion's value in a score of a run. A score has the value for a class only if that is `best_by`. */
+/**
+ * Return a criterion's value in a score, or null if it has none. A score has only one value for a single class,
+ * `of_class`, which belongs to the run's `best_by`.
+ */
 export function valueIn(score: Score | null | undefined, criterion: string, best_by: string): number | null {
   if (score === null || score === undefined) return null;
-  if (isNamed(criterion)) return returned(score, classOf(criterion)) ?? returned(score, usualName(classOf(criterion)));
+  if (isNamed(criterion))
+    return namedValue(score, classOf(criterion)) ?? namedValue(score, usualName(classOf(criterion)));
   if (classOf(criterion) !== '') return criterion === best_by ? score.of_class : null;
-  // A loss below zero is stored among the named means.
-  return criterion === 'loss' ? returned(score, 'loss') : score[keyOf(criterion)];
+  // The field `loss` cannot be negative, so a negative loss of the users' own code is stored among the named means.
+  return criterion === 'loss' ? namedValue(score, 'loss') : score[keyOf(criterion)];
 }
 
-/** Return the mean that own code has returned under a name. One that fits a field is stored there. */
-function returned(score: Score, name: string): number | null {
+/**
+ * Look a name up among the named means, and then among the fields. A metric of the users' own code is stored in a field
+ * if it has the name of a built-in measure and a value in its range.
+ */
+function namedValue(score: Score, name: string): number | null {
   if (Object.hasOwn(score.metrics, name)) return score.metrics[name]!;
   const key = MEASURE_KEYS.find((measure) => measure === name);
   return key === undefined ? null : score[key];

@@ -9,13 +9,16 @@ import {
   UpdateSubmitted,
 } from '../schemas/generated/events';
 
+// A `Check` is a function that validates a JSON value and returns it. `shape` has the checks of a record's fields.
 const { run, round, user } = UpdateSubmitted.shape;
 const { predictions, losses: _, ...otherMetrics } = ReportedMetrics.shape;
+/** Check a list of predictions, and keep only its length. */
 const predictionCount: Check<number> = (value, where) => predictions(value, where).length;
 
 /**
- * Parse an evaluation. Only sites and own code can leave out the loss. In any other evaluation, null is what earlier
- * versions wrote for a loss that is not finite.
+ * Parse an evaluation. Earlier versions wrote null for a loss that is not finite, which becomes `LARGEST_LOSS` here. A
+ * null stays if the scores come from sites (listed in `users`) or from custom training code (`by_code`), because those
+ * need not report a loss.
  */
 const evaluation: Check<ModelEvaluated> = (value, where) => {
   const data = ModelEvaluated(value, where);
@@ -46,6 +49,7 @@ export type KnownEvent = { [T in EventType]: { readonly type: T; readonly data: 
 export type RoundEvent = Extract<KnownEvent, { data: { round: number } }>;
 
 export interface Entry {
+  /** Its position in the broker's stream of events. */
   readonly sequence: number;
   /** When the broker stored it, ISO 8601. Events from the live feed have the time of their creation instead. */
   readonly time: string;
@@ -71,7 +75,7 @@ const envelope = record({
   data: anything,
 });
 
-/** Parse an event. Throws CheckError if it is malformed. */
+/** Parse an event. Without a `time`, it gets that of its creation. Throws CheckError if it is malformed. */
 export function readEntry(json: string, sequence: number, time: string | null = null): Entry {
   const { id, type, source, time: created, causationid, data } = parseJson(json, envelope, 'event');
   const check = Object.hasOwn(KEPT_FIELDS, type) ? KEPT_FIELDS[type as EventType] : null;

@@ -4,6 +4,9 @@
  * The gateway's feed or a recording calls `push`. Each event is added once and in order, even if it arrives again after
  * a reconnect. `work` then parses the events and applies them to the view, in slices that keep the dashboard
  * responsive.
+ *
+ * A position counts the events of this run. A sequence is an event's number in the broker's stream, which all runs
+ * share.
  */
 import { CheckError } from '../schemas/checks';
 import { type DataOf, type Entry, type EventType, idsOf, readEntry } from './entry';
@@ -21,6 +24,7 @@ interface PendingEvent {
 export class Playback {
   readonly entries: Entry[] = [];
   readonly #byId = new Map<string, Entry>();
+  /** The events that each event has caused, by the id of the cause. */
   readonly #effects = new Map<string, Entry[]>();
   readonly #byUser = new Map<string, Entry[]>();
   /** The pushed events. Those from the index `#next` on are not parsed yet. */
@@ -90,7 +94,10 @@ export class Playback {
     this.#pending.push({ json, sequence, time });
   }
 
-  /** Apply live progress, unless the view lacks recent events. Throws CheckError if the progress is malformed. */
+  /**
+   * Apply a client's report of its training progress, which is not a stored event. It is dropped unless the view shows
+   * the present. Throws CheckError if it is malformed.
+   */
   applyProgress(progress: unknown): void {
     if (!this.isLive || !this.isUpToDate) return;
     this.version += 1;
@@ -100,6 +107,7 @@ export class Playback {
   /** Show the run after its first `position` events, or live if it is null. `work` then updates the view. */
   seek(position: number | null): void {
     this.#until = position === null ? null : Math.max(1, Math.min(position, this.entries.length));
+    // Events cannot be undone, so going back rebuilds the view from the first one.
     if (this.#until !== null && this.#until < this.#folded) {
       this.#view = newRunView(this.run);
       this.#folded = 0;
@@ -117,6 +125,7 @@ export class Playback {
       steps += 1;
       if (steps % STEPS_PER_CLOCK_READING === 0 && now() >= end) break;
     }
+    // Free the queue once all of it is parsed.
     if (this.#next === this.#pending.length && this.#next > 0) {
       this.#pending = [];
       this.#next = 0;
@@ -133,7 +142,7 @@ export class Playback {
   positionAfter(ms: number): number {
     const time = Date.parse(this.current?.time ?? '');
     const position = this.positionAt(time + ms);
-    // Between two events can be any time. Without this, a keyboard could not pass it.
+    // The next event can be more than `ms` away. Stepping with the keyboard would then never get past that pause.
     return ms > 0 ? Math.max(position, this.position + 1) : Math.min(position, this.position - 1);
   }
 
@@ -143,7 +152,10 @@ export class Playback {
     return entry?.sequence === sequence ? entry : null;
   }
 
-  /** Return the latest event of a type that the view includes, optionally only for one round and user. */
+  /**
+   * Return the latest event of a type that the view includes, optionally only for one round and user. Unlike in
+   * `latestData`, the type lacks the prefix `fedbus.`.
+   */
   latest(type: string, round: number | null = null, user: string | null = null): Entry | null {
     if (user !== null) {
       const events = this.eventsOf(user).filter((entry) => entry.type === type);
@@ -195,6 +207,7 @@ export class Playback {
     return this.#until ?? this.entries.length;
   }
 
+  /** Parse an event, and add it to the entries and their indices. A malformed one only sets `problem`. */
   #read({ json, sequence, time }: PendingEvent): void {
     try {
       const entry = readEntry(json, sequence, time);
@@ -209,6 +222,7 @@ export class Playback {
     }
   }
 
+  /** Apply an entry to the view. Its `event` is null if the dashboard does not use its type. */
   #fold({ event, sequence, time }: Entry): void {
     this.version += 1;
     if (event !== null) foldEvent(this.#view, event, sequence, time);

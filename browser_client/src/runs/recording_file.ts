@@ -14,6 +14,7 @@ import { Playback } from './playback';
 const SLICE_MS = 12;
 /** Bytes to decompress at a time. Events compress to a thirtieth of their size, so this is half a megabyte of them. */
 const CHUNK_BYTES = 16_384;
+// These checks validate the three kinds of JSON lines: the header, an event with its position, and an object.
 const header = record({ 'fedbus-recording': integer(1), run: text(NAME), events: integer(0) });
 const position = record({ sequence: integer(1), time: text() });
 const objectLine = record({ ref: record({ sha256: Ref.shape.sha256 }), base64: text(null, 2 ** 30) });
@@ -23,7 +24,10 @@ const eventOrObject: Check<RecordedEvent | Checked<typeof objectLine>> = (value,
   if (!isEvent) return objectLine(value, where);
   return { ...position(value, where), json: JSON.stringify(value.event) };
 };
-/** An event line as fedbus writes it. A line with other fields, or in another order, is parsed as a whole. */
+/**
+ * Matches an event line as fedbus writes it. The groups are the position without its closing brace, and the event's
+ * JSON. A line with other fields, or in another order, is parsed as a whole.
+ */
 const EVENT_LINE = /^(\{"sequence":\d+,"time":"[^"]*"),(?:"subject":"[^"]*",)?"event":(.*)\}\s*$/;
 
 export interface RecordedRun {
@@ -101,6 +105,9 @@ class LineReader {
     this.#parts.push(lines[0]!);
   }
 
+  /**
+   * Return the run. Throws CheckError if the last line is incomplete, or there are no events or fewer than announced.
+   */
   end(): RecordedRun {
     if (this.#playback === null) throw new CheckError(NOT_A_RECORDING);
     if (this.#parts.join('').trim() !== '' || this.#playback.lastSequence === 0 || this.#remaining > 0) {
@@ -127,6 +134,7 @@ class LineReader {
     }
   }
 
+  /** Read the header, and return an empty playback for its run. */
   #begin(line: string): Playback {
     if (!line.includes('"fedbus-recording"')) {
       throw new CheckError(NOT_A_RECORDING);
@@ -139,7 +147,10 @@ class LineReader {
   }
 }
 
-/** Extract the event from a line that fedbus wrote, without parsing its JSON. Returns null for any other line. */
+/**
+ * Extract the event from a line that fedbus wrote, and return null for any other line. This saves parsing the event's
+ * JSON, which `Playback` does later anyway.
+ */
 function readEventLine(line: string, where: string): RecordedEvent | null {
   const [, before, json] = EVENT_LINE.exec(line) ?? [];
   return json === undefined ? null : { ...parseJson(`${before}}`, position, where), json };

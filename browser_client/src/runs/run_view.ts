@@ -4,6 +4,8 @@
  * `Playback` applies each event with `foldEvent`, and pages read the resulting `RunView`. A user owns a part of the
  * data, and a client is the tab or process that trains for it. Mirrors agents/core/views/run.py, whose field names it
  * keeps. Both must produce the views in tests/vectors/run_views.json.
+ *
+ * A round is first requested (`started_at`), and then planned (`planned_at`), which assigns its tasks.
  */
 import { DEFAULT_KIND } from '../schemas/generated/constants';
 import { type Halves, Progress, RUN_STATUSES, type Score, type Simulated } from '../schemas/generated/events';
@@ -34,10 +36,15 @@ export interface RunView {
   /** Stream sequence of the last applied event. */
   sequence: number;
   status: (typeof RUN_STATUSES)[number];
+  /** Why the run has ended. */
   reason: string;
   /** The task type. */
   kind: string;
-  /** What the run has, such as classes or a privacy budget. */
+  /**
+   * Flags that follow from the run's settings. This module reads `classes` (the model is a classifier), `labels` (the
+   * server labels the users' examples), `budget` (rounds spend a privacy budget), `places` (any visitor of a website
+   * may take a task) and `interim_models` (false for a regression, which runs until it converges).
+   */
   has: RunContents;
   users: number;
   rounds_planned: number;
@@ -56,20 +63,22 @@ export interface RunView {
   finished_at: string | null;
   /** The score of the base model, from which round 1 starts. */
   base: Score | null;
-  /** The scores of the base model on each half of the held-out examples, if they are known. */
+  /**
+   * The base model's scores on the half of the held-out examples that selects the best round, and on the other half.
+   */
   base_halves: Halves | null;
   /** The users whose examples are labelled. */
   readonly labelled: Set<string>;
   /** The sites, by name. Unlike simulated users, they keep their examples. */
   readonly real_users: Map<string, RealUser>;
-  /** The real users whose scores are pooled in the evaluation of each round. */
+  /** By round, the sites whose scores are pooled in its evaluation. */
   readonly pooled: Map<number, readonly string[]>;
   readonly clients: Map<string, RunClient>;
   readonly rounds: Map<number, RoundView>;
   readonly cost: RunCost;
   /** Only in asynchronous runs: assigns updates to rounds. */
   router: RoundRouter | null;
-  /** The helpers and terms of a run with masked updates. Null in any other run. */
+  /** In a run with masked updates, the parties that unmask their sum (helpers) and the terms of privacy. Else null. */
   protection: Protection | null;
   /** What the visitors of a website have reported, and which model they get. Null in a run without places. */
   visitors: VisitorsView | null;
@@ -139,7 +148,7 @@ export const roundsDone = ({ rounds }: RunView): number =>
 export function roundsNeeded(view: RunView): number {
   const mayEndEarly = view.has_stop_rule || view.has.budget || !view.has.interim_models;
   if (!mayEndEarly || view.status !== 'completed') return view.rounds_planned;
-  // A round with places can be dropped, so there can be more rounds than models.
+  // A run with visitors goes on after a failed round, so it can have more rounds than models.
   if (view.has.places) return currentRound(view)?.round ?? 0;
   return roundsDone(view);
 }
@@ -180,6 +189,7 @@ function apply(view: RunView, event: KnownEvent, sequence: number, time: string)
       Object.assign(view, { status: event.data.status, reason: event.data.reason, finished_at: time });
       break;
     case 'fedbus.images.labelled': {
+      // If round 1 was requested but is not planned yet, it is waiting for these labels.
       const first = view.rounds.get(1);
       if (first?.planned_at === null) first.labelled_at = time;
       view.labelled.add(event.data.user);
@@ -200,7 +210,8 @@ function apply(view: RunView, event: KnownEvent, sequence: number, time: string)
       break;
     case 'fedbus.model.evaluated':
       if (event.data.users.length > 0) view.pooled.set(event.data.round, event.data.users);
-      // The loss decides if own code does not report the run's criterion.
+      // Sites (`users`) and custom training code (`by_code`) may not report the run's criterion. The evaluation then
+      // names the loss as the criterion that decides instead.
       if (event.data.users.length > 0 || event.data.by_code) view.best_by = event.data.best_by;
       if (view.base === null) {
         view.base = event.data.base;
@@ -235,6 +246,7 @@ export function foldProgress(view: RunView, body: unknown): void {
   if (foldRoundProgress(round, progress)) clientOf(view, progress.client).progress = progress;
 }
 
+/** Return whether an event fits the run's state, by the rules that `foldEvent` lists. */
 function isExpected(view: RunView, { type, data }: KnownEvent): boolean {
   if (data.run !== view.run) return false;
   if (type === 'fedbus.site.withdrawn') return view.real_users.has(data.user);
@@ -251,7 +263,9 @@ function isExpected(view: RunView, { type, data }: KnownEvent): boolean {
   return data.round >= firstRound && data.round <= view.rounds_planned;
 }
 
+/** Return the round with this number, and create it on first use. */
 function roundOf(view: RunView, number: number): RoundView {
+  // In an asynchronous run, each round but the last leaves its late updates to the next one.
   const leavesLate = view.router !== null && number < view.rounds_planned;
   const round = view.rounds.get(number) ?? newRoundView(number, leavesLate, view.attackers, view.has);
   view.rounds.set(number, round);
@@ -277,11 +291,14 @@ function deliver(view: RunView, { round: number, event, sequence, time }: Delive
   foldRound(round, event, sequence, time);
   if (event.type !== 'fedbus.update.submitted') return;
   const { user, round: assignedIn } = event.data;
+  // Stop unless the round has recorded this very event as the user's update.
   if (round.sequences.get(user) !== sequence) return;
   const task = round.tasks.get(user)!;
+  // `staleness` is the number of rounds by which the update is late.
   if (task.staleness > 0) task.assigned_at = view.rounds.get(assignedIn)?.tasks.get(user)?.assigned_at ?? null;
 }
 
+/** Apply an event to its round, or to those that the router of an asynchronous run chooses. Then update the clients. */
 function applyToRound(view: RunView, event: RoundEvent, sequence: number, time: string): void {
   const toOwnRound = { round: event.data.round, event, sequence, time };
   const deliveries = view.router?.deliveries(event, sequence, time) ?? [toOwnRound];

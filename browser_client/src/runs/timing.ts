@@ -1,4 +1,10 @@
-/** Measures how long a round, its stages and its tasks took, from the times of their events. */
+/**
+ * Measures how long a round, its stages and its tasks took, from the times of their events.
+ *
+ * A round is requested (`started_at`), may wait for labels (`labelled_at`), and assigns its tasks (`planned_at`). It
+ * takes updates until it closes or fails (`ended_at`). Its new model is then published and evaluated. If updates are
+ * masked, further parties, the helpers, must first unmask their sum.
+ */
 import type { RoundView, TaskView } from './round_view';
 import { median } from './statistics';
 
@@ -22,7 +28,9 @@ export function secondsBetween(from: string | null, to: string | null): number |
   return Math.max(0, milliseconds / 1000);
 }
 
-/** Return the fraction of a millisecond that `Date` drops. Sums over short rounds would differ from those of Python. */
+/**
+ * Return the fraction of a millisecond that `Date` drops. Without it, sums of short rounds would differ from Python's.
+ */
 function belowMs(time: string): number {
   const furtherDigits = /\.\d{3}(\d+)/.exec(time)?.[1] ?? '0';
   return Number(`0.${furtherDigits}`);
@@ -38,20 +46,21 @@ export const usualSeconds = (rounds: Iterable<RoundView>): number | null =>
 
 /** Return the seconds that each finished stage of the round took. */
 export function secondsByStage(round: RoundView): Readonly<Record<Stage, number | null>> {
-  // The sum of a protected round is unmasked when the last of its helpers has answered.
+  // `summed_at` has the time at which each helper sent its sum of masks, in order. The last one unmasks the updates.
   const haveAllSummed = round.summed_at.size === round.has.helpers.length;
   const unmaskedAt = haveAllSummed ? [...round.summed_at.values()].at(-1) : undefined;
   const failedAt = round.failed ? round.ended_at : null;
   const hasHelpers = round.has.helpers.length > 0 && round.closed_at !== null;
-  const open = secondsBetween(round.planned_at, hasHelpers ? round.closed_at : round.ended_at);
-  const computing = open === null ? 0 : computingSeconds(round);
+  // A closed round can still fail while it waits for helpers. That moves `ended_at`, but not `closed_at`.
+  const openSeconds = secondsBetween(round.planned_at, hasHelpers ? round.closed_at : round.ended_at);
+  const computing = openSeconds === null ? 0 : computingSeconds(round);
   const hasTimes = computing > 0;
   return {
     labelling: secondsBetween(round.started_at, round.labelled_at),
     planning: secondsBetween(round.labelled_at ?? round.started_at, round.planned_at),
-    waiting: hasTimes ? Math.max(0, open! - computing) : null,
+    waiting: hasTimes ? Math.max(0, openSeconds! - computing) : null,
     training: hasTimes ? computing : null,
-    updates: hasTimes ? null : open,
+    updates: hasTimes ? null : openSeconds,
     helpers: hasHelpers ? secondsBetween(round.closed_at, unmaskedAt ?? failedAt) : null,
     aggregation: secondsBetween(unmaskedAt ?? round.ended_at, round.published_at),
     evaluation: secondsBetween(round.published_at, round.evaluated_at),
@@ -67,6 +76,7 @@ function computingSeconds({ tasks, planned_at, ended_at }: RoundView): number {
       to: Math.min(Date.parse(task.submitted_at!), Date.parse(ended_at!)),
     }))
     .sort((a, b) => a.from - b.from);
+  // Measure the union of the spans. `reached` is the time up to which they have been counted.
   let sum = 0;
   let reached = Date.parse(planned_at!);
   for (const { from, to } of spans) {

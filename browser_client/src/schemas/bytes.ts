@@ -8,11 +8,11 @@ export function fromBase64(text: string): Uint8Array<ArrayBuffer> {
   return bytes;
 }
 
-/** Decode base64url without padding, in which keys, signatures and seals are written. */
+/** Decode base64url without padding, in which keys, signatures and encrypted seeds are written. */
 export const fromBase64Url = (text: string): Uint8Array<ArrayBuffer> =>
   fromBase64(text.replaceAll('-', '+').replaceAll('_', '/'));
 
-/** Encode a few bytes as base64url without padding. */
+/** Encode bytes as base64url without padding. They must be few, because each becomes an argument of one call. */
 export const toBase64Url = (bytes: Uint8Array): string =>
   btoa(String.fromCharCode(...bytes))
     .replaceAll('+', '-')

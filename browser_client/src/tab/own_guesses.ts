@@ -1,7 +1,9 @@
 /**
- * Matches the trainer's predictions with the examples that a person has added to the dashboard. The trainer answers
- * some time after a request, and the person may have changed the examples by then. A shard is the file with those
- * examples.
+ * Matches the predictions ("guesses") of the training worker with the examples that a person has added to the
+ * dashboard.
+ *
+ * The worker answers some time after a request, and the person may have changed the examples by then. A shard is the
+ * array with the encoded examples, and each change makes a new one. So predictions are stored by the shard's identity.
  */
 import type { TrainerEvent } from '../training/trainer';
 
@@ -15,8 +17,9 @@ export class OwnGuesses {
   /** The requests that wait for an answer, by their id. */
   readonly #waiting = new Map<number, GuessRequest>();
 
-  /** Return the id with which to request predictions for a shard by a model of this run. */
+  /** Register a request for predictions of a shard by a model of this run, and return the id to send with it. */
   idFor(run: string, shard: Uint8Array): number {
+    // Reuse the record, so that the predictions of the run's previous model stay on screen until the new ones arrive.
     const earlier = this.#requests.get(shard);
     const request = earlier?.run === run ? earlier : { run, guesses: null };
     this.#requests.set(shard, request);
@@ -25,7 +28,7 @@ export class OwnGuesses {
     return this.#lastId;
   }
 
-  /** Keep the trainer's latest answer. */
+  /** Store the worker's answer with its request. Null, and an answer that was already stored, are ignored. */
   receive(answer: Guessed | null): void {
     const request = answer && this.#waiting.get(answer.id);
     if (!request) return;

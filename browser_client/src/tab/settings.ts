@@ -83,11 +83,13 @@ function splitToken(hash: string): { readonly token: string | null; readonly add
   return { token, address: `${view || '#/'}?${query}` };
 }
 
+/** Return `tab-` followed by six random letters or digits. */
 function randomName(random: () => number): string {
   const digits = Math.floor(random() * 36 ** 6).toString(36);
   return `tab-${digits.padStart(6, '0')}`;
 }
 
+/** Return the requested name, or else the stored one. If that is missing or invalid, generate a name and store it. */
 function clientName(requested: string | null, from: BrowserEnvironment): string {
   const name = requested ?? from.session.getItem('fedbus.client');
   if (name !== null && NAME.test(name)) return name;

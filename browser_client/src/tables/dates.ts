@@ -5,7 +5,8 @@ export const MS_PER_DAY = 86_400_000;
 /** Three parts and an optional time, as in `2024-05-31T14:30`, `31.5.24` or `May 31, 2024`. */
 const DATE =
   /^(?<first>\d{1,4}|[A-Za-z]{3,9})(?<sign>[-/.]|\.? )(?<second>\d{1,2}|[A-Za-z]{3,9})(?:[-/.]|,? )(?<third>\d{2,4})(?:(?:T|,? )(?<time>\d.*))?$/;
-const MONTH = /^(\d{4})-(\d\d)$/;
+/** A month without a day, as in `2024-05`. It stands for its first day. */
+const YEAR_AND_MONTH = /^(\d{4})-(\d\d)$/;
 const MONTH_NAME = /^[A-Za-z]/;
 const TIME =
   /^(?<hour>\d{1,2}):(?<minute>\d\d)(?::(?<second>\d\d(?:\.\d+)?))?(?: ?(?<half>[ap])m)?(?: ?(?<zone>Z|[-+]\d\d:?\d\d))?$/i;
@@ -24,14 +25,17 @@ const MONTHS = [
   'december',
 ];
 
-/** Return a date as days since 1970, with the time as a fraction, or null if the text is not a date. */
+/**
+ * Return a date as days since 1970, with the time as a fraction, or null if the text is not a date. `dayFirst` decides
+ * whether 03/05/2024 is in May. With dots, as in 3.5.2024, the day is always before the month.
+ */
 export function daysOf(text: string, dayFirst: boolean): number | null {
-  const [, monthYear, monthAlone] = MONTH.exec(text) ?? [];
+  const [, monthYear, monthAlone] = YEAR_AND_MONTH.exec(text) ?? [];
   if (monthYear !== undefined) return dayNumber(Number(monthYear), Number(monthAlone), 1);
   const groups = DATE.exec(text)?.groups;
   if (groups === undefined) return null;
   const { first, sign, second, third, time } = groups;
-  // Unless something shows otherwise, the order is that of the United States.
+  // The default order is month, day, year, as in the United States.
   let month = first!;
   let day = second!;
   let year = third!;
@@ -53,7 +57,7 @@ export function daysOf(text: string, dayFirst: boolean): number | null {
   return days + fraction;
 }
 
-/** Return a year. Two digits mean 1969 to 2068, as in Python. */
+/** Return a year, or NaN unless it has two or four digits. Two digits mean 1969 to 2068, as in Python. */
 function yearOf(text: string): number {
   const year = Number(text);
   if (text.length === 4) return year;
@@ -89,6 +93,7 @@ function timeOfDay(text: string): number | null {
     if (half.toLowerCase() === 'p') hours += 12;
   }
   if (hours > 23 || Number(minute) > 59 || Number(second) >= 60) return null;
+  // The zone `Z` does not match, and gets the offset of 0 minutes.
   const [, sign, zoneHours, zoneMinutes] = /^([-+])(\d\d):?(\d\d)$/.exec(zone) ?? ['', '+', '0', '0'];
   const offset = (sign === '-' ? -1 : 1) * (Number(zoneHours) * 60 + Number(zoneMinutes));
   return (hours * 60 + Number(minute) - offset) / 1440 + Number(second) / 86_400;
@@ -98,6 +103,7 @@ function timeOfDay(text: string): number | null {
 export function findDayFirst(cells: readonly string[], usual: boolean): boolean {
   for (const cell of cells) {
     const [, first, second] = /^(\d{1,2})[-/](\d{1,2})[-/]/.exec(cell) ?? [];
+    // A number above 12 must be the day. A cell that does not match gives NaN, and is skipped.
     if (Math.max(Number(first), Number(second)) > 12) return Number(first) > 12;
   }
   return usual;

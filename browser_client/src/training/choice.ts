@@ -1,6 +1,6 @@
 /**
- * Chooses the training engine: the requested one, or the preferred one that runs in this browser and has its files in
- * the artifacts.
+ * Chooses the training engine: the requested one, or else the preferred one that can train the model in this browser. A
+ * model's artifacts contain several sets of files, and each engine can open one of these sets.
  */
 import { EngineError, type EngineMaker, moduleName } from './engine';
 
@@ -40,8 +40,9 @@ export function byPreference(modules: Readonly<Record<string, EngineMaker>>): En
 /**
  * Choose an engine. Throws EngineChoiceError if the requested engine cannot be used, or if none can.
  *
- * `wanted` is the name of the requested engine, or empty. `offered` lists the sets of files in the artifacts. An engine
- * needs the set with the name `opens`. `offered` is null before the artifacts are known.
+ * `wanted` is the name of the requested engine, or empty. `offered` names the sets of files in the artifacts, and is
+ * null before those are known. An engine needs the set that `maker.opens` names. `engines` has the preferred ones
+ * first.
  */
 export async function choose(
   wanted: string,
@@ -56,8 +57,10 @@ export async function choose(
   const skipped = new Map<string, string[]>();
   for (const [name, maker] of engines) {
     if (isRequested && name !== wanted) continue;
+    // Few models have files for a specialised engine, so their absence is not worth listing as an obstacle.
     if (!isRequested && maker.isSpecialised && !offered?.includes(maker.opens)) continue;
     let obstacle = await obstacleOf(maker, offered);
+    // An engine may work and still be a bad default, for example on an emulated GPU.
     if (obstacle === null && !isRequested) obstacle = (await maker.whyNotByDefault?.()) ?? null;
     if (obstacle === null) {
       return { name, maker, reason: isRequested ? 'it was requested' : reasonOf(engines, skipped) };
@@ -67,6 +70,7 @@ export async function choose(
   throw new EngineChoiceError('engine_unavailable', describeObstacles(skipped));
 }
 
+/** Return why an engine cannot be used, for lack of its files or of support by the browser. Return null if it can. */
 async function obstacleOf(maker: EngineMaker, offered: readonly string[] | null): Promise<string | null> {
   if (offered === null || offered.includes(maker.opens)) return maker.whyNot();
   return `the artifacts have files for ${offered.join(', ') || 'no engine'}, not for ${maker.opens}`;

@@ -29,9 +29,12 @@ export interface Engine {
    * or of each token of a text.
    */
   trainStep(features: Float32Array<ArrayBuffer>, targets: readonly number[]): Promise<number>;
-  /** Like `trainStep`, but with a target weight for each output. Only engines with a step's graph have it. */
+  /**
+   * Like `trainStep`, but with soft targets: a weight for each output. Only the engines that run an ONNX graph of a
+   * whole training step have this method.
+   */
   trainTowards?(features: Float32Array<ArrayBuffer>, targets: Float32Array): Promise<number>;
-  /** Like `trainStep`, but with n times the learning rate, so that the steps of n examples add up. */
+  /** Like `trainStep`, but a batch of n examples gets n times the learning rate, so that it replaces n single steps. */
   trainSummed?(features: Float32Array<ArrayBuffer>, targets: readonly number[]): Promise<number>;
   /** Return a copy of the trainable parameters. */
   parameters(): Promise<Float32Array<ArrayBuffer>>;
@@ -60,7 +63,7 @@ export interface EngineMaker {
   readonly opens: string;
   /** The usable engine with the largest number is preferred. */
   readonly preference: number;
-  /** True if few models have files for the engine. For all others, a choice does not mention it. */
+  /** True if few models have files for the engine. For other models, the reason for a choice of engine omits it. */
   readonly isSpecialised?: true;
   /** Return why the engine cannot run in this browser, or null if it can. */
   whyNot(): Promise<string | null>;
@@ -104,8 +107,8 @@ export function checkBase(base: Float32Array, { trainable_count: count }: Manife
 }
 
 /**
- * Apply `run` to as many of `count` examples at a time as fit in memory, and join the results. `shape` is that of one
- * example's result.
+ * Apply `run` to as many of `count` examples at a time as fit in memory, and join the results. `values` has the inputs
+ * of all examples, one after the other. `shape` is that of one example's result.
  */
 export async function runInParts(
   manifest: Manifest,

@@ -10,10 +10,16 @@ import { joined, part } from './batch_values';
 import type { Engine } from './engine';
 import type { Shard } from './kind';
 
-/** Roles of the graph with the frozen layers, and of the file that may have its weights. */
+/**
+ * A manifest lists files by role. These patterns match the roles of the graph with the frozen layers (the model's
+ * "prefix"), and of the file that may have its weights, in their variants for different engines.
+ */
 const GRAPH = /^(half_|vit_)?prefix(_model)?$/;
 const WEIGHTS = /^(half_)?weights$/;
-/** Layers that need less memory for an example compute their result in less time than it takes to find it. */
+/**
+ * The memory of a forward pass for one example stands in for its cost. Below this size, computing the features is
+ * faster than hashing the example and looking them up.
+ */
 const MIN_BYTES = 2 ** 20;
 
 /**
@@ -37,20 +43,20 @@ function digest(text: string): Promise<string> {
   return sha256Hex(new TextEncoder().encode(text));
 }
 
-/**
- * The results of `ofShard`. Those of a shard without an id last as long as the shard, others as the device's results.
- */
-const BY_OWNER = new WeakMap<Shard | FeatureCache, FeatureCache>();
+/** The caches of `ofShard`, which are in memory. Each is freed together with the object that is its key. */
+const SHARD_CACHES = new WeakMap<Shard | FeatureCache, FeatureCache>();
 
 export class FrozenLayers {
-  /** `name` identifies the layers and the engine, as `nameLayers` returns it. */
+  /** `name` identifies the layers and the engine, as `nameLayers` returns it. `results` is the device's cache. */
   constructor(
     private readonly engine: Pick<Engine, 'features'>,
     private readonly name: string,
     private readonly results: FeatureCache,
   ) {}
 
-  /** Return the features of `count` examples, as `Engine.features` does. */
+  /**
+   * Return the features of `count` examples, one after the other. The engine computes only those that are not cached.
+   */
   async features(inputs: Float32Array<ArrayBuffer>, count: number): Promise<Float32Array<ArrayBuffer>> {
     const examples = Array.from({ length: count }, (_, index) => part(inputs, count, index));
     const names = await Promise.all(examples.map((example) => this.#nameOf(example)));
@@ -71,25 +77,28 @@ export class FrozenLayers {
   }
 
   /**
-   * Return features that belong to a shard, and call `compute` only once for each `key`. Finding them by their examples
-   * means converting and hashing those, which takes longer than training a small head.
+   * Return the features of a part of a shard, and call `compute` unless they are cached. `key` names the part, such as
+   * a range of examples. This is a faster cache in front of `features` and `ofGenerated`. Those have to convert and
+   * hash the examples, which takes longer than training a small head.
    */
   async ofShard(
     shard: Shard,
     key: string,
     compute: () => Promise<Float32Array<ArrayBuffer>>,
   ): Promise<Float32Array<ArrayBuffer>> {
+    // Shards from the server have an id, and share one cache of limited size across tasks. A person's own examples have
+    // no id, so their shard gets a cache for itself, which needs no limit because it ends with the shard.
     const owner = shard.id === undefined ? shard : this.results;
-    if (!BY_OWNER.has(owner)) {
+    if (!SHARD_CACHES.has(owner)) {
       const cache = owner === shard ? new MemoryFeatures(Infinity) : new MemoryFeatures();
-      BY_OWNER.set(owner, cache);
+      SHARD_CACHES.set(owner, cache);
     }
-    return remembered(BY_OWNER.get(owner)!, `${this.name} ${shard.id} ${key}`, compute);
+    return remembered(SHARD_CACHES.get(owner)!, `${this.name} ${shard.id} ${key}`, compute);
   }
 
   /**
-   * Return the features of all examples that were generated from one `original`. `compute` is called if they are not
-   * known. `recipe` describes how the examples were generated.
+   * Return the features of all augmented copies of one `original`, and call `compute` unless they are cached. `recipe`
+   * must contain all settings on which the copies depend.
    */
   async ofGenerated(
     original: Float32Array<ArrayBuffer>,

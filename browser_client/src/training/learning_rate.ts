@@ -1,9 +1,11 @@
 /**
- * Writes the learning rate into the bytes of an ONNX optimizer model. The result is identical to that of
- * artifacts/ort_training/learning_rate.py, which describes the method.
+ * Writes the learning rate into the bytes of an optimizer model, the ONNX graph that updates the parameters.
  *
- * onnxruntime-web has no other way to set it. Its training session always passes the rate 0.001 to the optimizer model.
- * The model cancels this rate and applies the one in its own bytes, which the session reads only once.
+ * onnxruntime-web has no other way to set the rate, because its training session always passes 0.001. Our optimizer
+ * model cancels that rate, and applies one that is a constant (an initializer) of its graph. This module walks through
+ * the protobuf fields to the constant's four bytes. A session reads them only when it is created.
+ *
+ * The result is identical to that of artifacts/ort_training/learning_rate.py.
  */
 
 /** Field numbers of protobuf messages, from onnx.proto. */
@@ -32,7 +34,10 @@ export class OptimizerModelError extends Error {
   override readonly name = 'OptimizerModelError';
 }
 
-/** A field of a protobuf message: a number, or the bytes from `start` up to, but not including, `end`. */
+/**
+ * A field of a protobuf message. `number` identifies it. Its content is an integer `value`, or the bytes from `start`
+ * up to, but not including, `end`.
+ */
 type Field = { readonly number: number } & (
   { readonly value: number } | { readonly start: number; readonly end: number }
 );
@@ -94,6 +99,7 @@ function* readFields(model: Uint8Array, start: number, end: number): Generator<F
   while (offset < end) {
     const key = readVarint(model, offset, end);
     offset = key.next;
+    // The lowest three bits of a key are the wire type, and the others the field's number.
     const number = Math.floor(key.value / 8);
     const wire = key.value % 8;
     if (wire === WireType.Varint) {
@@ -124,6 +130,7 @@ function readVarint(model: Uint8Array, offset: number, end: number): { readonly 
   let value = 0;
   for (let index = 0; index < MAX_VARINT_BYTES && offset + index < end; index++) {
     const byte = model[offset + index]!;
+    // Each byte carries seven bits, the lowest first. Its top bit is set if another byte follows.
     value += (byte & 0x7f) * 2 ** (7 * index);
     if (byte < 0x80) return { value, next: offset + index + 1 };
   }

@@ -10,7 +10,9 @@ import type { Ref } from '../schemas/generated/protocol';
  * fragmentation.
  */
 const WASM_BYTES = 0.9 * 2 ** 32;
-/** Bytes for the results of one forward pass. Larger batches are no faster, and delay the next report of progress. */
+/**
+ * Bytes for the activations of one forward pass. Larger batches are no faster, and delay the next report of progress.
+ */
 const FORWARD_BYTES = 2 ** 25;
 /** Largest number of examples in one forward pass. Larger batches are no faster, and users may have 50,000 examples. */
 const FORWARD_EXAMPLES = 1_000;
@@ -22,8 +24,8 @@ export function forwardBatch(manifest: Manifest): number {
 }
 
 /**
- * Estimate the bytes for training on batches of `batch` examples: parameters with gradients and optimizer state, files,
- * and results.
+ * Estimate the bytes for training on batches of `batch` examples. `memory.parameters` includes gradients and optimizer
+ * state. Predicting and training never overlap, so only the larger of their activations counts.
  */
 export function memoryNeed(manifest: Manifest, files: Iterable<Ref>, batch: number): number {
   const { memory } = manifest;

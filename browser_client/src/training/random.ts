@@ -13,7 +13,7 @@ export function mix(x: number): number {
   return (x ^ (x >>> 16)) >>> 0;
 }
 
-/** Return 32 random bits as an unsigned number. `key` is the mixed seed. Different counters give different bits. */
+/** Return 32 random bits as an unsigned number. `key` is a seed after `mix`. Different counters give different bits. */
 export function randomBits(key: number, counter: number): number {
   return mix((key + Math.imul(counter, GOLDEN)) | 0);
 }

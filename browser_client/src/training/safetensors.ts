@@ -27,7 +27,10 @@ export function readMetadata(file: Uint8Array<ArrayBuffer>): Metadata {
   return checkTexts(entries.__metadata__ ?? {}, 'weights');
 }
 
-/** Return a file with each of the tensors that make up `parameters`. */
+/**
+ * Return a file with each of the tensors that make up `parameters`. A tensor's `offset` counts float32 values, and the
+ * file's offsets count bytes. The metadata mark the file as one for PyTorch (`pt`).
+ */
 export function writeWeights(
   tensors: readonly TrainableTensor[],
   parameters: Float32Array,
@@ -57,8 +60,8 @@ export function readWeights(
 }
 
 /**
- * Return the bytes of all tensors without copying them, and a function that finds a tensor in them. The function throws
- * CheckError if the tensor is missing, or has another type or shape.
+ * Return the bytes of all tensors as `contents`, without copying them. `offsetOf` returns the byte at which a tensor
+ * begins in them. It throws CheckError if the tensor is missing, or has another type or shape.
  */
 export function locateTensors(file: Uint8Array<ArrayBuffer>) {
   const header = readHeader(file, 'weights');
@@ -103,8 +106,13 @@ export function findTensor(
   { what, size, entries }: Header,
 ): { readonly shape: readonly number[]; readonly data: Uint8Array<ArrayBuffer> } {
   if (!Object.hasOwn(entries, name)) throw new CheckError(`${what}: the tensor ${name} is missing`);
-  const entry = record({ dtype: literal(dtype), shape: list(integer(0), axes, axes), data_offsets: pair(integer(0)) });
-  const { shape, data_offsets } = entry(entries[name], `${what}.${name}`);
+  // Validate the entry: the wanted type, exactly `axes` sizes, and the start and end of its bytes after the header.
+  const checkEntry = record({
+    dtype: literal(dtype),
+    shape: list(integer(0), axes, axes),
+    data_offsets: pair(integer(0)),
+  });
+  const { shape, data_offsets } = checkEntry(entries[name], `${what}.${name}`);
   const data = file.subarray(size + data_offsets[0], size + data_offsets[1]);
   if (data.length !== sizeOf(shape) * BYTES[dtype]) {
     throw new CheckError(`${what}: ${data.length} bytes for ${name} of shape [${shape.join(', ')}]`);

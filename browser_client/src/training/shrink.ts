@@ -3,10 +3,13 @@
 type Context = CanvasRenderingContext2D | OffscreenCanvasRenderingContext2D;
 type Area = readonly [left: number, top: number, width: number, height: number];
 
-/** Longest side of a step. Safari on iOS refuses canvases of more than 4,096 × 4,096 pixels. */
+/** Longest side of an intermediate canvas. Safari on iOS refuses canvases of more than 4,096 × 4,096 pixels. */
 const LONGEST_SIDE = 4096;
 
-/** Return the length of a side after the next step: `wanted` times a power of two, so that later steps halve it. */
+/**
+ * Return the length of a side after the next step of shrinking. It is `wanted` times a power of two, so that all later
+ * steps halve it exactly: from 1,000 to 100, the steps are 800, 400 and 200. A side never grows.
+ */
 function nextSide(side: number, wanted: number): number {
   const halvings = Math.ceil(Math.log2(Math.min(side, LONGEST_SIDE) / wanted));
   const laterHalvings = Math.max(0, halvings - 1);

@@ -1,6 +1,9 @@
 /**
  * Trains one task, which is one user's work in one round, in the same steps as agents/core/learning/task.py. The task
  * contains the user's labels, the shard their examples, and the spec the settings of the round.
+ *
+ * Some methods keep a state for each user between rounds: the control variate of SCAFFOLD, the personal model of Ditto,
+ * or the values of personal parameters, which the user trains but does not share.
  */
 import { CheckError } from '../schemas/checks';
 import { MAX_LOSSES } from '../schemas/generated/constants';
@@ -33,7 +36,9 @@ export interface TaskProgress {
  */
 export interface TaskResult {
   readonly delta: Float32Array<ArrayBuffer>;
-  /** The update of a run with class sums. `delta` is empty then. */
+  /**
+   * In some runs, the update is the sum of the features of each class, and `delta` is empty. `runTask` never sets it.
+   */
   readonly sums?: Float64Array;
   readonly state: Float32Array<ArrayBuffer> | null;
   readonly metrics: UpdateMetrics;
@@ -154,15 +159,19 @@ export async function runTask(
   await reporter.report();
   reporter.note({ phase: 'train' });
 
-  // 2. Plan the steps. Ditto goes through them a second time, for the user's personal model.
+  // 2. Plan the steps. Ditto (with a strength above 0) goes through them a second time, for the user's personal model.
   const epochs = task.epochs ?? spec.epochs;
   const passes = spec.ditto > 0 ? 2 * epochs : epochs;
   const steps = new TrainingSteps(shardFeatures, () => shard.batches(chosen, task, spec), passes > 1);
   const toTrain = chosen.length * (1 + spec.augmentations) * passes;
+  // `CorrectedSteps` adds to the engine's plain SGD: momentum, weight decay, the `drift` of SCAFFOLD (the server's
+  // minus the user's control variate), and the `pull` of FedProx towards the round's model.
   const drift = spec.has_control ? difference(control, state, base.length) : null;
   const pull = { strength: spec.proximal, anchor: base };
   const corrected = correctsSteps(spec) ? new CorrectedSteps(engine, spec, base, pull, drift) : null;
   const hasPlainSteps = spec.ditto === 0 && corrected === null;
+  // A repetition is a step that only rehearses an example which the model gets right, and its `examples` is 0. The
+  // setting `corrections: fast`, which is unrelated to `CorrectedSteps`, joins consecutive repetitions into one step.
   const joinsRepetitions = spec.corrections === 'fast' && hasPlainSteps && engine.trainSummed !== undefined;
   const planned = joinsRepetitions ? withJoinedRepetitions(steps.epochs(epochs)) : steps.epochs(epochs);
 
@@ -190,16 +199,16 @@ export async function runTask(
   const trainPersonalModel = async (): Promise<Float32Array<ArrayBuffer>> => {
     const start = state ?? base;
     const model = new CorrectedSteps(engine, spec, start, { strength: spec.ditto, anchor: base });
-    let count = 0;
-    let repeated = 0;
+    let personalSteps = 0;
+    let personalExamples = 0;
     if (losses.length > 0) await engine.begin(start, spec.learning_rate);
     for await (const { examples, features, targets } of steps.epochs(epochs)) {
-      // The time limit may have ended the normal training early.
-      if (count === losses.length) break;
-      count += 1;
+      // Take only as many steps as the shared model got, because `isOver` may have ended its training early.
+      if (personalSteps === losses.length) break;
+      personalSteps += 1;
       await model.trainStep(features, targets);
-      repeated += examples;
-      await reporter.report({ share: (trained + repeated) / toTrain });
+      personalExamples += examples;
+      await reporter.report({ share: (trained + personalExamples) / toTrain });
     }
     return model.parameters;
   };

@@ -1,6 +1,10 @@
 /**
  * Shows in the form for a new run how far the gateway has prepared uploaded data: its progress, its questions, what it
  * has understood, and the model that it has built. prepared_data.ts loads that state.
+ *
+ * The gateway first reads the files, which sets `state.is_prepared`, and then builds a model. `state.problem` says why
+ * it has stopped. A problem that names an `option` is a question, which `DataOptions` shows at that option. Any other
+ * problem appears in the card of the step that has failed.
  */
 import type { JSX } from 'preact';
 import { type DataSummary, SMALL_MODEL } from '../../schemas/generated/uploads';
@@ -13,18 +17,21 @@ import type { PreparedData } from './prepared_data';
 import { Examples, Figures, Labels, Notes } from './summary';
 import type { DataState } from './upload';
 
-/** Options whose problems are no questions about the data. */
-const CHOICES = ['model', 'labeller'];
+/** These options choose a model, to train or to label photos. Their problems are not questions about the data. */
+const MODEL_OPTIONS = ['model', 'labeller'];
 
+/** Show the cards of an upload. Each change of an option calls `prepare`, so the gateway reads the files again. */
 export function UploadedData({ data }: { data: PreparedData }): JSX.Element | null {
   const { state, summary, prepare } = data;
   const { dataUpload: upload } = useModel();
+  // Unlike `state.problem`, this means that the request to the gateway has failed.
   if (data.problem !== '') {
     return <Banner role="alert">{data.problem}</Banner>;
   }
   if (state === null) return null;
   const isBusy = state.phase === 'waiting' || state.phase === 'preparing';
   const { problem, options } = state;
+  // The gateway still expects files, but this tab is not sending them.
   const isUnfinished = state.phase === 'uploading' && !(upload.isSending && upload.id === state.id);
   const undo = Object.keys(options).length > 0 && (
     <button type="button" class="quiet" onClick={() => prepare({})}>
@@ -42,15 +49,15 @@ export function UploadedData({ data }: { data: PreparedData }): JSX.Element | nu
             {problem.hint !== '' && <small> {problem.hint}</small>}
           </Problem>
         )}
-        {problem !== null && problem.option !== '' && !CHOICES.includes(problem.option) && (
+        {problem !== null && problem.option !== '' && !MODEL_OPTIONS.includes(problem.option) && (
           <p role="alert">
             <b>One question about your data.</b> Only you know the answer.
           </p>
         )}
-        {summary?.findings.map(({ evidence, advice, options: words }) => (
+        {summary?.findings.map(({ evidence, advice, options: suggestedArguments }) => (
           <Warning key={evidence} text={`${evidence}; ${advice}`}>
-            {words.length > 0 && (
-              <button type="button" onClick={() => prepare(withArguments(options, words))}>
+            {suggestedArguments.length > 0 && (
+              <button type="button" onClick={() => prepare(withArguments(options, suggestedArguments))}>
                 Apply
               </button>
             )}
@@ -78,6 +85,7 @@ export function UploadedData({ data }: { data: PreparedData }): JSX.Element | nu
   );
 }
 
+/** Show how many preparations are queued before this one, or how far its current stage has come. */
 function Progress({ state }: { state: DataState }): JSX.Element {
   const { ahead, stage, done, total, phase } = state;
   if (phase === 'waiting' && ahead > 0) {
@@ -109,6 +117,7 @@ function ModelCard(props: {
   const { model, problem, phase } = state;
   if (model !== null) {
     const size = quantity(model.parameters, 'parameters');
+    // Photos get either a small model that is built for them, or a pretrained one. Other data have no `photos`.
     const isPretrained = photos !== null && photos.model !== SMALL_MODEL;
     const reason = model.reason || 'fedbus includes this model for images of these classes';
     return (
@@ -120,7 +129,7 @@ function ModelCard(props: {
       </Card>
     );
   }
-  // A problem with an option is shown there.
+  // The card "Your data" shows the problems with an option, and those with reading the files.
   if (problem === null || problem.option !== '' || !state.is_prepared) return null;
   return (
     <Card title="Model" id="suggested-model">

@@ -7,9 +7,13 @@ import { useDroppedFiles, useModel } from '../context';
 import { useLoaded } from '../loading';
 import { Problem } from '../parts/elements';
 
+/**
+ * Load the element's script, and show it for the run of `token`. The form that asks a visitor for consent names `owner`
+ * as the website's owner, and links to the privacy policy at the URL `policy`.
+ */
 export function ClientElement(attributes: { token: string; owner?: string; policy?: string }): JSX.Element {
   const { api } = useModel();
-  // The element's workers and engines are beside its own bundle.
+  // The script is not bundled with the dashboard, because it looks for its workers and engines beside its own URL.
   const { problem } = useLoaded(
     'element',
     () => import(/* @vite-ignore */ new URL('client-element.js', document.baseURI).href),

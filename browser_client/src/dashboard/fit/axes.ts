@@ -1,6 +1,9 @@
 /**
  * Chooses the ranges and ticks of the axes in the figures of a fitted regression model. An axis of odds or hazard
  * ratios is logarithmic: its range and values are natural logarithms, and only its labels are ratios.
+ *
+ * An effect is a coefficient with its confidence interval. The knots of a curve are the values of a column at which an
+ * additive model has an effect.
  */
 import type { Effect } from '../../schemas/generated/results';
 import { roundText } from './numbers';
@@ -27,7 +30,10 @@ const MOST_STEPS = 6;
 const NARROW_FACTOR = 3;
 /** The ticks in each power of ten, from dense to sparse. */
 const MANTISSAS = [[1, 1.5, 2, 3, 5, 7], [1, 2, 5], [1, 3], [1]];
-/** Knots are quantiles. If half of their gaps together take less than this share of an axis, they are a blur. */
+/**
+ * Knots are quantiles, so those of a skewed column crowd together. They count as crowded if the narrower half of the
+ * intervals between them takes less than this share of the axis.
+ */
 const CROWDED_SHARE = 0.1;
 
 /** Return a function that maps a range to the pixels between two ends. */
@@ -43,7 +49,7 @@ export function rangeOf(values: readonly number[]): Range {
   return { low: low - margin, high: high + margin };
 }
 
-/** Return round, evenly spaced numbers in a range. */
+/** Return the multiples in a range of a round step: 1, 2 or 5 times a power of ten, and at least `smallestStep`. */
 function roundValues({ low, high }: Range, smallestStep = 0): number[] {
   const least = Math.max(smallestStep, (high - low) / MOST_STEPS);
   const power = 10 ** Math.floor(Math.log10(least));
@@ -67,17 +73,22 @@ function roundRatios({ low, high }: Range): number[] {
     return ratios.filter(isInside);
   });
   const sparsest = choices.at(-1)!;
+  // In so wide a range, `exponents` leaves out some powers of ten, so ticks between the powers would be uneven.
   const skipsPowers = high - low > MOST_STEPS * Math.LN10;
   if (skipsPowers) return sparsest;
   return choices.find((ratios) => ratios.length <= MOST_STEPS + 1) ?? sparsest;
 }
 
-/** Return an axis with all estimates and with "no effect". It cuts an interval that would squeeze all others. */
+/**
+ * Return an axis that includes all estimates and 0, which means "no effect". A very wide confidence interval is cut
+ * off, because it would squeeze all others.
+ */
 export function effectAxis(effects: readonly Effect[], isRatio: boolean): Axis {
   const estimates = [0, ...effects.map(({ estimate }) => estimate)];
   const inner = rangeOf(estimates);
   const widths = effects.map(({ low, high }) => high - low).sort((a, b) => a - b);
   const medianWidth = widths[Math.floor(widths.length / 2)] ?? 0;
+  // The axis extends at most this far beyond the estimates, which is enough for an interval of the usual width.
   const reach = Math.max(medianWidth, (inner.high - inner.low) / 2);
   const lows = effects.map(({ low }) => Math.max(low, inner.low - reach));
   const highs = effects.map(({ high }) => Math.min(high, inner.high + reach));
@@ -86,7 +97,10 @@ export function effectAxis(effects: readonly Effect[], isRatio: boolean): Axis {
   return { ...range, ticks: roundRatios(range).map((ratio) => ({ value: Math.log(ratio), text: roundText(ratio) })) };
 }
 
-/** Return the axis of a curve, and the place of each knot on it. A skewed column gets evenly spaced knots. */
+/**
+ * Return the axis of a curve, and in `places` the coordinate of each knot on it. That is usually the knot's value.
+ * Crowded knots are spaced evenly by their rank instead, and `isByRank` is then true.
+ */
 export function knotAxis(knots: readonly number[]): { axis: Axis; places: readonly number[]; isByRank: boolean } {
   const gaps = knots.slice(1).map((knot, index) => knot - knots[index]!);
   const narrowHalf = gaps.sort((a, b) => a - b).slice(0, Math.ceil(gaps.length / 2));

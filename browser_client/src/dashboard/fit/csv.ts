@@ -7,7 +7,7 @@ import type { Effect, FitResult } from '../../schemas/generated/results';
 export const INTERCEPT = '(intercept)';
 const TEXT_COLUMNS = ['outcome', 'column', 'level', 'reference', 'unit'];
 const NUMBER_COLUMNS = ['estimate', 'standard_error', 'ci_low', 'ci_high', 'p_value'];
-/** Larger exponents soon overflow, so their ratio counts as infinite. */
+/** `Math.exp` overflows a little above this argument, so the ratio of a larger coefficient is written as infinite. */
 const LARGEST_EXPONENT = 700;
 /** Python writes a float outside these sizes with an exponent. */
 const SMALLEST_PLAIN = 1e-4;
@@ -15,7 +15,9 @@ const LARGEST_PLAIN = 1e16;
 const FORMULA_START = /^[=+\-@\t\r]/;
 const NUMBER = /^\s*[+-]?(\d+\.?\d*|\.\d+)(e[+-]?\d+)?\s*$/i;
 
+/** Return a header, and a row for each effect, which is a coefficient with its confidence interval. */
 export function coefficientsCsv(result: FitResult): string {
+  // `result.ratio` names the exponential of a coefficient, such as "odds ratio". It is empty for a linear model.
   const ratio = result.ratio.replaceAll(' ', '_');
   const ratioColumns = ratio === '' ? [] : [ratio, `${ratio}_low`, `${ratio}_high`];
   const head = [...TEXT_COLUMNS, ...NUMBER_COLUMNS, ...ratioColumns].map(textCell);
@@ -33,12 +35,13 @@ function cellsOf(effect: Effect, hasRatio: boolean): string[] {
 
 const ratioOf = (logarithm: number): number => (logarithm < LARGEST_EXPONENT ? Math.exp(logarithm) : Infinity);
 
-/** Put an apostrophe before a text that a spreadsheet would run as a formula. */
+/** Quote a text for CSV. Put an apostrophe before one that a spreadsheet would run as a formula, unlike "-5". */
 function textCell(text: string): string {
   const safe = FORMULA_START.test(text) && !NUMBER.test(text) ? `'${text}` : text;
   return /[",\r\n]/.test(safe) ? `"${safe.replaceAll('"', '""')}"` : safe;
 }
 
+/** Format a number as Python writes a float: `inf`, `2.0`, or `1e-05` with at least two digits in the exponent. */
 function numberCell(value: number | null): string {
   if (value === null) return '';
   if (value === Infinity) return 'inf';

@@ -13,7 +13,7 @@ export interface Block {
   readonly columns: readonly (readonly Effect[])[];
 }
 
-/** Return the items with equal keys, in the order of their first appearance. */
+/** Group the items by their keys. The groups are in the order of their first items. */
 export function grouped<T>(items: readonly T[], keyOf: (item: T) => string | number): T[][] {
   const groups = new Map<string | number, T[]>();
   for (const item of items) {
@@ -24,7 +24,10 @@ export function grouped<T>(items: readonly T[], keyOf: (item: T) => string | num
   return [...groups.values()];
 }
 
-/** Return the effects of these kinds, in a block for each outcome. */
+/**
+ * Return the effects of these kinds, in a block for each outcome. Only a model with more than two classes has several
+ * outcomes: it compares each further class with the first one.
+ */
 export function blocksOf({ effects, classes }: FitResult, kinds: readonly Effect['kind'][]): Block[] {
   const chosen = effects.filter(({ kind }) => kinds.includes(kind));
   return grouped(chosen, ({ outcome }) => outcome).map((ofOutcome) => ({
@@ -35,7 +38,10 @@ export function blocksOf({ effects, classes }: FitResult, kinds: readonly Effect
 
 export const effectsIn = (blocks: readonly Block[]): Effect[] => blocks.flatMap(({ columns }) => columns.flat());
 
-/** Return the effect of a usual step, which makes slopes of different units comparable. */
+/**
+ * Scale a slope from one unit of its column to `usual_step` units, a power of ten near the column's standard deviation.
+ * This makes the slopes of different columns comparable. Other effects have the step 1.
+ */
 export function perUsualStep(effect: Effect): Effect {
   const step = effect.usual_step;
   return {
@@ -55,6 +61,6 @@ export function comparisonOf({ kind, level, reference, unit }: Effect, step: num
   return step === 1 ? 'per unit' : `per ${roundText(step)}`;
 }
 
-/** Name the axis of the effects. */
+/** Name the axis of the effects. `ratio` is a name such as "odds ratio", and is empty for a linear model. */
 export const scaleName = ({ ratio, predicts }: FitResult): string =>
   ratio === '' ? `difference in ${predicts}` : `${ratio} (log scale)`;

@@ -29,27 +29,34 @@ export interface Paper {
   readonly evaluation: ModelEvaluated | undefined;
 }
 
-/** Return the reference to the result of a fit that has converged, and else null. */
+/** Return the reference to the stored `FitResult`, or null until the fit has converged. */
 export const resultRef = (playback: Playback): Ref | null =>
   playback.latestData('fedbus.model.published')?.fit?.result ?? null;
 
-/** Return the sites of a run, or `only` the one whose report this is. It knows nothing about the others. */
+/**
+ * Return the sites of a run, which events call real users. The report that a site makes for itself passes its name as
+ * `only`, because a site has no information about the others.
+ */
 export const visibleSites = ({ view }: Playback, only: string | undefined): RealUser[] =>
   [...view.real_users.values()].filter(({ user }) => only === undefined || user === only);
 
+/** Collect the report of a converged fit. `result` is the object that `resultRef` refers to. */
 export function paperOf(playback: Playback, result: FitResult, only: string | undefined): Paper {
   const { round } = playback.latestData('fedbus.model.published')!;
   return {
     result,
     usesAllRows: estimatesFromAllRows(playback.latestData('fedbus.run.started')!),
+    // Exactly the runs with masked updates have a privacy budget.
     isMasked: playback.view.has.budget,
     sites: visibleSites(playback, only).map((site) => siteAfter(round, site)),
     evaluation: playback.latestData('fedbus.model.evaluated', round),
   };
 }
 
+/** Describe a site after the final round. `joined` is the event with which it has replied to the start of the run. */
 function siteAfter(round: number, { user, joined, evaluations }: RealUser): PaperSite {
   const evaluation = evaluations.get(round);
+  // `doubts` are the site's warnings about its data. With too few rows or cases, it stays out of the fit.
   const abstains = joined?.doubts.some((doubt) => doubt === 'few_rows' || doubt === 'few_cases');
   const remarks = [abstains && 'it sent no sums', problemOf(joined) || problemOf(evaluation)];
   return { name: user, evaluation, remark: remarks.filter(Boolean).join('; ') };

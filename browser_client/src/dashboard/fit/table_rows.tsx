@@ -1,12 +1,14 @@
-/** The rows that the tables of a fit are made of. */
+/** A row for the tables in the report of a fitted regression model: a name, followed by formatted numbers. */
 import type { JSX } from 'preact';
 import { ExternalText } from '../parts/elements';
 
 interface RowProps {
   readonly name: string;
-  /** Softer words after the name. */
+  /** Follows the name, in a paler colour. */
   readonly remark?: string;
-  /** A `heading` names the column of the `level` rows below it. */
+  /**
+   * Selects the row's style. A categorical variable has a `heading` row, and below it a `level` row for each category.
+   */
   readonly kind?: 'heading' | 'level' | 'total';
   readonly cells: readonly string[];
 }

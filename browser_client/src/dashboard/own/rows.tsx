@@ -16,7 +16,9 @@ import { OwnTraining } from './training';
 
 interface RowsProps {
   readonly run: OpenRun;
+  /** The columns that the model takes, and the label that it predicts. */
   readonly schema: TableSchema;
+  /** How the run standardises the encoded values, if it does. */
   readonly scaling: Scaling | null;
   readonly classes: readonly string[];
 }
@@ -25,6 +27,7 @@ interface RowsProps {
 export function OwnRows({ run, schema, scaling, classes }: RowsProps): JSX.Element {
   const { columns, label } = schema;
   const list = useModel().own.rows(columns.map((column) => column.name));
+  // The list outlasts this run. It encodes its rows again whenever `format` changes.
   const format = JSON.stringify([columns, scaling]);
   useEffect(() => {
     void list.convertTo(format, (rows) => writeVectors(encodeRows(schema, rows, scaling)));
@@ -84,6 +87,7 @@ function RowForm({ columns, onAdd }: { columns: readonly Column[]; onAdd: (row: 
   );
 }
 
+/** Show the input for a column. The choice "other" stands for any category that the model does not know. */
 function CellInput({ column, name }: { column: Column; name: string }): JSX.Element {
   const required = isRequired(column);
   switch (column.type) {
@@ -120,6 +124,7 @@ function CellInput({ column, name }: { column: Column; name: string }): JSX.Elem
   }
 }
 
+/** Add the rows of CSV files to the list, with their labels and a message about what could not be read. */
 async function addCsv(
   list: OwnList<Row>,
   files: readonly File[],
@@ -137,7 +142,11 @@ async function addCsv(
   await list.add(examples, problems.join(' ').trim());
 }
 
-/** Return the class that a cell of the label column names, or null if there is none. */
+/**
+ * Return the class that a cell of the label column names, or null if there is none. A model for a numeric label (a
+ * quantity) has one class for each of a few fixed values, its `levels`, so a number gets the class of the nearest
+ * level.
+ */
 function classOf(cell: string, { label }: TableSchema, classes: readonly string[]): string | null {
   if (label.type === 'quantity') {
     const quantity = cell === '' ? NaN : Number(cell);

@@ -71,6 +71,7 @@ export function ComparePage({ names }: { names: readonly string[] }): JSX.Elemen
   );
 }
 
+/** Show the comparison only after all existing events of the runs have been processed. */
 function ComparisonOnceRead({ names, runs }: Compared): JSX.Element {
   if (runs.length === 0) return <p class="lead">Choose up to {MAX_RUNS} runs to compare.</p>;
   if (runs.every(({ playback }) => playback.isRead)) return <Comparison names={names} runs={runs} />;
@@ -84,9 +85,10 @@ function ComparisonOnceRead({ names, runs }: Compared): JSX.Element {
 /** A link that fills the comparison up to two runs, with the latest ones that have trained a model. */
 function Suggestion({ shown }: { shown: readonly string[] }): JSX.Element | null {
   const model = useModel();
-  const models = new Map(model.runList?.map((line) => [line.run, line.models]));
-  const modelsOf = (name: string): number => models.get(name) ?? roundsDone(model.run(name).playback.view);
-  const others = model.comparable.filter((name) => !shown.includes(name) && modelsOf(name) > 0);
+  // The gateway's list has the number of models of each run. For a run from a file, the events tell it.
+  const listedCounts = new Map(model.runList?.map((line) => [line.run, line.models]));
+  const modelCountOf = (name: string): number => listedCounts.get(name) ?? roundsDone(model.run(name).playback.view);
+  const others = model.comparable.filter((name) => !shown.includes(name) && modelCountOf(name) > 0);
   const lacking = 2 - shown.length;
   const added = others.slice(-lacking);
   const runs = [...shown, ...added];
@@ -100,6 +102,7 @@ function Suggestion({ shown }: { shown: readonly string[] }): JSX.Element | null
   );
 }
 
+/** Show the curves of the runs, their results, the settings that differ, and for classifiers the results by class. */
 function Comparison({ names, runs }: Compared): JSX.Element {
   const [axis, setAxis] = useState<XAxis>('round');
   const views = runs.map(({ playback }) => playback.view);
@@ -109,10 +112,15 @@ function Comparison({ names, runs }: Compared): JSX.Element {
       colour: `run-${index}`,
       points: pointsOf(view),
     }));
-  const [criterion, choice] = useCriterion(views);
-  const chosen = criterion === DEFAULT_CRITERION ? null : metricBy(criterion, DEFAULT_KIND);
+  // The criterion is the measure that the first chart shows, such as the accuracy or F1.
+  const [criterion, criterionMenu] = useCriterion(views);
+  // The default criterion depends on the task type (`kind`): accuracy or R². So `sharedName` and `sharedText` name and
+  // format it. All other criteria mean the same for every task type.
+  const chosenMetric = criterion === DEFAULT_CRITERION ? null : metricBy(criterion, DEFAULT_KIND);
   const scores = curves((view) => modelCurve(view, axis, criterion));
   const loss = curves((view) => modelCurve(view, axis, 'loss'));
+  // A run that learns from a website's visitors may have no held-out examples, and so no scores. Its visitors report
+  // how often the model was right instead.
   const isScored = views.some(({ has }) => hasEvaluations(has));
   const reported = curves(reportedPoints);
   const time = curves(durationPoints);
@@ -123,7 +131,7 @@ function Comparison({ names, runs }: Compared): JSX.Element {
         title="Curves"
         aside={
           <div class="tools">
-            {choice}
+            {criterionMenu}
             <AxisChoice axis={axis} onChoose={setAxis} />
           </div>
         }
@@ -131,9 +139,9 @@ function Comparison({ names, runs }: Compared): JSX.Element {
         <div class="charts">
           {isScored && (
             <LineChart
-              title={`${capital(chosen?.name ?? sharedName(kinds))} by ${axis}`}
+              title={`${capital(chosenMetric?.name ?? sharedName(kinds))} by ${axis}`}
               xLabel={axis}
-              format={chosen?.text ?? sharedText(kinds)}
+              format={chosenMetric?.text ?? sharedText(kinds)}
               curves={scores}
             />
           )}
@@ -169,7 +177,7 @@ function durationPoints({ rounds }: RunView): Curve['points'] {
 
 function DifferingSettings({ names, runs }: Compared): JSX.Element {
   const settings = differences(runs.map((run) => settingsOf(runStartOf(run))));
-  // Name the base model of a run that continues another run in the comparison.
+  // A run can start from a model of another compared run. Show that run and round in place of the model's digest.
   const modelNames = new Map<string, string>();
   for (const [index, { playback }] of runs.entries()) {
     for (const { round, model } of playback.view.rounds.values()) {

@@ -21,17 +21,19 @@ const MAX_ENDED = 20;
 
 export function OwnPage(): JSX.Element {
   const model = useModel();
+  // `runsForTabs` leaves out the runs at sites and those with visitors. It lists the oldest run first.
   const open = openRuns(model.runsForTabs);
   const ended = model.runsForTabs.map(({ run }) => run).filter((run) => !open.includes(run));
   const inAddress = model.route.view === 'own' ? model.route.first : undefined;
   const [chosen, setChosen] = useState(inAddress ?? '');
+  // Prefer the run that already trains on the person's examples, then the newest open run, then the newest ended one.
   const training = open.find((run) => run === model.own.run);
   const byDefault = training ?? open.at(-1) ?? ended.at(-1) ?? '';
   const name = chosen || byDefault;
   // Stay with this run when it ends or another one starts. Otherwise a half-filled form would be lost.
   useEffect(() => setChosen(name), [name]);
   const offered = [...new Set([...ended.slice(-MAX_ENDED), ...open, name])].reverse();
-  const next = open.at(-1);
+  const newestOpen = open.at(-1);
   return (
     <>
       <Heading title="Your own examples">
@@ -51,11 +53,11 @@ export function OwnPage(): JSX.Element {
       {ended.includes(name) && (
         <p class="lead" id="ended">
           Run {name} has ended. You can still try its last model.{' '}
-          {next === undefined ? (
+          {newestOpen === undefined ? (
             !model.own.isEmpty && 'The tab keeps your examples for the next run until you close it.'
           ) : (
-            <button type="button" class="quiet" onClick={() => setChosen(next)}>
-              Go to run {next}
+            <button type="button" class="quiet" onClick={() => setChosen(newestOpen)}>
+              Go to run {newestOpen}
             </button>
           )}
         </p>
@@ -77,15 +79,18 @@ export function OwnPage(): JSX.Element {
 /** Choose the controls by what the run's model takes: images, texts, or the values of a table's row. */
 function OwnExamples({ name, run, isOpen }: { name: string; run: OpenRun; isOpen: boolean }): JSX.Element {
   const { value: manifest, problem } = useManifest(run);
+  // The fields of the trained model's description tell its input: `image_size` for images, `vocabulary` for texts to
+  // classify, and `values` for vectors. Vectors can be typed in only if they come from a table with a known schema.
   const model = manifest?.model;
   const origin = useTableOrigin(model !== undefined && 'values' in model ? name : null);
+  // The offer contains the run's terms of privacy, such as whether it masks updates.
   const offer = useOffer(name);
   const schema = origin.value?.schema ?? null;
   if (manifest === null || model === undefined) {
     return <p class="lead">{problem === '' ? 'Loading the run …' : `The run failed to load: ${problem}`}</p>;
   }
   const withPrivacy = (noun: Noun | 'examples', content: JSX.Element): JSX.Element => (
-    // The list has no terms of an ended run, which must not pass for a plain one.
+    // The gateway lists no terms for an ended run, so its offer would wrongly say that it did not mask updates.
     <RunOffer.Provider value={isOpen ? offer : null}>
       {content}
       {isOpen && <OwnConsent runs={[name]} offer={offer} ownNoun={noun} />}

@@ -10,6 +10,10 @@ import { Card, Heading, Link } from '../parts/elements';
 import { runStartOf } from '../run_objects';
 import { groupOf, labelOf } from '../setting_names';
 
+/**
+ * Show the settings. An administrator can copy them into the form for a new run, if that form supports this kind of run
+ * (`hasForm`). The command that saves them is left out for a run from a file, which has no `feed` from the gateway.
+ */
 export function SettingsPage({ run }: { run: OpenRun }): JSX.Element {
   const name = useRunName();
   const model = useModel();
@@ -39,6 +43,7 @@ export function SettingsPage({ run }: { run: OpenRun }): JSX.Element {
   );
 }
 
+/** Show the settings of one group. `settings` has those of all groups, as texts by their dotted paths. */
 function Group({ title, settings }: { title: string; settings: Flat }): JSX.Element {
   const rows = [...settings].filter(([path]) => groupOf(path) === title);
   return (

@@ -19,21 +19,24 @@ export const MAX_CLASSES = 24;
 /** The table for the model of an evaluated round. Round 0 is the base model. */
 export function ClassMeasures({ run, round }: { run: OpenRun; round: number }): JSX.Element {
   const { view } = run.playback;
-  // Every evaluation has the results of the base model.
+  // Every evaluation also has the results of the base model, so round 0 loads the default one (null).
   const { value: details, isLoading, problem } = useDetails(run, round || null);
   const classes = details === null ? [] : measuredClasses(details, round === 0 ? 'base' : 'updated');
+  // The table begins with the class by which the run chooses its best model, and with the rarest classes.
   const leading = leadingClasses(classes, view);
+  // The classes of a language model are tokens and not `named_classes`. Most are rare, so none is marked.
   const rare = new Set(view.has.named_classes ? rareClasses(classes) : []);
-  const others = classes.length > MAX_CLASSES ? [...classes].sort((a, b) => b.examples - a.examples) : classes;
-  const [shown, more] = useFirstRows([...new Set([...leading, ...others])], MAX_CLASSES, 'classes');
+  // If the table is cut short, the largest classes come next. The set below drops those that also lead.
+  const ordered = classes.length > MAX_CLASSES ? [...classes].sort((a, b) => b.examples - a.examples) : classes;
+  const [shown, showAllButton] = useFirstRows([...new Set([...leading, ...ordered])], MAX_CLASSES, 'classes');
   if (details === null) {
     return <p class="lead">{isLoading ? 'Loading …' : whyMissing(view, problem)}</p>;
   }
-  const things = thingsOf(view.kind);
+  const examplesNoun = thingsOf(view.kind);
   const means = meansOf(classes);
   const measures = CLASS_MEASURE_KEYS.filter((measure) => means[measure] !== null);
   const total = classes.reduce((sum, { examples }) => sum + examples, 0);
-  const fewest = [...leading].sort((a, b) => a.examples - b.examples)[0];
+  const rarestLeading = [...leading].sort((a, b) => a.examples - b.examples)[0];
   const row = (key: number, name: ComponentChildren, examples: number, values: Measures): JSX.Element => (
     <tr key={key}>
       <th scope="row">{name}</th>
@@ -48,7 +51,7 @@ export function ClassMeasures({ run, round }: { run: OpenRun; round: number }): 
       <Table
         label="Measures by class"
         class="measures"
-        head={['Class', ...measures.map((measure) => capital(CLASS_MEASURES[measure])), capital(things)]}
+        head={['Class', ...measures.map((measure) => capital(CLASS_MEASURES[measure])), capital(examplesNoun)]}
       >
         {row(-1, 'Mean', total, means)}
         {shown.map((measured) =>
@@ -63,14 +66,15 @@ export function ClassMeasures({ run, round }: { run: OpenRun; round: number }): 
           ),
         )}
       </Table>
-      {more}
+      {showAllButton}
       <p class="lead">
-        Measured on all held-out {things}. Each class counts the same in the mean.
-        {fewest !== undefined && fewest.examples < FEW_CLASS_EXAMPLES && (
+        Measured on all held-out {examplesNoun}. Each class counts the same in the mean.
+        {rarestLeading !== undefined && rarestLeading.examples < FEW_CLASS_EXAMPLES && (
           <>
             {' '}
-            The figures of <ExternalText>{displayName(fewest.name)}</ExternalText> rest on only{' '}
-            {quantity(fewest.examples, things)}: each is {toDecimals(100 / fewest.examples, 1)} points of recall.
+            The figures of <ExternalText>{displayName(rarestLeading.name)}</ExternalText> rest on only{' '}
+            {quantity(rarestLeading.examples, examplesNoun)}: each is {toDecimals(100 / rarestLeading.examples, 1)}{' '}
+            points of recall.
           </>
         )}
       </p>
@@ -78,6 +82,7 @@ export function ClassMeasures({ run, round }: { run: OpenRun; round: number }): 
   );
 }
 
+/** Explain why there are no results by class. `problem` is the error of loading them, or empty. */
 function whyMissing(view: RunView, problem: string): string {
   if (view.rounds_planned === NO_LAST_ROUND) {
     return 'A run without a last round keeps these only for its latest rounds.';

@@ -1,9 +1,12 @@
 /**
  * The controls for what a person demands of a run before this tab trains for it.
  *
- * The person can demand a protected run, whose updates only its helpers together can unmask. A link can pin helpers,
- * which every run must then have. The browser also remembers the key of each helper, and refuses a changed one until
- * the person trusts it. `tab.demands` stores all of this as a policy.
+ * The person can demand a protected run. Its updates are masked, and only several parties together, its helpers, can
+ * unmask their sum. The helpers sign the run's `Terms`, such as its noise. An unprotected run has null as its terms.
+ *
+ * A link to the dashboard can pin helpers, which every run must then have. The browser also remembers the key of each
+ * helper in `known`, and refuses a changed one until the person trusts it. `tab.demands` stores all of this as a
+ * policy.
  */
 import type { JSX } from 'preact';
 import { type Policy, type Terms, whyRefused, withChangedKeys } from '../../privacy/policy';
@@ -16,7 +19,7 @@ export function Demands(): JSX.Element {
   const { requiresProtection, pins } = demands.policy;
   const hasPins = pins.size > 0;
   const removePins = (): void => {
-    // Otherwise a reload would pin the helpers again.
+    // The pins came from the parameters of the URL. Remove those, or a reload would pin the helpers again.
     history.replaceState(null, '', location.hash.split('?')[0]);
     demands.removePins();
   };
@@ -48,6 +51,7 @@ export function Obstacle({ terms, isOwn }: { terms: Terms | null; isOwn: boolean
   const { policy } = useModel().tab!.demands;
   const reason = obstacleOf(terms, policy, isOwn);
   if (reason === null) return null;
+  // If the demands are met, the only obstacle is that the terms are too weak for a person's own examples.
   const meetsDemands = whyRefused(terms, policy) === null;
   return (
     <div class="banner" data-kind="problem" ref={unfoldCard}>

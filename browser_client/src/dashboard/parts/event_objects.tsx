@@ -25,6 +25,7 @@ function refsIn(value: unknown, path = ''): readonly NamedRef[] {
   return Object.entries(value).flatMap(([name, inner]) => refsIn(inner, path === '' ? name : `${path}.${name}`));
 }
 
+/** List the objects in an event's `data`. One at a time shows its content, or the error of loading it. */
 export function Objects({ run, data }: { run: OpenRun; data: unknown }): JSX.Element | null {
   const refs = refsIn(data);
   const [shown, setShown] = useState<{ readonly sha256: string; readonly text: string } | null>(null);

@@ -9,6 +9,7 @@ import type { OpenRun } from '../model';
 import { useCommands } from '../run/command';
 import { wordingOf } from '../wording';
 
+/** Show the button and its dialog. `me.steers` is false if the gateway lacks the password for managing runs. */
 export function ManageRun({ run }: { run: OpenRun }): JSX.Element | null {
   const { view } = run.playback;
   const model = useModel();
@@ -41,14 +42,17 @@ const Unavailable = (): JSX.Element => (
  */
 function nextRound(view: RunView): { readonly round: number; readonly isRequested: boolean } | null {
   const round = (currentRound(view)?.round ?? 0) + 1;
+  // Any run can be started by requesting round 1. Later rounds cannot be adjusted in a run that waits for a website's
+  // visitors (no `pace`), nor in a regression whose rounds only lead to one final model (no `interim_models`).
   const hasAdjustableRounds = view.has.pace && view.has.interim_models;
   const lastToRequest = hasAdjustableRounds ? view.rounds_planned : 1;
   if (round > lastToRequest) return null;
+  // A request is the event `round.started`, even if the round still has to wait for the one before it.
   const requestedAt = view.rounds.get(round)?.started_at ?? null;
   return { round, isRequested: requestedAt !== null };
 }
 
-/** Show the settings with which the next round was requested. */
+/** Show the settings with which the next round was requested. A null in the request keeps the run's setting. */
 function RequestedRound({ run, round }: { run: OpenRun; round: number }): JSX.Element {
   const data = run.playback.latestData('fedbus.round.started', round)!;
   const wording = wordingOf(run.playback.view.has);
@@ -63,6 +67,7 @@ function RequestedRound({ run, round }: { run: OpenRun; round: number }): JSX.El
   );
 }
 
+/** Show the forms that request the next round and that cancel the run, below the gateway's reply to the last one. */
 function RunCommands({ run }: { run: OpenRun }): JSX.Element {
   const { view } = run.playback;
   const commands = useCommands(run);
@@ -71,6 +76,7 @@ function RunCommands({ run }: { run: OpenRun }): JSX.Element {
   const [reason, setReason] = useState('');
   const { answer } = commands;
   const following = nextRound(view);
+  // This is the number of the round that can still be requested, or null.
   const next = following === null || following.isRequested ? null : following.round;
   const send = async (event: Event, path: string, body: unknown): Promise<void> => {
     event.preventDefault();
@@ -85,6 +91,7 @@ function RunCommands({ run }: { run: OpenRun }): JSX.Element {
     ...(quorum === '' ? {} : { quorum: Number(quorum) }),
     ...(deadline === '' ? {} : { deadline_s: Number(deadline) }),
   };
+  // The form also shows the same request as a command for the terminal.
   let options = '';
   if (quorum !== '') options += ` --quorum ${Number(quorum)}`;
   if (deadline !== '') options += ` --deadline ${deadline}`;

@@ -1,4 +1,4 @@
-/** A link as a picture for the camera of a phone. */
+/** Draws a link as a QR code, in one SVG path with a unit square for each dark cell. */
 import type { JSX } from 'preact';
 import { encode } from 'uqr';
 

@@ -3,6 +3,10 @@
  *
  * Each entry shows the site's state, and how the run's model ("together") compares with one that the site has trained
  * alone. A site is excused if a round goes on without it. Events call a site a real user.
+ *
+ * A site replies to the start of the run (`joined`), and then evaluates each round's model on its held-out examples. An
+ * evaluation has the `score` of the run's model, and can have that of training `alone`. The card shows no scores for a
+ * run without `interim_models`: that is a regression, of which only the final model counts.
  */
 import type { JSX } from 'preact';
 import type { RunContents } from '../../runs/contents';
@@ -32,22 +36,23 @@ const CHART_HEIGHT = 130;
 /** Show all sites or `only` one, as they are now or after the round `until`. */
 export function Sites({ run, until, only }: { run: OpenRun; until?: number; only?: string }): JSX.Element {
   const { view } = run.playback;
+  // This is empty unless the page shows a running run live. An unknown connection does not count as a problem.
   const connections = useConnections(run);
   const criteria = new Set([...reportedCriteria(view), ...criteriaOf([view])]);
-  const [criterion, choice] = useCriterion([view], [...criteria]);
+  const [criterion, criterionMenu] = useCriterion([view], [...criteria]);
   let sites = [...view.real_users.values()].filter(({ user }) => only === undefined || user === only);
   const isWell = ({ user, joined }: RealUser): boolean =>
     joined?.problem === null && (connections.get(user) ?? 'connected') === 'connected';
   // A shortened list must not hide the sites that need attention.
   if (sites.length > MAX_SITES) sites = [...sites.filter((site) => !isWell(site)), ...sites.filter(isWell)];
-  const [shown, more] = useFirstRows(sites, MAX_SITES, 'sites');
+  const [shown, showAllButton] = useFirstRows(sites, MAX_SITES, 'sites');
   const shows = (which: 'score' | 'alone'): boolean => {
     return view.has.interim_models && sites.some((site) => hasReported(site, which));
   };
   const aside = (
     <div class="tools">
       {until === undefined && <span class="soft">{tally(sites.map(({ user }) => connections.get(user)))}</span>}
-      {view.has.interim_models && choice}
+      {view.has.interim_models && criterionMenu}
     </div>
   );
   return (
@@ -61,7 +66,7 @@ export function Sites({ run, until, only }: { run: OpenRun; until?: number; only
           <Site key={site.user} {...{ run, site, criterion, until }} connection={connections.get(site.user)} />
         ))}
       </ul>
-      {more}
+      {showAllButton}
     </Card>
   );
 }
@@ -70,6 +75,7 @@ function hasReported({ evaluations }: RealUser, which: 'score' | 'alone'): boole
   return [...evaluations.values()].some((evaluation) => evaluation[which] !== null);
 }
 
+/** Explain the comparison. If it is unknown whether more of the criterion is better, no round is the best one. */
 function comparisonText(criterion: string): string {
   const start = "“Together” is the run's model. The small number compares it with the";
   if (isMoreBetter(criterion) === null) return `${start} latest round that the site has trained alone.`;
@@ -84,6 +90,7 @@ interface SiteProps {
   readonly connection: string | undefined;
 }
 
+/** Show one site's state, sizes and scores. Its connection and pending work appear only for the current round. */
 function Site(props: SiteProps): JSX.Element {
   const { run, site, until, connection } = props;
   const { user, joined, evaluations } = site;
@@ -92,10 +99,12 @@ function Site(props: SiteProps): JSX.Element {
   const round = until === undefined ? currentRound(view) : view.rounds.get(until);
   const task = round?.tasks.get(user);
   const isCurrent = round === currentRound(view);
+  // The run may be waiting for the site's 'update' or for its 'scores'.
   const owed = isCurrent ? owedBy(view, site) : null;
   const problem = isCurrent ? problemOf(joined) : '';
   const isExcused = task !== undefined && stateOf(task) === 'excused';
-  // A site reports progress only once in a task, perhaps before this page was opened.
+  // The connection tells best whether a site is at work. A task becomes `working` through a live report of progress,
+  // which a site sends only once, so a page that was opened later has missed it.
   const isPresent = connection ? connection === 'connected' : task?.state === 'working';
   const isTraining = owed === 'update' && joined?.problem === null && isPresent;
   const activity = isTraining ? <Chip kind="training">training</Chip> : <Chip kind="awaited">{owed} awaited</Chip>;
@@ -139,11 +148,12 @@ function sizesText(
   task: TaskView | undefined,
   evaluation: UserEvaluated | undefined,
 ): string {
-  // Own code may report its numbers only with its results. Rows for coefficients are reported on joining, or not at
-  // all.
+  // A site that runs custom training code may report its sizes only with its update and its scores. In a regression
+  // (`has.coefficients`), a site reports its rows on joining, or not at all.
   const inUpdate = has.coefficients ? undefined : task?.trained_images;
   const examples = joined?.examples ?? inUpdate;
-  // Code without `evaluate` sends the metrics of its training as scores, with the number of its training examples.
+  // Custom code without `evaluate` reports that for round 0. Its later scores are metrics of its training, so their
+  // number of examples is not that of held-out ones.
   const evaluates = evaluations.get(0)?.problem !== 'no_evaluate';
   const heldOut = joined?.held_out ?? (evaluates ? evaluation?.examples : undefined);
   const sizes = [];
@@ -152,6 +162,7 @@ function sizesText(
   return sizes.join(', ');
 }
 
+/** Compare the site's latest score with its best one alone, and draw both curves. Their points are [round, value]. */
 function SiteScores({ run, site, criterion, until }: SiteProps): JSX.Element | null {
   const { view } = run.playback;
   const { together, alone, bestAlone } = userCurves(view, site, criterion, until);

@@ -1,4 +1,9 @@
-/** Show each user of a round as a coloured cell. It draws on a canvas, because there may be ten thousand users. */
+/**
+ * Show each user of a round as a coloured cell. It draws on a canvas, because there may be ten thousand users.
+ *
+ * A user is the owner of one part of the data, and a client trains for it. Hostile users attack the run in a
+ * simulation.
+ */
 import type { JSX } from 'preact';
 import { useEffect, useLayoutEffect, useMemo, useRef, useState } from 'preact/hooks';
 import type { RoundView } from '../../runs/round_view';
@@ -37,10 +42,12 @@ export function UserGrid({ run, round }: { run: OpenRun; round: RoundView | null
   const model = useModel();
   const name = useRunName();
   const { view, version } = run.playback;
+  // The view is changed in place, so only `version` shows that it has changed.
   const cells = useMemo(() => userCells(view, round, runStartOf(run)), [version, round?.round]);
   const canvas = useRef<HTMLCanvasElement>(null);
   const [width, setWidth] = useState(0);
   const [selected, setSelected] = useState<number | null>(null);
+  // A canvas does not follow the style sheet, so another colour scheme needs another drawing.
   const isDark = matchMedia('(prefers-color-scheme: dark)').matches;
   useLayoutEffect(() => {
     const box = canvas.current!.parentElement!;
@@ -112,6 +119,7 @@ export function UserGrid({ run, round }: { run: OpenRun; round: RoundView | null
   );
 }
 
+/** Describe the selected cell. A user has no name here until the labels of its examples have arrived. */
 function describe({ user, state, share, client, isHostile }: Cell): string {
   if (user === '') return 'a user without labels';
   let text = userName(user);
@@ -153,13 +161,13 @@ function draw(
   context.clearRect(0, 0, width, height);
   const { columns, side, gap } = grid;
   const radius = side > SMALL_SIDE ? 4 : 0;
-  let filled = '';
+  let currentFill = '';
   for (const [index, { state, share, isHostile }] of cells.entries()) {
     const x = (index % columns) * (side + gap);
     const y = Math.floor(index / columns) * (side + gap);
     const box = (height: number, colour: string): void => {
       // Set the colour only when it changes, because the canvas parses it each time.
-      if (colour !== filled) context.fillStyle = filled = colour;
+      if (colour !== currentFill) context.fillStyle = currentFill = colour;
       if (radius === 0) return context.fillRect(x, y + side - height, side, height);
       context.beginPath();
       context.roundRect(x, y + side - height, side, height, Math.min(radius, height / 2));
@@ -167,6 +175,7 @@ function draw(
     };
     if (state === 'training') {
       box(side, track);
+      // A fill of at least 3 pixels shows that the training has begun.
       box(Math.max(3, side * share), colours.get(state)!);
     } else {
       box(side, colours.get(state)!);
@@ -175,7 +184,7 @@ function draw(
       // A dot stays visible on every colour: its rim has the colour of the card.
       context.beginPath();
       context.arc(x + side / 2, y + side / 2, side / 4, 0, 2 * Math.PI);
-      context.fillStyle = filled = ink;
+      context.fillStyle = currentFill = ink;
       context.fill();
       context.strokeStyle = card;
       context.lineWidth = 1;

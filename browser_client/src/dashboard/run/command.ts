@@ -5,10 +5,14 @@ import { record, text } from '../../schemas/checks';
 import { useModel } from '../context';
 import type { OpenRun } from '../model';
 
+/** The gateway confirms a command with a sentence to show. */
 const commandResult = record({ said: text() });
 
 export interface Commands {
-  /** False for a file, the past, an ended run, and for a token or a gateway that cannot manage runs. */
+  /**
+   * True if the run is open and shown live from the gateway, the token is an administrator's, and the gateway has the
+   * password for managing runs (`me.steers`).
+   */
   readonly isAllowed: boolean;
   readonly isBusy: boolean;
   /** The gateway's answer to the last command. */
@@ -17,7 +21,7 @@ export interface Commands {
   send(path: string, body: unknown): Promise<boolean>;
 }
 
-/** Removes the answer to the page's last command, which another card may show. */
+/** Clears the answer in the card that has sent the last command. All cards share it, so a page shows one answer. */
 let dismissLastAnswer = (): void => undefined;
 
 /** Return the means to send commands from one card of a page. Only the card that sent the last one has an answer. */

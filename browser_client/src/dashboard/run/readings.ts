@@ -4,6 +4,10 @@
  * A reading is one such figure, with the simple alternatives that the run has measured: the base model, always guessing
  * the most frequent class, or a site that trains alone. The first reading leads the page. That is usually the accuracy,
  * but another one comes first where the accuracy says little, as with a rare class.
+ *
+ * A criterion names a measure, such as `f1` or `recall:fraud`, and `view.best_by` is the one that selects the best
+ * round. A run with a stop rule can split its held-out examples: one half decides on stopping, and the "report half"
+ * gives the result. `isIndependent` is true for such a result.
  */
 import {
   areComparable,
@@ -64,17 +68,21 @@ interface Evidence {
 
 /** With fewer held-out examples, a single one changes the accuracy by more than a point. */
 const FEW_EXAMPLES = 100;
-/** Most figures for the named means of the users' own code. The curves and the table of rounds have all. */
+/** Most figures for named means, the metrics that custom training code returns. The curves and tables show all. */
 const MAX_NAMED_MEANS = 2;
 /** Most classes with figures of their own. More would push the other figures out of their row. */
 const MAX_NAMED_CLASSES = 3;
 
-/** Return the readings of the newest or the shared model, the most important one first. */
+/**
+ * Return the readings of the newest evaluated model, the most important one first. If the run gives an earlier model to
+ * web pages, they are about that one. Without any evaluation, only the reports of a website's visitors remain.
+ */
 export function readingsOf(view: RunView, details: ClassResults | null, baseName: string): Reading[] {
   const shown = keptRounds(view).at(-1);
   if (shown === undefined) return ofVisitors(view);
   const evidence = { view, shown, details, baseName };
   const read = (criterion: string): Reading[] => ofCriterion(evidence, criterion);
+  // A fitted regression model has a single figure: its AUC, R² or concordance.
   if (view.has.coefficients) return read(fitCriterion(view.has));
   const [main, ...others] = reportedCriteria(view);
   const namedMeans = others.filter((criterion) => isNamed(criterion) && criterion !== view.best_by);
@@ -100,12 +108,16 @@ function reading(
   return { ...measured, model: shown.round === 0 ? baseName : trained, alternatives };
 }
 
-/** Return whether the base model is a fair alternative. */
+/**
+ * Return whether the base model is a fair alternative. It must have been measured on the examples of the same sites. In
+ * a regression (no `interim_models`), it is only the solver's starting point.
+ */
 const hasBase = ({ view, shown }: Evidence): boolean =>
   shown.round > 0 && view.has.interim_models && areComparable(view, 0, shown.round);
 
 const alwaysText = (name: string): string => `always “${displayName(name)}”`;
 
+/** Name the examples on which the model was measured, with their number if they are few. */
 function examplesText({ view, shown, details }: Evidence): string {
   if (isIndependent(view, shown)) return 'the report half';
   const count = details === null ? Infinity : sum(changes(details).map(({ examples }) => examples));
@@ -123,13 +135,16 @@ function ofCriterion(evidence: Evidence, criterion: string): Reading[] {
 
   const simple = [];
   if (hasBase(evidence)) simple.push({ name: baseName, value: valueOf(keptRounds(view)[0]!) });
+  // `guess` is the model that always predicts the most frequent class.
   const guess = details !== null && view.has.classes ? guessOf(measuredClasses(details, 'updated')) : null;
   if (guess !== null) simple.push({ name: alwaysText(guess.name), value: guess.values.get(criterion) ?? null });
+  // For a numeric label, the default criterion is R², which is 0 for always predicting the mean.
   if (view.has.quantity && criterion === DEFAULT_CRITERION) simple.push({ name: 'always the mean', value: 0 });
 
   const sites = meanOfSites(evidence, criterion);
   if (sites === null) return [reading(evidence, pooled, simple)];
   const alone = { name: 'a site alone', value: sites.alone };
+  // One reading is enough if the sites' mean and the pooled value look the same after rounding.
   if (metric.text(sites.together) === metric.text(value)) return [reading(evidence, pooled, [alone, ...simple])];
   // A pooled AUC or R² is not the mean of those of the sites, so only two means can be compared.
   const label = `${pooled.label}, averaged over ${quantity(sites.count, 'sites')}`;
@@ -139,17 +154,20 @@ function ofCriterion(evidence: Evidence, criterion: string): Reading[] {
   ];
 }
 
-/** Average the sites that have a score both together and alone, weighted by their held-out examples. */
+/**
+ * Average the sites' scores for the run's model (`together`) and for the best model that each has trained `alone`,
+ * weighted by their held-out examples. Only sites with both scores count. Returns null if there is no such mean.
+ */
 function meanOfSites(
   { view, shown }: Evidence,
   criterion: string,
 ): Record<'together' | 'alone' | 'count', number> | null {
-  // The scores of a site include the examples that decide on stopping.
+  // A site scores both halves of its examples, so its scores cannot be compared with a result on the report half.
   if (isIndependent(view, shown)) return null;
   const sites = [...view.real_users.values()].flatMap((site) => {
     const evaluation = site.evaluations.get(shown.round);
     const together = valueIn(evaluation?.score, criterion, view.best_by);
-    const alone = userCurves(view, site, criterion, shown.round).bestAlone?.[1];
+    const [, alone] = userCurves(view, site, criterion, shown.round).bestAlone ?? [];
     if (together === null || alone === undefined || !evaluation?.examples) return [];
     return { together, alone, examples: evaluation.examples };
   });
@@ -161,14 +179,16 @@ function meanOfSites(
 }
 
 /**
- * Return the recall of each leading class, or one mean for many rare classes. A single class also gets its precision.
+ * Return the recall of each leading class, which are the rare ones and the one that `best_by` names. Many rare classes
+ * get one mean instead, and a single class also gets its precision.
  */
 function ofClasses(evidence: Evidence): Reading[] {
   const { view, details, baseName } = evidence;
   if (details === null || !view.has.classes) return [];
   const classes = measuredClasses(details, 'updated');
   const guess = guessOf(classes);
-  // Random weights find a rare class by naming it far too often, so they are no alternative.
+  // A base model that is worse than guessing probably has random weights. Those reach a high recall of a rare class by
+  // predicting it far too often, so the guess is the alternative then.
   const isBaseBelowGuess = guess !== null && (view.base?.accuracy ?? 0) < guess.values.get('accuracy')!;
   const rival = isBaseBelowGuess
     ? { name: alwaysText(guess.name), classes: guess.classes }
@@ -191,6 +211,7 @@ function ofClasses(evidence: Evidence): Reading[] {
   return leading.flatMap((leader) =>
     measures.flatMap((measure) => {
       const criterion = `${measure}:${leader.name}`;
+      // `readingsOf` has already put the reading of `best_by` first.
       return criterion === view.best_by ? [] : read(metricBy(criterion, view.kind).name, measure, [leader]);
     }),
   );
@@ -203,13 +224,17 @@ function ofEarlierBest(evidence: Evidence): Reading[] {
   if (best === null || best.round === shown.round || !hasBestRound(view.has)) return [];
   const value = valueIn(resultOf(view, best), view.best_by, view.best_by);
   const metric = metricBy(view.best_by, view.kind);
-  // On the report half, any other round can have a better value.
+  // One half of the examples has selected the round, so another round can look better on all examples or on the report
+  // half. The label then avoids the word "best".
   const mayLookWorse = isOutdone(view, best) || isIndependent(view, best);
   const label = `${metric.name} of the ${mayLookWorse ? 'chosen' : 'best'} model: ${roundName(best.round)}`;
   return value === null ? [] : [reading({ ...evidence, shown: best }, { metric, value, label }, [])];
 }
 
-/** Return how often visitors have lately found the model right, beside the same share at the start. */
+/**
+ * Return how often visitors have lately found the model right, beside the same share at the start. A pool joins the
+ * reports of consecutive rounds, so that its share rests on enough examples.
+ */
 function ofVisitors(view: RunView): Reading[] {
   const pools = view.visitors?.pools ?? [];
   const latest = pools.at(-1);

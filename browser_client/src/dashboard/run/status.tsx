@@ -17,15 +17,17 @@ export function RunStatus({ run }: { run: OpenRun }): JSX.Element {
   const model = useModel();
   const name = useRunName();
   const { view, isLive } = run.playback;
-  // A recording or a replay shows the past, in which nobody can act.
+  // A recording (which has no feed from the gateway) or a replay shows the past, in which nobody can act.
   const isNow = run.feed !== null && isLive;
   const { tone, title, text, step } = situationOf(view, {
     now: isNow ? model.now() : Date.parse(view.last_at!),
     devices: isNow ? (model.clients?.length ?? null) : null,
     sites: useConnections(run),
   });
+  // Find the round whose failure has ended the run. After a dropped round, the run goes on.
   const failed = [...view.rounds.values()].find((round) => round.failed && !round.isDropped);
   const needsDevice = step === 'add-device';
+  // The page that tries a photo supports only runs whose examples are on the server, which `has.labels` tells.
   const offersPhoto = view.has.images && view.has.labels && (tone === 'working' || view.finished_at !== null);
   return (
     <>
@@ -60,6 +62,7 @@ export function RunStatus({ run }: { run: OpenRun }): JSX.Element {
   );
 }
 
+/** Show the run's name, its chips and its menu. A run has a privacy `budget` exactly if its updates are masked. */
 function RunHeading({ run, status }: { run: OpenRun; status: string }): JSX.Element {
   const name = useRunName();
   const model = useModel();
@@ -86,7 +89,7 @@ function RunHeading({ run, status }: { run: OpenRun; status: string }): JSX.Elem
   );
 }
 
-/** Offer a step to those whose token allows it. */
+/** Show the button for the suggested next step, if the token's role allows that step. */
 function NextStep({ run, step }: { run: OpenRun; step: Situation['step'] }): ComponentChildren {
   const model = useModel();
   const { view } = run.playback;
@@ -112,6 +115,7 @@ function NextStep({ run, step }: { run: OpenRun; step: Situation['step'] }): Com
     case 'download':
       return <ModelDownload run={run} />;
     case 'try-again':
+      // The form for a new run cannot repeat a regression, nor a run at sites or with visitors.
       if (!model.hasRole('admin') || !hasForm(view.has)) return null;
       return (
         <Link class="button" to={{ view: 'new', like: view.run, data: '' }}>
@@ -136,7 +140,7 @@ function StartButton({ run }: { run: OpenRun }): JSX.Element {
   );
 }
 
-/** A button that moves to the card with this id. A link would replace the address of the view. */
+/** A button that moves to the card with this id. A link to `#id` would replace the route, which is in the fragment. */
 function Jump({ to, children }: { to: string; children: string }): JSX.Element {
   const jump = (): void => {
     const card = document.getElementById(to);

@@ -26,31 +26,32 @@ const DATA = {
   photos: { title: 'Photos', about: 'A folder for each class' },
 };
 
+/** Show the four steps. `gateway` is the URL at which the sites will connect. */
 export function AtSites({ gateway }: { gateway: string }): JSX.Element {
   const { sites } = useModel();
   const [form, setForm] = useDraft('site-form', Form, { names: '', data: 'table', column: '' });
   const invited = sites.filter(({ state }) => state !== 'revoked');
   const connected = sites.filter(({ state }) => state === 'connected').map(({ site }) => site);
   const started = useStartedRuns();
-  let current = 4;
-  if (invited.length === 0) current = 1;
-  else if (connected.length === 0) current = 2;
-  else if (started.length === 0) current = 3;
+  let currentStep = 4;
+  if (invited.length === 0) currentStep = 1;
+  else if (connected.length === 0) currentStep = 2;
+  else if (started.length === 0) currentStep = 3;
   return (
     <div class="one-column">
       <Heading title="Train at sites" />
       <ol class="card stepper">
-        <Step title="Invite the sites" state={stateAt(1, current)}>
+        <Step title="Invite the sites" state={stateAt(1, currentStep)}>
           <Invite gateway={gateway} names={form.names} onChange={(names) => setForm({ ...form, names })} />
         </Step>
-        <Step title="Each site joins" state={stateAt(2, current)}>
+        <Step title="Each site joins" state={stateAt(2, currentStep)}>
           <p class="lead">
             Send each site the <code>fedbus site join</code> command that the invitation prints. It runs that beside its
             data, and leaves it running. With <code>--ask</code>, it can approve or refuse each study.
           </p>
           <Joined sites={invited} />
         </Step>
-        <Step title="Start the run" state={stateAt(3, current)}>
+        <Step title="Start the run" state={stateAt(3, currentStep)}>
           <Options
             label="The sites have"
             options={DATA}
@@ -76,7 +77,7 @@ export function AtSites({ gateway }: { gateway: string }): JSX.Element {
             <code>fedbus run start --help</code> lists all other settings, such as masks and noise.
           </small>
         </Step>
-        <Step title="Follow it" state={stateAt(4, current)}>
+        <Step title="Follow it" state={stateAt(4, currentStep)}>
           {started.length === 0 && <p class="lead">The run appears here as soon as it has started.</p>}
           {started.map((run) => (
             <p key={run}>
@@ -90,16 +91,20 @@ export function AtSites({ gateway }: { gateway: string }): JSX.Element {
   );
 }
 
-/** Return the runs at sites that were not over when this view opened. A run from sums can end within seconds. */
+/**
+ * Return the runs at sites, except those that were already over when this view opened. Listing only open runs would
+ * miss a run that is solved from the sites' sums, because that can end within seconds.
+ */
 function useStartedRuns(): readonly string[] {
   const { runList } = useModel();
-  const earlier = useRef<ReadonlySet<string> | null>(null);
+  const endedBefore = useRef<ReadonlySet<string> | null>(null);
   if (runList === null) return [];
-  earlier.current ??= new Set(runList.filter((line) => !isOpen(line)).map(({ run }) => run));
+  endedBefore.current ??= new Set(runList.filter((line) => !isOpen(line)).map(({ run }) => run));
   const atSites = runList.filter((line) => line.is_at_sites).map(({ run }) => run);
-  return atSites.filter((run) => !earlier.current!.has(run));
+  return atSites.filter((run) => !endedBefore.current!.has(run));
 }
 
+/** Ask for the names of the sites, and show the command that invites them. */
 function Invite(props: { gateway: string; names: string; onChange: (names: string) => void }): JSX.Element {
   const { gateway, names, onChange } = props;
   const sites = names.match(/[^\s,]+/g) ?? EXAMPLE_SITES.split(' ');
@@ -126,6 +131,7 @@ function Invite(props: { gateway: string; names: string; onChange: (names: strin
   );
 }
 
+/** List the invited sites. `withheld` is the reason why a site does not send the summary of its data. */
 const Joined = ({ sites }: { sites: readonly SiteState[] }): JSX.Element => (
   <ul class="plain joined" id="joined" aria-live="polite">
     {sites.map(({ site, state, withheld }) => (

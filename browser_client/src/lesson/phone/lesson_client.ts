@@ -1,6 +1,9 @@
 /**
  * The training client of a pupil's phone. It takes part in the lesson's run as a visitor, which means that it brings
  * its own examples to each round. `Phone` gives it the photos as a shard, the bytes that the training worker takes.
+ *
+ * In a lesson, a school class trains one model on its photos. The base class `TabClient` connects and trains. This
+ * class adds the conversion of photos, and predictions ("guesses") for them.
  */
 import type { GatewayApi } from '../../gateway/api';
 import { bytesOf } from '../../schemas/bytes';
@@ -24,12 +27,14 @@ export class LessonClient extends TabClient {
   readonly #api: GatewayApi;
   /** The size of image that the model takes, with the digest of the model's manifest. */
   #target: { readonly artifacts: string; readonly target: Target } | null = null;
+  /** The converted pixels of each photo, in the size of `#target`. */
   #pixels = new WeakMap<object, Uint8Array>();
+  /** Settles the promise of the running `guess`. */
   #onGuess: (event: Extract<TrainerEvent, { type: 'guessed' | 'no.guess' }>) => void = () => undefined;
 
   /**
-   * Name the client after the ID in the phone's token. All tabs of a phone share it, so the newest one replaces the
-   * others.
+   * Name the client after the phone's ID, which follows the first underscore of its token. All tabs of a phone thus
+   * have the same name, and the gateway keeps only the newest connection with that name.
    */
   constructor(api: GatewayApi, onChange: () => void) {
     super({
@@ -40,7 +45,7 @@ export class LessonClient extends TabClient {
       engine: 'ort-wasm',
       threads: [1],
       skipsMeasuring: true,
-      // Only the browser's HTTP cache then keeps anything, and nothing in it comes from a photo of this phone alone.
+      // Turn off the client's caches, so that they keep nothing that was computed from a pupil's photos.
       cacheBytes: 0,
       isVisitor: true,
       keepsScreenOn: true,
@@ -51,6 +56,7 @@ export class LessonClient extends TabClient {
       onChange,
     });
     this.#api = api;
+    // The base class must still get all events of the training worker.
     const toClient = this.trainer.onEvent;
     this.trainer.onEvent = (event) => {
       toClient(event);
@@ -74,18 +80,24 @@ export class LessonClient extends TabClient {
   }
 
   /**
-   * Classify a shard with a model, or with null the shard that the phone trains on. The first call downloads engine and
-   * model. Each call must end before the next one begins.
+   * Classify photos with the model that the task spec `spec` refers to. If `shard` is null, classify the photos that
+   * the phone trains on. The first call downloads engine and model. Each call must end before the next one begins.
    */
   guess(spec: Ref, shard: Uint8Array<ArrayBuffer> | null): Promise<Guesses> {
     return new Promise((resolve, reject) => {
       this.#onGuess = (event) => (event.type === 'guessed' ? resolve(event.guesses) : reject(new Error(event.reason)));
+      // A lesson has at most `MOST_THINGS` classes, so this asks for all. With one call at a time, the id is not
+      // needed.
       this.trainer.post({ type: 'guess', id: 0, spec, shard, top: MOST_THINGS });
     });
   }
 }
 
-/** Return a timer in place of the tab's second worker. A hidden phone does not train, so it may tick slowly then. */
+/**
+ * Return a plain timer that poses as the worker whose messages drive the timeouts of `TabClient`. Other tabs need a
+ * real worker, because browsers throttle the timers of hidden pages. A hidden phone does not train, so it may tick
+ * slowly.
+ */
 function ticker(): WorkerLike {
   const timer = setInterval(() => worker.onmessage?.call(worker as Worker, new MessageEvent('message')), TICK_MS);
   const worker: WorkerLike = {

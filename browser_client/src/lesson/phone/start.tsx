@@ -1,6 +1,7 @@
 /**
- * Starts the page of a pupil's phone. With the code on the projector, the phone gets a seat, which is its token for
- * this lesson. It keeps the seat across reloads.
+ * Starts the page of a pupil's phone in a lesson, in which a school class trains one model with the teacher's laptop.
+ * With the code on the projector, the phone gets a seat, which is its token for this lesson. It keeps the seat across
+ * reloads.
  */
 import { type JSX, render } from 'preact';
 import { asSentence } from '../../dashboard/format';
@@ -19,12 +20,13 @@ const NO_CONNECTION_TEXT = 'No connection to the laptop. Are you in the right Wi
 /** Milliseconds for which changes are collected into one drawing. A download or a task causes hundreds of them. */
 const DRAW_AFTER_MS = 50;
 
+/** Resume the stored seat, unless the URL has another code. Otherwise join with the URL's code, or ask for one. */
 export function start(root: HTMLElement): void {
   root.className = 'pupil';
   const code = new URLSearchParams(location.hash.split('?')[1]).get('code') ?? '';
   const seat = keptSeat();
   if (seat !== null && (code === '' || code === seat.code)) return attend(root, seat);
-  // A mistyped code must not cost a pupil with a seat the photos.
+  // Stored photos without a seat are left over. With a seat they stay, because the other code may just be mistyped.
   if (seat === null) forgetPhotos();
   if (code === '') ask(root, '', '');
   else void join(root, code);
@@ -63,19 +65,22 @@ function attend(root: HTMLElement, seat: KeptSeat): void {
   history.replaceState(null, '', '#/join');
   const api = new GatewayApi(BASE, seat.token);
   let following = new AbortController();
-  let isDue = false;
+  let isDrawPending = false;
   const draw = (): void => {
-    isDue = false;
+    isDrawPending = false;
+    // `view` is the lesson's state from the laptop. `deleted` is null until the lesson is over, and then counts the
+    // photos that the phone has deleted.
     const { view, deleted } = phone;
     if (deleted !== null) following.abort();
     root.dataset.step = view?.step ?? 'join';
     root.dataset.state = deleted === null ? (view?.state ?? 'joining') : 'over';
+    // This is the round of the last model that the phone has tried on its photos.
     root.dataset.round = String(phone.checked?.view.round ?? '');
     render(<Seated phone={phone} />, root);
   };
   const drawSoon = (): void => {
-    if (!isDue) setTimeout(draw, DRAW_AFTER_MS);
-    isDue = true;
+    if (!isDrawPending) setTimeout(draw, DRAW_AFTER_MS);
+    isDrawPending = true;
   };
   const makeClient = (onChange: () => void): LessonClient => new LessonClient(api, onChange);
   const phone = new Phone(seat, new Reporter(api.fetchFrom), makeClient, drawSoon);
@@ -90,6 +95,7 @@ function attend(root: HTMLElement, seat: KeptSeat): void {
     void follow('lesson/phone', seat.token, PhoneView, { onView: (view) => phone.onView(view), onError }, signal);
   };
   document.addEventListener('visibilitychange', () => {
+    // Only a reload helps a stuck phone, for example after another tab has taken over its seat.
     if (!document.hidden && phone.isStuck) return location.reload();
     phone.setHidden(document.hidden);
     if (!document.hidden && phone.deleted === null) followAfresh();

@@ -1,7 +1,10 @@
-/** Shows what the phones of a lesson are doing. */
+/**
+ * Shows the teacher what the pupils' phones are doing while the class trains a model. Each is named after an animal.
+ */
 import type { JSX } from 'preact';
 import type { Lesson } from './screen';
 
+/** The word on the screen for each state. In the state `photos`, a phone is still taking them. */
 const STATE_NAMES = { photos: 'not ready', ready: 'ready', learning: 'learning', sent: 'sent', away: 'asleep' };
 
 /** A dot for each phone, and how many phones are in each state. */

@@ -7,8 +7,10 @@ import { readyPhones } from './guide';
 import type { Lesson } from './screen';
 
 export function Photos({ view }: Lesson): JSX.Element {
+  // `things` are the names of the classes, and `photos` has the number of photos of each, summed over all phones.
   const { things, photos, phones } = view;
-  const full = Math.max(1, WANTED_PHOTOS * phones.length, ...photos);
+  // A bar is full when each phone has taken the wanted photos, unless some class has even more.
+  const fullBar = Math.max(1, WANTED_PHOTOS * phones.length, ...photos);
   return (
     <>
       <div class="halves">
@@ -18,7 +20,7 @@ export function Photos({ view }: Lesson): JSX.Element {
           </h2>
           <ul class="counts" aria-label="Photos of each thing">
             {things.map((name, thing) => (
-              <li key={name} style={{ '--share': (photos[thing] ?? 0) / full, '--here': `var(--run-${thing})` }}>
+              <li key={name} style={{ '--share': (photos[thing] ?? 0) / fullBar, '--here': `var(--run-${thing})` }}>
                 <bdi>{name}</bdi> <b>{quantity(photos[thing] ?? 0, 'photos')}</b>
               </li>
             ))}
@@ -34,6 +36,7 @@ export function Photos({ view }: Lesson): JSX.Element {
   );
 }
 
+/** A drawing of a phone (left) and the laptop (right), with arrows for what they send each other. */
 const DataFlow = (): JSX.Element => (
   <svg
     class="flow"

@@ -1,4 +1,7 @@
-/** The card in which a visitor collects the examples of one class, in the view of teaching.ts. */
+/**
+ * The card of `<fedbus-client>` in which a visitor collects the examples of one class, to train a model on them in the
+ * browser (teaching.ts). `h(tag, part, properties, ...children)` creates an element, which styles select by its part.
+ */
 import type { About, Example, FedbusError } from '../client';
 import type { TEACHING } from '../words/english';
 import type { Wording } from '../words/wording';
@@ -11,17 +14,21 @@ export interface ClassCard {
   readonly name: string;
   readonly node: HTMLElement;
   count(): number;
-  /** Throws FedbusError for a line that the model cannot take. */
+  /** Return the examples for the model that `about` describes. Throws FedbusError for a line that it cannot take. */
   examples(about: About): Example[];
 }
 
 type CardWording = Wording<keyof typeof TEACHING | 'errorPhoto'>;
-/** Called at each change. It receives an error for unreadable files, and null if an earlier error no longer applies. */
+/**
+ * Called at each change. It receives an error for unreadable files, null if an earlier error no longer applies, and no
+ * argument if the shown error is to stay as it is.
+ */
 type OnChange = (error?: FedbusError | null) => void;
 
 /** Return a card that takes one text or vector in each line. */
 export function linesCard(name: string, input: About['input'], wording: CardWording, onChange: OnChange): ClassCard {
   const { text } = wording;
+  // The phrases call the displayed name of a class an answer.
   const answer = wording.name(name);
   const node = group(answer, 'class');
   const placeholder = text(input === 'vectors' ? 'numberLines' : 'textLines');
@@ -45,6 +52,7 @@ export function picturesCard(name: string, camera: Camera, wording: CardWording,
   const list = h('div', 'pictures');
 
   const remove = (item: HTMLElement): void => {
+    // Move the focus first, or a visitor with a keyboard would lose it with the removed button.
     const neighbour = item.nextSibling ?? item.previousSibling ?? chooser;
     (neighbour as HTMLElement).focus();
     pictures.delete(item);
@@ -55,7 +63,7 @@ export function picturesCard(name: string, camera: Camera, wording: CardWording,
   const add = async (files: readonly Blob[]): Promise<void> => {
     const failed = [];
     onChange(null);
-    // One decoded photo can take 200 MB, so they take turns.
+    // One decoded photo can take 200 MB, so the files are decoded one after the other.
     for (const file of files) {
       const canvas = await thumbnail(file);
       if (canvas === null) {
@@ -74,6 +82,7 @@ export function picturesCard(name: string, camera: Camera, wording: CardWording,
 
   const chooser = photoChooser(node, text('choosePhotos'), true, add);
   const preview = h('div', 'preview');
+  // The callback runs once the camera shows a picture in `preview`. The signal `closed` aborts when the camera closes.
   const opener = camera.button(preview, (closed) => {
     const shutter = camera.shutter((picture) => add([picture]), closed);
     preview.append(shutter);

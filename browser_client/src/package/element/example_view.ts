@@ -11,7 +11,8 @@ const THUMBNAIL = 112;
 const QUOTED = 200;
 
 /**
- * Return the centre of a picture on a canvas, which a Content-Security-Policy cannot block. Null if it is unreadable.
+ * Return the centre of a picture on a canvas, or null if it is unreadable. An `<img>` would need a `blob:` URL, which
+ * the page's Content-Security-Policy could block.
  */
 export async function thumbnail(picture: Blob, side = THUMBNAIL): Promise<HTMLCanvasElement | null> {
   const bitmap = await createImageBitmap(picture).catch(() => null);
@@ -24,11 +25,13 @@ export async function thumbnail(picture: Blob, side = THUMBNAIL): Promise<HTMLCa
 /** Return a node that shows an example, or null for an unreadable picture. */
 export async function pictureOrText(example: Example, wording: Wording<never>, side?: number): Promise<Node | null> {
   if (example instanceof Blob) return thumbnail(example, side);
+  // A row or a vector is shown as its cells. `wording.name` returns the page's own word for a category, if it has one.
   const cellText = (cell: unknown): string => {
     const shown = wording.name(String(cell ?? ''));
     return shown || '–';
   };
   const text = typeof example === 'string' ? example : Object.values(example).map(cellText).join(' · ');
+  // Cut by code points, so that no surrogate pair is split.
   const start = [...text].slice(0, QUOTED).join('');
   return h('span', 'quote', {}, h('bdi', '', {}, start === text ? text : `${start}…`));
 }

@@ -1,4 +1,7 @@
-/** The list in `<fedbus-client>` of the answers that a visitor's browser keeps, each with whether it has arrived. */
+/**
+ * The list in `<fedbus-client>` of the labelled examples that a visitor's browser keeps for training. Each row shows
+ * the example, its label (the visitor's "answer"), and whether the gateway has accepted an update with it (`counted`).
+ */
 import type { KeptExample } from '../api';
 import type { CORRECTING } from '../words/english';
 import type { Wording } from '../words/wording';
@@ -6,6 +9,7 @@ import { button, h, say } from './dom';
 import { pictureOrText } from './example_view';
 
 interface Actions {
+  /** Ask the model about this example again. */
   open(example: KeptExample): unknown;
   /** Delete one example, or all. */
   forget(id?: string): unknown;
@@ -14,7 +18,7 @@ interface Actions {
 export class KeptList {
   readonly node = h('div', 'kept', { hidden: true });
   readonly #list = h('div', 'examples');
-  /** Rows stay in the page, so that they keep the focus and their pictures. */
+  /** The rows by id and label, so that another label makes a new row. Reused rows keep their focus and pictures. */
   readonly #rows = new Map<string, HTMLElement>();
 
   constructor(
@@ -26,6 +30,7 @@ export class KeptList {
     this.node.append(h('div', 'heading', {}, title, remover), this.#list);
   }
 
+  /** Bring the rows in line with these examples, which come oldest first. */
   show(examples: readonly KeptExample[]): void {
     this.node.hidden = examples.length === 0;
     const wanted = new Map(examples.map((kept) => [kept.id + kept.label, kept]));
@@ -42,6 +47,7 @@ export class KeptList {
     }
   }
 
+  /** Insert a row at the top and return it. Its `<small>` is empty until `show` writes the status into it. */
   #addRow(kept: KeptExample): HTMLElement {
     const { wording, actions } = this;
     const answer = wording.name(kept.label);

@@ -1,4 +1,7 @@
-/** Reads the words that a page gives to the element. A mistake costs only the phrase that has it. */
+/**
+ * Reads the words with which the owner of a website replaces the English phrases of `<fedbus-client>`. They are a JSON
+ * object with a phrase for each key. An invalid entry is skipped, and `tellOwner` warns about it in the console.
+ */
 import type { Words } from '../api';
 import { FRONT } from '../words/english';
 import { Wording } from '../words/wording';
@@ -7,7 +10,10 @@ import { tellOwner } from './host';
 /** The keys of all words, with spaces between them. The build fills this in, so that no sentence has to be loaded. */
 declare const WORD_KEYS: string;
 
-/** Return the wording for JSON texts, of which later ones win. `language` is that of the page. */
+/**
+ * Return the wording for JSON texts, of which later ones win. `FRONT` has the English defaults that the element needs
+ * at first. The page's `language` applies only if it has given words, because all phrases are English otherwise.
+ */
 export function wordingOf(sources: readonly string[], language: string): Wording<keyof typeof FRONT> {
   const entries = sources.flatMap(entriesOf).filter(isUsable);
   const own = Object.fromEntries(entries) as Words;
@@ -29,10 +35,13 @@ function isUsable([key, value]: [string, unknown]): boolean {
   return !mistake;
 }
 
+/** Return what is wrong with an entry, as the rest of a sentence after its key, or null if it is valid. */
 function mistakeIn(key: string, value: unknown): string | null {
   const hasTexts = value instanceof Object && Object.values(value).every((text) => typeof text === 'string');
+  // `names` is not a phrase. It maps the model's names, such as those of classes, to the words to show for them.
   if (key === 'names') return hasTexts ? null : 'must have a text for each name';
   if (!WORD_KEYS.split(' ').includes(key)) return 'is not the key of a word';
+  // Plural forms have the keys of `Intl.PluralRules`, of which `other` is the fallback.
   const isPhrase = typeof value === 'string' || (hasTexts && 'other' in value);
   return isPhrase ? null : 'must be a text, or plural forms that include "other"';
 }

@@ -4,7 +4,10 @@ import type { FORMS } from '../words/english';
 import type { Wording } from '../words/wording';
 import { form, h } from './dom';
 
-/** Return the example in a line. Throws FedbusError, which names the line by `where`, if the model cannot take it. */
+/**
+ * Return the example in a line: a text, or a vector of as many numbers as the model takes (`shape[0]`). Throws
+ * FedbusError, which names the line by `where`, if the numbers do not fit.
+ */
 export function parseLine(line: string, { input, shape }: About, where: string): Example {
   if (input === 'texts') return line;
   // `Number` would read an empty value as 0.
@@ -14,18 +17,22 @@ export function parseLine(line: string, { input, shape }: About, where: string):
   throw new FedbusError('examples', `${where} must have ${wanted}`, 'Correct the line.');
 }
 
-/** Return the form for a row or a vector. `onRow` receives a function that returns it, or throws FedbusError. */
+/**
+ * Return the form for the model that `about` describes: with a field for each column, or with one line for a vector if
+ * the columns are unknown. On submit, `onRow` receives a function that reads the example. That function can throw
+ * FedbusError, which the caller can thus catch and show.
+ */
 export function rowForm(
   about: About,
   wording: Wording<keyof typeof FORMS | 'ask'>,
   onRow: (read: () => Example) => unknown,
 ): HTMLElement {
-  const asker = h('button', 'button primary ask', {}, wording.text('ask'));
+  const askButton = h('button', 'button primary ask', {}, wording.text('ask'));
   if (about.columns === undefined) {
     const name = wording.text('numbers');
     const line = h('textarea', 'field', { rows: 2, placeholder: name, ariaLabel: name, required: true });
     const readLine = (): Example => parseLine(line.value, about, 'the example');
-    return form(() => onRow(readLine), line, asker);
+    return form(() => onRow(readLine), line, askButton);
   }
   const cells = about.columns.map((column) => ({ ...column, field: cellField(column, wording) }));
   const read = (): Example => Object.fromEntries(cells.map(({ name, field }) => [name, field.value]));
@@ -33,9 +40,12 @@ export function rowForm(
     const inUnit = unit && ` (${wording.name(unit)})`;
     return h('label', '', {}, wording.name(name) + inUnit, field);
   });
-  return form(() => onRow(read), ...labels, asker);
+  return form(() => onRow(read), ...labels, askButton);
 }
 
+/**
+ * Return the input for a column. The empty choice is a missing value, and "other" any category that the model lacks.
+ */
 function cellField(
   { type, required, choices }: Field,
   wording: Wording<'otherChoice'>,

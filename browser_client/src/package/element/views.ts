@@ -1,4 +1,8 @@
-/** The script `client-views.js`: all that the element loads only when it needs it. */
+/**
+ * The entry of the script `client-views.js`, which `<fedbus-client>` loads only when it needs one of its views. In
+ * `correcting`, a visitor tries a run's model and corrects it. In `joining`, they lend their device to a run. In
+ * `teaching`, they train a model on their own examples, in the browser alone.
+ */
 import { addStyle } from './dom';
 import type { Host } from './host';
 import STYLE from './views.css?inline';
@@ -10,7 +14,9 @@ export { teaching } from './teaching';
 
 const styled = new WeakSet<ShadowRoot>();
 
-/** Make an element ready for any of the views. */
+/**
+ * Add the views' styles to an element, once. Warn about unknown placeholders in the phrases that the page has given.
+ */
 export function prepare({ root, wording }: Host<never>): void {
   if (!styled.has(root)) addStyle(root, STYLE);
   styled.add(root);

@@ -1,8 +1,9 @@
 /**
- * Decides whether a visitor's stored consent covers their next answer. `Visitor.add` asks them unless it is `given`.
+ * Decides whether the stored consent of a website's visitor covers the next example that they add for training.
+ * `Visitor.add` asks them unless the state is `given`.
  *
- * The consent is stored in the ledger (kept.ts), together with the examples. A refusal is not stored, so it leaves the
- * state as it was.
+ * The consent is part of the ledger, the browser's stored record for a run (kept.ts), and `contents` are the stored
+ * examples. A refusal is not stored, so it leaves the state as it was.
  */
 import type { Agreement } from '../offer';
 import type { Kept } from './kept';
@@ -12,7 +13,7 @@ export type ConsentState =
   | 'missing'
   /** The visitor has deleted all their examples, which ends the consent. */
   | 'withdrawn'
-  /** The visitor has agreed to other words or other terms than the run has now. */
+  /** The text of the consent, or the run's terms of privacy, have changed since the visitor agreed. */
   | 'outdated'
   /** The visitor has agreed to what they would be asked now. */
   | 'given';

@@ -1,11 +1,17 @@
 /**
  * Edits the ledger, the browser's stored record of a visitor's examples (kept.ts), in the ways that every kind of run
  * needs. `Visitor` calls these functions within a transaction, and they change the ledger in place.
+ *
+ * An entry's `id` is the digest of its example, and its `index` is the class of its label. `rounds` lists the rounds in
+ * which it was sent, and `countedIn` is the first of them that has accepted it.
  */
 import type { Keepable } from '../worker/messages';
 import { type Entry, isSameAnswer, type Ledger } from './kept';
 
-/** Add examples. One that the ledger has counts anew only with another label. */
+/**
+ * Add examples, and skip those that the ledger has with the same label. An example with a new label counts as not sent
+ * yet. It keeps `wasWrong`, so that `noteUse` does not count it twice.
+ */
 export function addEntries(ledger: Ledger, examples: readonly Keepable[]): void {
   const entries = new Map(ledger.entries.map((entry) => [entry.id, entry]));
   for (const { id, label, index } of examples) {
@@ -16,20 +22,26 @@ export function addEntries(ledger: Ledger, examples: readonly Keepable[]): void 
   ledger.entries = [...entries.values()];
 }
 
-/** Delete examples without a trace. An id is a digest, with which a guess of the example could be confirmed. */
+/**
+ * Delete examples, also from the records of sent updates whose outcome is still unknown (`unsettled`). No id may
+ * remain, because anybody who reads the storage could confirm a guess of the example with that digest.
+ */
 export function deleteEntries(ledger: Ledger, deleted: readonly Entry[]): void {
   const ids = new Set(deleted.map(({ id }) => id));
   ledger.entries = ledger.entries.filter(({ id }) => !ids.has(id));
   for (const update of ledger.unsettled ?? []) update.answers = update.answers.filter(({ id }) => !ids.has(id));
 }
 
-/** Note that examples are sent in a round. Only the first prediction for each one counts as right or wrong. */
+/**
+ * Note that examples are sent in a round. `predictions` has the model's class for each one in `batch`. Only the first
+ * prediction for an example counts: the ledger's `judged` is the number of those, and `corrected` that of wrong ones.
+ */
 export function noteUse(ledger: Ledger, batch: readonly Entry[], round: number, predictions: readonly number[]): void {
-  for (const [index, sent] of batch.entries()) {
+  for (const [position, sent] of batch.entries()) {
     const entry = ledger.entries.find((kept) => isSameAnswer(kept, sent))!;
     if (!entry.rounds.includes(round)) entry.rounds = [...entry.rounds, round];
     if (entry.wasWrong !== null) continue;
-    entry.wasWrong = predictions[index] !== entry.index;
+    entry.wasWrong = predictions[position] !== entry.index;
     ledger.judged += 1;
     if (entry.wasWrong) ledger.corrected += 1;
   }

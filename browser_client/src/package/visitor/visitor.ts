@@ -32,13 +32,17 @@ import { offerFor } from './words';
 const MAX_KEPT = 200;
 /** Milliseconds between two polls of the round. */
 const POLL_MS = 2_000;
-/** After so many polls without a change, only one in so many is sent. */
+/** After so many intervals without a change, polling slows down by this factor. */
 const QUIET_POLLS = 5;
 
 /** The `Client` that has created the `Visitor`. It reaches the page through `ask`, `show` and `fail`. */
 interface Owner {
-  /** An import of client.js would never end in a bundled page that awaits `add` at its top level. */
+  /**
+   * This and the next value are passed in, because this script must not import client.js. That import would deadlock in
+   * a bundled page that awaits `add` at its top level.
+   */
   readonly FedbusError: typeof FedbusError;
+  /** The digests of the manifests whose models the page has already downloaded. */
   readonly downloadedArtifacts: ReadonlySet<string>;
   readonly gateway: Gateway;
   readonly settings: Settings;
@@ -48,6 +52,10 @@ interface Owner {
   fail(error: unknown): void;
 }
 
+/**
+ * Choose when answers are sent. In a run with class sums, the server adds up the features of each class, so an answer
+ * must count exactly once. Otherwise an answer trains in several rounds, as far as the run's terms of privacy allow.
+ */
 function ruleOf(line: RunLine, gateway: Gateway): Rule {
   if (line.has_class_sums) return new CountOnce(gateway.token, (round) => gateway.receipt(line.run, round));
   const offer = offerOf(line, readStatement);
@@ -76,6 +84,9 @@ export class Visitor {
   #awaitedPolls = 0;
   #shown: VisitorState | null = null;
 
+  /**
+   * `model` is the run's state as of the last poll. Its `places` describe the open round, and are null after the end.
+   */
   constructor(
     private readonly owner: Owner,
     readonly survey: Survey,
@@ -112,8 +123,8 @@ export class Visitor {
   }
 
   /**
-   * Ask for consent unless the visitor has given it, and keep the examples. Return whether they are kept. `open` are the
-   * gateway's open runs now.
+   * Ask for consent unless the visitor has given it, and keep the examples. Return false if the visitor declines.
+   * `noun` names the examples in the consent, such as "images". `open` are the gateway's open runs now.
    */
   async add(noun: string, examples: readonly Keepable[], open: readonly RunLine[]): Promise<boolean> {
     const [agreement] = await Promise.all([this.#agreement(noun, open), this.#reread()]);
@@ -123,7 +134,7 @@ export class Visitor {
       const agrees = await this.#askForConsent(agreement);
       if (!agrees) return false;
     }
-    // Only a full browser waits for the poll, which may show that some examples can go.
+    // Wait for the poll only if there is no room. It may show that older examples have counted and can be deleted.
     if (this.#kept.contents.size + examples.length > MAX_KEPT) await polled;
     await this.#store((before) => this.#withExamples(before, agreement, examples), examples);
     return true;
@@ -151,6 +162,7 @@ export class Visitor {
     const line = open.find((line) => line.run === run && line.started_at === started_at);
     if (line === undefined) throw new FedbusError('no_run', `the run ${run} is over`);
     const asked = await gateway.agreement([line], { run, noun });
+    // A run with masked updates has no terms until its helpers, which unmask the sums, have signed them.
     if (asked === null) throw new FedbusError('no_run', `the run ${run} waits for its helpers`);
     return { ...asked, offer: offerFor(asked, this.#rule.sendsClassSums) };
   }
@@ -159,6 +171,7 @@ export class Visitor {
   async #askForConsent(agreement: Agreement): Promise<boolean> {
     const { artifacts } = this.model;
     const { lingerMs } = this.#rule;
+    // `lingerMs` is how long an idle engine stays open. Before the consent, no large download may begin.
     if (lingerMs > 0 && this.owner.downloadedArtifacts.has(artifacts.sha256)) {
       const name = this.#kept.ledger?.name ?? this.#newName;
       this.#courier.warmUp({ name, agreement }, artifacts, lingerMs);
@@ -233,6 +246,7 @@ export class Visitor {
 
   // The rounds
 
+  /** Count one interval, and return whether to poll. Polls are needed only for a visible status or a pending upload. */
   #isPollDue(): boolean {
     const isWatched = this.#kept.contents.size > 0 && !document.hidden;
     if (!isWatched && this.#need === 'none') return false;
@@ -256,6 +270,7 @@ export class Visitor {
     this.#steer();
   }
 
+  /** Whether the visitor needs a place in this round (`now`), in a `later` one, or `none`. */
   get #need(): Need {
     const { ledger } = this.#kept;
     const { places } = this.model;
@@ -269,6 +284,7 @@ export class Visitor {
     const { ledger } = this.#kept;
     const isInCharge = ledger?.tab === this.#tabId && ledger.entries.length > 0 && !this.#session.aborted;
     if (isInCharge) {
+      // `load` has the examples of the courier's place, and is null without a place. Closing gives the place back.
       if (isOutdated(courier.load, ledger)) courier.close();
       if (courier.load === null) this.#askOrRest(ledger);
     } else if (!courier.isWarm) {
@@ -278,6 +294,7 @@ export class Visitor {
     this.#show();
   }
 
+  /** Ask for a place, or tell the courier for how many milliseconds to keep its idle engine and connection open. */
   #askOrRest(ledger: Ledger): void {
     switch (this.#need) {
       case 'now':
@@ -289,8 +306,9 @@ export class Visitor {
     }
   }
 
-  // One place
+  // One place: the courier calls these four methods, in this order
 
+  /** Create the courier's `Visit`, which contains engine and connection. It refuses tasks that break the agreement. */
   #openTab({ name, agreement }: Identity, listeners: VisitListeners): Visit {
     const { gateway } = this.owner;
     // Measuring the device would take longer than the sums of a few examples.
@@ -308,6 +326,7 @@ export class Visitor {
     if (ledger === null || places === null) return null;
     const entries = structuredClone(this.#rule.batch(ledger, { ...places, round }));
     if (entries.length === 0) return null;
+    // The update reports how many of the visitor's examples a model has predicted, and how many of them wrongly.
     const { judged, corrected } = ledger;
     const own = {
       ...ledger.agreement.own!,
@@ -320,7 +339,10 @@ export class Visitor {
     return { entries, own };
   }
 
-  /** Check and note an update in one transaction, so that no other tab can send its examples in between. */
+  /**
+   * Return whether an update may be uploaded, and if so note it in the ledger. Both happen in one transaction, so that
+   * no other tab can send the same examples in between.
+   */
   async #record(update: Update, load: Load, predictions: readonly number[]): Promise<boolean> {
     let isAllowed = false;
     await this.#editOrStop((ledger) => {
@@ -334,8 +356,10 @@ export class Visitor {
     return isAllowed && !this.#session.aborted;
   }
 
+  /** Finish a place. `accepted` is its update if the gateway has accepted one, and otherwise null. */
   async #onReturn(accepted: Update | null): Promise<void> {
-    // The number of missing visitors must not include this one, so nothing is shown before the poll.
+    // The status says for how many visitors the round still waits. Until the next poll, that number would include this
+    // visitor, so `#show` holds it back.
     this.#awaitedPolls += 1;
     const noted = this.#editOrStop((ledger) => {
       if (accepted) this.#rule.noteAccepted(ledger, accepted);
@@ -363,6 +387,7 @@ export class Visitor {
     return this.#courier.isConnecting ? 'connecting' : 'waiting';
   }
 
+  /** Report the status to the page. A stopped client keeps the phase that `Client` has set. */
   #show(): void {
     const state = describe(this.#kept, this.#rule, this.model, this.#activity);
     const isModelStatusStale = this.#awaitedPolls > 0 && state.status.model !== null;

@@ -28,7 +28,10 @@ type Labels = Labelled['labels'];
 export class Converter {
   readonly #texts: Texts;
 
-  /** `classes` are those that labels refer to. `read` returns a file of the manifest. */
+  /**
+   * `classes` are those that labels refer to. `read` returns a file of the manifest. `table` converts rows with named
+   * cells into vectors, if the model was built for a table.
+   */
   constructor(
     private readonly manifest: Manifest,
     private readonly classes: readonly string[],
@@ -47,11 +50,13 @@ export class Converter {
     });
     const size = sizeOf(inputShape(model));
     this.#check(examples, size);
+    // A model for vectors states its number of `values`, and one for texts its `tokens`. Any other takes images.
     if ('values' in model) {
       const data = joinVectors(examples as ArrayLike<number>[], size);
       return writeVectors({ count: examples.length, size, data });
     }
     if ('tokens' in model) return writeTokens(await this.#texts.rows(examples as Text[], proceed));
+    // With `false`, images on a light background are not inverted.
     const images = toImages(examples as ImageBitmapSource[], targetOf(this.manifest, model), false, proceed);
     return writeImages(await images.catch(refuseImage));
   }
@@ -85,6 +90,7 @@ export class Converter {
     return this.#classIndices(labels);
   }
 
+  /** Convert the labels of a model that estimates a number (a quantity). Its classes are named after fixed levels. */
   #nearestLevels(labels: Labels): number[] {
     const levels = this.classes.map(Number);
     return labels.map((label, position) => {
@@ -93,6 +99,7 @@ export class Converter {
     });
   }
 
+  /** Convert the labels of a language model, whose classes are tokens. A label is a token's text, name or id. */
   async #tokenIds(labels: Labels): Promise<number[]> {
     const indices = indicesByLabel(this.classes);
     // The names of tokens are not always their text: a space is `\x20` or `Ġ`.
@@ -106,6 +113,7 @@ export class Converter {
     );
   }
 
+  /** Convert the labels of a classifier. A label is the name or the index of a class. */
   #classIndices(labels: Labels): number[] {
     const { classes } = this;
     const indices = indicesByLabel(classes);
@@ -113,7 +121,7 @@ export class Converter {
     if (classes.length > QUOTED_CLASSES) quoted.push('…');
     const listed = `but the ${classes.length} classes are ${quoted.join(', ')}`;
     return labels.map((label, position) => {
-      // With the classes "1" and "2", the number 1 could mean either.
+      // With the classes "1" and "2", the number 1 could be the name of the first or the index of the second.
       const indexAsName = typeof label === 'number' ? indices.get(String(label)) : undefined;
       if (indexAsName !== undefined && indexAsName !== label) {
         const hint = 'Give the names of the classes as strings.';
@@ -160,6 +168,7 @@ export function typeOf(example: unknown): string {
   return isImage ? 'images' : 'other';
 }
 
+/** Return the vectors in one array. Throws InputError unless each has `size` numbers that are finite as float32. */
 function joinVectors(vectors: readonly ArrayLike<number>[], size: number): Float32Array {
   const data = new Float32Array(vectors.length * size);
   for (const [index, vector] of vectors.entries()) {

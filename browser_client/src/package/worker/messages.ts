@@ -1,9 +1,16 @@
-/** What a page and the worker of its `Model` send each other. The worker runs one call at a time. */
+/**
+ * What a page and the worker of its `Model` send each other. The worker runs one call at a time.
+ *
+ * A shard is a safetensors file with examples in the form that the model takes.
+ */
 import type { SharedModel } from '../../schemas/generated/gateway';
 import type { Ref } from '../../schemas/generated/protocol';
 import type { About, Row } from '../api';
 
-/** A run at a gateway. `dataset` has its table and scaling, which the worker checks. */
+/**
+ * A run at a gateway. `artifacts` refers to the manifest of its model. `dataset` has the schema of its table and the
+ * scaling of its values, as the gateway has sent them. The worker validates both.
+ */
 export interface RunSource {
   readonly url: string;
   readonly token: string;
@@ -11,11 +18,12 @@ export interface RunSource {
   readonly artifacts: Ref;
   readonly dataset: unknown;
 }
+/** A run, with the version of its model that web pages get now. */
 export type SharedSource = RunSource & { readonly shared: SharedModel };
 
-/** An address, a run, or files with their paths. A single file is a ZIP file. */
+/** Where a model is loaded from: a URL, a run, or files with their paths. A single file is a ZIP file. */
 export type Source = string | SharedSource | readonly (readonly [path: string, file: Blob])[];
-/** An example as the page gave it, so it may also be anything else. */
+/** An example as the page gave it. It has not been checked yet, so at run time it can have any type. */
 export type SentExample = Blob | ImageBitmap | ImageData | ArrayLike<number> | string | Row;
 
 export interface Labelled {
@@ -23,14 +31,17 @@ export interface Labelled {
   readonly labels: readonly (string | number)[];
 }
 
-/** A visitor's examples for a run's model. `noun` is what the visitor calls them. */
+/** A visitor's examples for a run's model, with class indices. `noun` names them in the consent, such as "images". */
 export interface Converted {
   readonly noun: string;
   readonly shard: Uint8Array<ArrayBuffer>;
   readonly labels: readonly number[];
 }
 
-/** One example for a run with visitors. `id` is the digest of its shard, and `index` its class. */
+/**
+ * One example in the form in which a visitor's browser stores it for training. `id` is the digest of its shard. `label`
+ * is the name of its class or a numeric target, and `index` is the class that the model trains on.
+ */
 export interface Keepable {
   readonly id: string;
   readonly label: string | number;
@@ -42,7 +53,11 @@ export interface Keepable {
   };
 }
 
-/** `options` are the names of the options that the page gave, or false if it gave no object. */
+/**
+ * A call of a method of the worker's `LocalModel`, or the request to cancel the running call. `options` are the names
+ * of the options that the page gave, so that the worker can refuse unknown ones. It is false if they were not an
+ * object.
+ */
 export type ToWorker =
   | {
       readonly type: 'call';
@@ -61,16 +76,19 @@ export interface Problem {
   readonly hint: string | undefined;
 }
 
+/** A message from the worker. Each call ends with a `result` or an `error`. */
 export type Reply =
   | { readonly type: 'event'; readonly name: EventName; readonly value: unknown }
+  /** Describes the model. It is sent on loading, and again whenever another engine takes over. */
   | { readonly type: 'about'; readonly about: About }
   | { readonly type: 'result'; readonly value: unknown }
   | ({ readonly type: 'error' } & Problem)
   /** The page's Content-Security-Policy blocks something that the worker needs. */
   | { readonly type: 'blocked'; readonly message: string };
 
-/** The page's side of the running call. */
+/** The means by which a method in the worker reaches the page during a call. */
 export interface Call {
+  /** Have the page call its callback with this name. */
   emit(name: EventName, value: unknown): void;
   /** Throw Interrupted if the page does not want the result any more. */
   proceed(): Promise<void>;

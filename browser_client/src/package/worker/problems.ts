@@ -6,6 +6,7 @@ import type { Problem } from './messages';
 const FOLDER = 'Give the folder that `fedbus artifacts build` wrote, or a ZIP file of it.';
 export const WEIGHTS_HINT =
   'Give a file of `save`, or the `parameters.f32` of `fedbus model export`, for the same model.';
+/** The default hint for each code. */
 const HINTS: Readonly<Record<string, string>> = {
   diverged: 'Choose a smaller `learningRate`, and scale vectors to values near 0.',
   engine_unavailable: "Try `device: 'auto'` or another browser.",
@@ -20,7 +21,10 @@ const HINTS: Readonly<Record<string, string>> = {
   weights: WEIGHTS_HINT,
 };
 
-/** The page gets this as a FedbusError. It is a CheckError, so no other engine is tried. */
+/**
+ * A mistake in what the page has passed in. After most errors, the worker repeats a call with another engine. It does
+ * not after a CheckError, which stands for invalid data, so this class extends that one.
+ */
 export class InputError extends CheckError {
   /** Without a `hint`, the page gets that of the code. */
   constructor(
@@ -32,18 +36,22 @@ export class InputError extends CheckError {
   }
 }
 
-/** Return a handler that throws its error again. An InputError with the code `object_missing` or `labels` gets this hint. */
+/**
+ * Return a handler for `catch` that throws the error again, with a hint that suits the caller. It replaces only the
+ * default hints of `object_missing` and `labels`, which assume a model from a folder, with the page's own classes.
+ */
 export const hinting =
   (hint: string) =>
   (error: unknown): never => {
-    const isGeneral = error instanceof InputError && /^(object_missing|labels)$/.test(error.code);
-    throw isGeneral ? new InputError(error.code, error.message, error.hint ?? hint) : error;
+    const takesHint = error instanceof InputError && /^(object_missing|labels)$/.test(error.code);
+    throw takesHint ? new InputError(error.code, error.message, error.hint ?? hint) : error;
   };
 
 /** Return what the page is told about any error. */
 export function problemOf(error: unknown): Problem {
   const { code: statedCode, hint } = Object(error) as Partial<InputError>;
-  // Firefox reports the violation of a policy only after the error that it causes.
+  // Firefox fires the event for a violated Content-Security-Policy only after the error that the violation causes, so
+  // that error has to be recognised by its message.
   if (messageOf(error).includes('blocked by CSP')) {
     return { code: 'content_policy', message: "the page's Content-Security-Policy blocks wasm-eval", hint: undefined };
   }
@@ -51,6 +59,9 @@ export function problemOf(error: unknown): Problem {
   return { code, message: messageOf(error), hint: hint ?? HINTS[code] };
 }
 
+/**
+ * Choose a code for an error that has none. The page's mistakes all have one, so a failed check is the model's fault.
+ */
 function codeByType(error: unknown): string {
   if (error instanceof CheckError) return 'model_invalid';
   // The browser throws RangeError if it cannot allocate an array.

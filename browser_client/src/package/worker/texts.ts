@@ -9,7 +9,10 @@ import { InputError } from './problems';
 /** A text, or its token ids. */
 export type Text = string | ArrayLike<number>;
 
-/** Characters of a text that are read for each token. Tokens are shorter, and encoding a whole book would take long. */
+/**
+ * A text is cut to so many characters for each token that the model takes, because encoding a whole book would take
+ * long. Real tokens are shorter, so enough of them remain.
+ */
 const CHARACTERS_PER_TOKEN = 64;
 /** Texts that are encoded before the page can interrupt. */
 const AT_ONCE = 100;
@@ -23,7 +26,9 @@ export class Texts {
     private readonly read: (file: Ref) => Promise<Uint8Array>,
   ) {}
 
-  /** Return the ids of each text, cut or padded for the model. Throws InputError. */
+  /**
+   * Return the ids of each text, cut or padded for the model. `proceed` throws if the page cancels. Throws InputError.
+   */
   async rows(texts: readonly Text[], proceed: () => Promise<void>): Promise<Rows<Int32Array>> {
     const size = this.#model.tokens;
     const data = new Int32Array(texts.length * size).fill(PADDING);
@@ -41,7 +46,10 @@ export class Texts {
     return { count: texts.length, size, data };
   }
 
-  /** Return the ids of a label that is not the name of a class. There are none if the model has no tokenizer. */
+  /**
+   * Encode the label for a language model, which is the text that follows an example. The result is empty if the label
+   * is already the name of a token, which the caller looks up itself, or if the model has no encoder.
+   */
   async idsOfLabel(label: string): Promise<readonly number[]> {
     if (this.#model.classes.includes(label)) return [];
     const encode = await this.#openEncoder();
@@ -52,10 +60,12 @@ export class Texts {
     return this.manifest.model as TextSpec | TextClassifierSpec;
   }
 
+  /** True for a classifier. A language model states no `vocabulary`, because its classes are its tokens. */
   get #classifies(): boolean {
     return 'vocabulary' in this.#model;
   }
 
+  /** The number of different tokens. */
   get #vocabulary(): number {
     const model = this.#model;
     return 'vocabulary' in model ? model.vocabulary : model.classes.length;
@@ -64,14 +74,20 @@ export class Texts {
   /** Return the model's encoder, or null if only the model's author knows its tokens. */
   async #openEncoder(): Promise<Encoder | null> {
     const tokenizer = this.manifest.files[TOKENIZER];
+    // Without a tokenizer, a model with 256 tokens is taken to read bytes.
     if (!tokenizer) return this.#vocabulary === BYTES ? encodeBytes : null;
     if (this.#encoder === null) {
       const json = new TextDecoder().decode(await this.read(tokenizer));
+      // Only a classifier gets the special tokens that mark the start and the end of a text.
       this.#encoder = await encoderOf(json, this.#classifies);
     }
     return this.#encoder;
   }
 
+  /**
+   * Encode the start of a text to classify, or the end of one to continue. An encoder's limit cuts off the end, so the
+   * latter gets no limit, and `rows` takes its last tokens.
+   */
   #idsOf(text: string, encode: Encoder | null): readonly number[] {
     if (encode === null) {
       const hint = 'Give arrays of token ids, or build the model with `fedbus.Text(..., tokenizer=FILE)`.';

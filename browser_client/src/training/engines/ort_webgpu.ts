@@ -6,6 +6,10 @@ import { importFile, loadBinary } from '../ort_binary';
 import { measureGflops } from '../speed';
 import { openStepEngine } from '../step_engine';
 
+/**
+ * `choose` in choice.ts takes the engine with the highest `preference` whose two `whyNot` methods return null, and for
+ * which the model has the set of files that `opens` names. The worker then calls `open` for each model.
+ */
 export const ENGINE: EngineMaker = {
   opens: STEP,
   preference: 2,
@@ -19,7 +23,7 @@ export const ENGINE: EngineMaker = {
     return adapter?.info.isFallbackAdapter === true ? 'the GPU is emulated in software' : null;
   },
   async label(options) {
-    const { env } = await runtime(options);
+    const { env } = await importRuntime(options);
     return `onnxruntime-web ${env.versions.web ?? ''} webgpu`;
   },
   /** Measure GPU and CPU with the same binary, so that the comparison needs no further download. */
@@ -29,7 +33,8 @@ export const ENGINE: EngineMaker = {
   },
   async open(manifest, files, options) {
     const adapter = await navigator.gpu.requestAdapter();
-    // The largest buffer holds the parameters as float32, or the optimizer's state with several values for each.
+    // The largest buffer holds the parameters, or the optimizer's state, which has `step.state` values for each
+    // parameter. A value takes 4 bytes.
     const largest = 4 * manifest.trainable_count * Math.max(1, manifest.step?.state ?? 0);
     const limit = adapter?.limits.maxStorageBufferBindingSize ?? 0;
     if (largest > limit) throw new EngineError(`the GPU allows buffers of ${limit} bytes, the model needs ${largest}`);
@@ -38,12 +43,14 @@ export const ENGINE: EngineMaker = {
   },
 };
 
+/** Return the library with its WebAssembly binary loaded, which it also needs for the GPU. */
 async function loadRuntime(options: EngineOptions): Promise<typeof Ort> {
-  const ort = await runtime(options);
+  const ort = await importRuntime(options);
   await loadBinary(ort.env, 'ort-wasm-simd-threaded.asyncify', { ...options, threads: 1 });
   return ort;
 }
 
-function runtime(options: EngineOptions): Promise<typeof Ort> {
+/** Import only the library's JavaScript, which is enough to read its version. */
+function importRuntime(options: EngineOptions): Promise<typeof Ort> {
   return importFile('ort.webgpu.min.mjs', options);
 }

@@ -1,6 +1,9 @@
 /**
  * Image classification. A step trains on one image and its augmented copies. If the spec sets a batch size, it trains
  * on a batch of images without copies.
+ *
+ * A task has the labels of one user, and its spec has the settings of the round. `chosen` are the indices of the images
+ * to train on, such as the misclassified ones.
  */
 import { CheckError } from '../../schemas/checks';
 import { FROM_IMAGES } from '../../schemas/generated/constants';
@@ -12,6 +15,10 @@ import { argmax, predictBatchSize } from '../logits';
 import { plainBatches } from '../selection';
 import { type Images, readImages, sliceImages } from '../shards';
 
+/**
+ * Open this task type for a model. kind.ts finds the function by its name. `decode` reads the file with a user's
+ * images, and `exhibit` is the form in which a page shows them.
+ */
 export const openKind: OpenKind = (model) => {
   if (!('mean' in model)) throw new CheckError('manifest.model: not an image model');
   const table = pixelTable(model.mean, model.std);
@@ -37,8 +44,11 @@ export const openKind: OpenKind = (model) => {
 };
 
 /**
- * Return a batch for each chosen image: the image and `spec.augmentations` copies, all with its label. If the task's seed
- * is 0, the other labelled images follow, one in each batch, so that the model forgets less of what it knows.
+ * Return a batch for each chosen image: the image and `spec.augmentations` copies, all with its label.
+ *
+ * The special seed `FROM_IMAGES` gives an image the same copies in every round. With that seed, the other labelled
+ * images follow, one in each batch, so that the model forgets less of what it knows. A batch's `repeated` is the number
+ * of its examples that do not count as trained: these other images, and duplicates.
  */
 function* augmentedBatches(
   images: Images,
@@ -49,16 +59,17 @@ function* augmentedBatches(
 ): Iterable<Batch> {
   const { augmentations, augmentation } = spec;
   const hasFixedCopies = task.seed === FROM_IMAGES;
-  // For thinned copies, a Vision Transformer skips every second patch.
+  // The setting `corrections: fast` thins the copies, which means that a Vision Transformer skips every second patch.
   const isThinned = hasFixedCopies && augmentations > 0 && spec.corrections === 'fast';
+  // The outputs of the frozen layers for fixed copies are cached under the image and this description.
   const recipe = JSON.stringify([augmentations, augmentation, ...(isThinned ? ['thinned'] : [])]);
-  // Thinned copies are less like their image, so the image gets half of the step's weight.
+  // Thinned copies are less like their image, so the batch has the image once for each copy: half of the step's weight.
   const times = isThinned ? augmentations : 1;
   for (const index of chosen) {
     yield {
       indices: new Array<number>(times).fill(index),
-      // For known results of the frozen layers, nobody needs the copies. They take longer than all the rest of the
-      // step.
+      // This is a getter because making the copies takes longer than the rest of the step. It is not called if the
+      // outputs of the frozen layers for them are cached.
       get generatedInputs() {
         return toPixelValues(copiesOf(images, index, task, spec), table);
       },
@@ -76,8 +87,8 @@ function* augmentedBatches(
 }
 
 /**
- * Return the augmented copies of an image. They differ from round to round, unless the task's seed is 0: then they
- * follow from the image alone, so that the frozen layers need to process them only once.
+ * Return the augmented copies of an image. They differ from round to round, unless the task's seed is `FROM_IMAGES`.
+ * Then the image's checksum is their seed, so that the frozen layers need to process them only once.
  */
 function copiesOf(images: Images, index: number, { seed }: Task, spec: TaskSpec): Images {
   const { augmentations, augmentation } = spec;
@@ -91,8 +102,8 @@ function copiesOf(images: Images, index: number, { seed }: Task, spec: TaskSpec)
 }
 
 /**
- * Return 256 values for each channel: (u/255 - mean) / std in float64, rounded once to float32. They are identical to
- * those of Python (tests/vectors/pixels.json).
+ * Return a table for each channel with the model's input for each of the 256 bytes. It is computed in float64 and
+ * rounded once to float32, so that it is identical to that of Python (tests/vectors/pixels.json).
  */
 export function pixelTable(mean: readonly number[], std: readonly number[]): Float32Array[] {
   return mean.map((centre, channel) => {

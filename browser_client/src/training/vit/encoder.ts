@@ -7,6 +7,11 @@
  * This module only computes addresses, in bytes, and calls the WebAssembly kernels. They multiply a tile (4 rows) by a
  * panel (16 columns), and quantize in blocks of 128 values. layout.ts places the arrays: all threads use those in
  * `shared`, and each has its own `scratch`. threads.ts distributes the parts of each stage.
+ *
+ * In the methods, `first` and `count` select rows. `width` is the number of values in a token, and `patch` the side of
+ * a patch in pixels. `Rows` are the address of a first row and the bytes from one row to the next (the stride). The
+ * kernel `copyRows(from, fromStride, count, bytes, to, toStride)` repeats one row if `fromStride` is 0, and
+ * `addRows(from, count, bytes, to, toStride)` adds one row to `count` others.
  */
 import { BLOCK, type Kernels, PANEL, PANEL_BLOCK, type Products, ROW_BLOCK, TILE } from './kernels';
 import { type Layout, type Linear, MAX_ROWS, roundedUp, type Rows } from './layout';
@@ -21,6 +26,7 @@ export interface Stage {
 export interface Pass {
   readonly images: number;
   readonly isThinned: boolean;
+  /** The names of the kernels that multiply fastest on this device, for quantized and for float32 values. */
   readonly products: Products;
 }
 
@@ -35,7 +41,10 @@ const tilesOf = (rows: number): number => Math.ceil(rows / TILE);
 export class Encoder {
   readonly #floats: Float32Array;
   readonly #scratch: Layout['scratch'][number];
-  /** The tokens of an image that the pass uses, as `kept_tokens` in artifacts/engines/thinned.py returns them. */
+  /**
+   * The tokens of an image that the pass uses, as `kept_tokens` in artifacts/engines/thinned.py returns them. Token 0
+   * is the class token, and token 1 + n belongs to patch n.
+   */
   readonly #kept = [0];
 
   constructor(
@@ -62,34 +71,38 @@ export class Encoder {
     const { images } = this.pass;
     const tokens = this.#kept.length;
     const rows = images * tokens;
-    // The number of groups is a multiple of the number of threads, so that none is left without work.
+    // A group has at most `MAX_ROWS` rows, which fit into a thread's scratch. The number of groups is a multiple of the
+    // number of threads (`scratch.length`), so that none is left without work.
     const groups = roundedUp(rows / MAX_ROWS, scratch.length);
-    const size = roundedUp(rows / groups, TILE);
+    const groupRows = roundedUp(rows / groups, TILE);
     /** Return a stage that does `work` for groups of rows, and computes their queries, keys and values for a layer. */
-    const before = (next: Layer, work: (first: number, count: number) => void): Stage => ({
-      parts: Math.ceil(rows / size),
+    const stageBefore = (next: Layer, work: (first: number, count: number) => void): Stage => ({
+      parts: Math.ceil(rows / groupRows),
       run: (part) => {
-        const first = part * size;
-        const count = Math.min(size, rows - part * size);
+        const first = part * groupRows;
+        const count = Math.min(groupRows, rows - part * groupRows);
         work(first, count);
         this.#quantize(rowsFrom(shared.tokens, first), count, next.attentionNorm);
         this.#write(next.qkv, 0, 3 * width, count, rowsFrom(shared.qkv, first));
       },
     });
-    yield before(weights.layers[0]!, (first, count) => this.#embed(first, count));
+    yield stageBefore(weights.layers[0]!, (first, count) => this.#embed(first, count));
     for (const [index, layer] of weights.layers.entries()) {
       const next = weights.layers[index + 1];
-      // The head reads only the class token, so the last layer skips the others.
+      // The classifier reads only the class token, so the last layer skips the others.
       const queries = next ? tokens : 1;
       yield { parts: images * heads, run: (part) => this.#attend(Math.floor(part / heads), part % heads, queries) };
       if (next) {
-        yield before(next, (first, count) => this.#finishLayer(layer, first, count, rowsFrom(shared.tokens, first)));
+        yield stageBefore(next, (first, count) =>
+          this.#finishLayer(layer, first, count, rowsFrom(shared.tokens, first)),
+        );
       }
     }
     yield {
       parts: images,
       run: (image) => {
-        // The other rows of its tile could belong to the next image.
+        // Finish the last layer for the class token alone. Kernels write whole tiles, whose other rows could belong to
+        // the next image and so to another thread. The token is therefore copied into a tile of this thread.
         const token = this.#scratch.classToken;
         this.kernels.copyRows(
           rowsFrom(shared.tokens, image * tokens).address,
@@ -124,16 +137,16 @@ export class Encoder {
     }
   }
 
-  /** Copy the pixels of a row's patch to an index in memory. A class token gets zeros. */
+  /** Copy the pixels of a row's patch to `to`, an index in `#floats` and not an address. A class token gets zeros. */
   #copyPatch(row: number, to: number): void {
     const { columns, patch, channels, imageHeight, imageWidth } = this.layout.sizes;
     const tokens = this.#kept.length;
     const floats = this.#floats;
     const image = Math.floor(row / tokens);
-    const place = this.#kept[row % tokens]! - 1;
-    if (place < 0) return void floats.fill(0, to, to + channels * patch ** 2);
-    const top = Math.floor(place / columns) * patch;
-    const left = (place % columns) * patch;
+    const patchIndex = this.#kept[row % tokens]! - 1;
+    if (patchIndex < 0) return void floats.fill(0, to, to + channels * patch ** 2);
+    const top = Math.floor(patchIndex / columns) * patch;
+    const left = (patchIndex % columns) * patch;
     for (let plane = image * channels; plane < (image + 1) * channels; plane++) {
       for (let y = top; y < top + patch; y++) {
         const start = this.layout.shared.pixels / FLOAT_BYTES + (plane * imageHeight + y) * imageWidth + left;
@@ -148,26 +161,27 @@ export class Encoder {
     const { width, heads } = layout.sizes;
     const tokens = this.#kept.length;
     const { keys, values, factors } = this.#scratch;
-    const size = width / heads;
+    const headWidth = width / heads;
     const ofHead = ({ address, stride }: Rows): Rows =>
-      rowsFrom({ address: address + FLOAT_BYTES * size * head, stride }, image * tokens);
+      rowsFrom({ address: address + FLOAT_BYTES * headWidth * head, stride }, image * tokens);
     const qkv = ofHead(layout.shared.qkv);
     const attended = ofHead(layout.shared.attended);
     const scores = { address: this.#scratch.scores, stride: FLOAT_BYTES * roundedUp(tokens, PANEL) };
-    const mixed = { address: this.#scratch.mixed, stride: FLOAT_BYTES * size };
+    const mixed = { address: this.#scratch.mixed, stride: FLOAT_BYTES * headWidth };
     // A row of `qkv` holds the queries, then the keys, then the values. Keys and values are rearranged as panels.
-    kernels.transposeToPanels(qkv.address + FLOAT_BYTES * width, qkv.stride, tokens, FLOAT_BYTES * size, keys);
-    for (let column = 0; column < size; column += PANEL) {
+    kernels.transposeToPanels(qkv.address + FLOAT_BYTES * width, qkv.stride, tokens, FLOAT_BYTES * headWidth, keys);
+    for (let column = 0; column < headWidth; column += PANEL) {
       const source = qkv.address + FLOAT_BYTES * (2 * width + column);
       const panel = values + FLOAT_BYTES * column * tokens;
       kernels.copyRows(source, qkv.stride, tokens, FLOAT_BYTES * PANEL, panel, FLOAT_BYTES * PANEL);
     }
-    // Compute softmax(Q Kᵀ / √size) V. The softmax divides last, by the `factors`.
+    // Compute softmax(Q Kᵀ / √headWidth) V. `exponentials` leaves out the division of the softmax, and writes the
+    // inverse of each row's sum into `factors`. `scaleRows` applies those after the product with V.
     for (let first = 0; first < queries; first += MAX_ROWS) {
       const count = Math.min(MAX_ROWS, queries - first);
-      this.#multiplyFloats(rowsFrom(qkv, first), count, size, keys, tokens, scores);
-      kernels.exponentials(scores.address, count, scores.stride, tokens, 1 / Math.sqrt(size), factors);
-      this.#multiplyFloats(scores, count, tokens, values, size, mixed);
+      this.#multiplyFloats(rowsFrom(qkv, first), count, headWidth, keys, tokens, scores);
+      kernels.exponentials(scores.address, count, scores.stride, tokens, 1 / Math.sqrt(headWidth), factors);
+      this.#multiplyFloats(scores, count, tokens, values, headWidth, mixed);
       kernels.scaleRows(
         mixed.address,
         factors,
@@ -179,7 +193,10 @@ export class Encoder {
     }
   }
 
-  /** Add the results of a layer's attention and of its MLP to the tokens of the rows from `first` on. */
+  /**
+   * Add the results of a layer's attention and of its MLP to the tokens of the rows from `first` on. `out` projects the
+   * result of the attention, and `up` and `down` are the two linear layers of the MLP.
+   */
   #finishLayer({ out, mlpNorm, up, down }: Layer, first: number, count: number, tokens: Rows): void {
     const { quantized, hiddenBlock, hidden } = this.#scratch;
     this.#quantize(rowsFrom(this.layout.shared.attended, first), count, null);
@@ -199,6 +216,8 @@ export class Encoder {
     const { width, epsilon } = this.layout.sizes;
     const { normalized, quantized } = this.#scratch;
     const blocks = Math.ceil(width / BLOCK);
+    // Quantized values are stored block by block: the first block of all rows, then the second. Together with its
+    // scale, a block takes `ROW_BLOCK` bytes in a row, and `PANEL_BLOCK` bytes in a panel of weights.
     const blockStride = roundedUp(count, TILE) * ROW_BLOCK;
     for (let row = 0; row < count; row++, address += stride) {
       if (norm !== null) this.kernels.normalize(address, FLOAT_BYTES * width, norm, epsilon, normalized);
@@ -211,12 +230,13 @@ export class Encoder {
     for (let column = start; column < start + outputs; column += PANEL) {
       const panel = panels + (column / PANEL) * blocks * PANEL_BLOCK;
       const out = to.address + FLOAT_BYTES * (column - start);
+      // The integer product adds to its output, so the output starts as the bias.
       this.kernels.copyRows(bias + FLOAT_BYTES * column, 0, count, FLOAT_BYTES * PANEL, out, to.stride);
       this.kernels[this.pass.products.integers](this.#scratch.quantized, tilesOf(count), blocks, panel, out, to.stride);
     }
   }
 
-  /** Add all outputs of a linear layer for quantized rows. */
+  /** Apply a linear layer to the quantized rows at the address `rows`, and add the result to `to` as a residual. */
   #add({ panels, blocks, bias, outputs }: Linear, rows: number, count: number, to: Rows): void {
     this.kernels.addRows(bias, count, FLOAT_BYTES * outputs, to.address, to.stride);
     for (let column = 0; column < outputs; column += PANEL, panels += blocks * PANEL_BLOCK) {

@@ -13,7 +13,10 @@ const TRIAL_MS = 2;
 const TRIALS = 24;
 const CALLS_PER_CLOCK_READING = 16;
 
-/** The size of the timed products, whose factors are the zeros at address 0. Strides are in bytes. */
+/**
+ * The size of the timed products. A tile is 4 rows, and a block is 128 quantized inputs. Both factors are the zeros at
+ * address 0. The result goes behind them, within `TIMER_BYTES`, in rows of 16 float32. Strides are in bytes.
+ */
 const TILES = 8;
 const INTEGER_BLOCKS = 2;
 const FLOAT_INPUTS = 64;
@@ -22,7 +25,9 @@ const OUT_ADDRESS = 12_288;
 const OUT_STRIDE = 64;
 
 export class ProductTimer {
-  /** The most calls per millisecond so far. Other programs can only lower this number. */
+  /**
+   * The most calls per millisecond of each variant. The best trial counts, because other programs can only slow one.
+   */
   readonly #rates = new Map<string, number>();
   #trials = 0;
 
@@ -31,9 +36,13 @@ export class ProductTimer {
     private readonly variants: Variants,
   ) {}
 
-  /** Return the fastest variants so far. The first calls take 12 milliseconds to measure them again. */
+  /**
+   * Return the fastest variants so far, for quantized and for float32 values. Each of the first `TRIALS` calls measures
+   * all variants again, for `TRIAL_MS` each.
+   */
   fastest(): Products {
     this.#trials += 1;
+    // The two zeros in each call are the addresses of the left and the right factor.
     return {
       integers: this.#fastestOf(this.variants.integers, (name) =>
         this.kernels[name](0, TILES, INTEGER_BLOCKS, 0, OUT_ADDRESS, OUT_STRIDE),
