@@ -17,18 +17,20 @@ import './dashboard/style.css';
 const root = document.getElementById('app')!;
 /** The name of the site, such as a hospital, whose own report this file is. Empty for any other file. */
 const site = new TextDecoder().decode(embedded('site'));
+/** The dashboard's state, with null for its gateway. It calls the function whenever the page has to be drawn. */
 const model: Model = new Model(null, () => {
   document.title = 'run' in model.route ? `${model.route.run} – fedbus` : 'fedbus';
   const [run] = model.opened.values();
   render(site === '' ? <App model={model} /> : run && <SiteReport run={run} site={site} />, root);
 });
 
-/** Return a part that the writer of the report has put into this file, in base64. */
+/** Return the bytes of a part that Python has embedded in this HTML file as base64, or undefined if there is none. */
 function embedded(name: string): Uint8Array<ArrayBuffer> | undefined {
   const script = document.querySelector(`script[type="application/fedbus-${name}"]`);
   return script === null ? undefined : fromBase64(script.textContent!.trim());
 }
 
+/** Return the optional attachments of the report. They all belong to its first run. */
 function reportParts(): ReportParts {
   const users = embedded('users');
   const photos = embedded('photos');
@@ -40,6 +42,7 @@ function reportParts(): ReportParts {
   };
 }
 
+/** Load the embedded runs and start the dashboard. Unless the URL names a view, show the run, or compare several. */
 async function showEmbeddedRuns(): Promise<void> {
   const names: string[] = [];
   for (const script of document.querySelectorAll('script[type="application/fedbus"]')) {
@@ -47,6 +50,8 @@ async function showEmbeddedRuns(): Promise<void> {
     model.add(recorded, names.length === 0 ? reportParts() : {});
     names.push(recorded.playback.run);
   }
+  // `fedbus sweep --dashboard` also serves this page. A sweep simulates a run for each combination of some settings,
+  // and these runs are fetched from its server.
   if (hasSweep()) {
     model.sweep = new ServedSweep(() => model.changed());
     model.sweep.begin();

@@ -2,8 +2,11 @@
  * Chooses the metrics in which pages show the scores of a run.
  *
  * A criterion is a key such as `f1` or `recall:fraud` (runs/criterion.ts), and its `Metric` names and formats the
- * values. The default one is the accuracy, or R² if the model estimates a quantity. `Score.accuracy` holds its value in
- * both cases. `kind` is always a task type. Mirrors agents/core/views/metric.py.
+ * values. The default criterion is the accuracy, or R² if the model estimates a quantity (regression). `Score.accuracy`
+ * holds its value in both cases. A named mean, such as `min:rmse`, is a custom metric that the users' own training code
+ * returns. `best_by` is the criterion that selects a run's best round, and `kind` is always a task type.
+ *
+ * Mirrors agents/core/views/metric.py.
  */
 import { scoredRounds } from '../runs/best';
 import { type TaskTraits, traitsOf } from '../runs/contents';
@@ -39,7 +42,7 @@ export interface Metric {
 
 const plain: Metric['text'] = (value) => (value === null ? NONE : value.toFixed(3));
 
-/** Three decimals cannot show a smaller mean. The privacy parameter δ = 1e-5 would read as 0, which promises more. */
+/** Three decimals cannot show a smaller value. A reported δ of 1e-5 would read as 0, and so overstate the privacy. */
 const SMALLEST_DECIMAL = 0.001;
 
 /** Format a custom metric with three decimals, or in scientific notation if it is tiny. */
@@ -48,7 +51,7 @@ function namedMean(value: number | null): string {
   return value.toExponential(2);
 }
 
-/** Return the name and the formats of a declared measure. */
+/** Return the name and the formats of a built-in measure. */
 function formatted({ name, unit, is_more_better }: (typeof MEASURES)[keyof typeof MEASURES]): Metric {
   const isLessBetter = !is_more_better;
   if (unit === 'percent') {
@@ -81,18 +84,20 @@ export function metricBy(criterion: string, kind: string): Metric {
   if (isNamed(criterion)) {
     const isMore = isMoreBetter(criterion);
     const isLessBetter = isMore === null ? null : !isMore;
+    // A named mean is a plain number like the loss. `classOf` returns the text after the colon, here the mean's name.
     return { ...formatted(MEASURES.loss), name: classOf(criterion), isLessBetter, text: namedMean };
   }
   if (keyOf(criterion) === DEFAULT_CRITERION) return metricOf(kind);
   const metric = formatted(MEASURES[keyOf(criterion)]);
   const name = classOf(criterion);
+  // `measureOf` is null for a measure that has no value for each class.
   if (measureOf(criterion) === null) return metric;
   return { ...metric, name: name === '' ? `mean ${metric.name}` : `${metric.name} of ${displayName(name)}` };
 }
 
 /**
- * Return the words that say on which examples a criterion was measured. A named mean of own code gets none, because it
- * can come from the training.
+ * Return the words that say on which examples a criterion was measured. A named mean gets none, because the users' code
+ * may have measured it on the training examples.
  */
 export const measuredOn = (criterion: string, examples: string): string =>
   isNamed(criterion) ? '' : ` on ${examples}`;
@@ -115,20 +120,24 @@ export function toneOf(metric: Metric, change: number): 'gain' | 'loss' | undefi
   return isBetter ? 'gain' : 'loss';
 }
 
-/** Return the same for a value of which more is better, however small its change is. */
+/** Return whether a change is a gain or a loss, for a value of which more is better. Even a tiny change counts. */
 export function toneOfGain(change: number): 'gain' | 'loss' | undefined {
   if (change === 0) return undefined;
   return change > 0 ? 'gain' : 'loss';
 }
 
-/** Return what to show beside accuracy and loss: the run's criterion, or the mean recall if the accuracy hides it. */
+/**
+ * Return a criterion to show beside accuracy and loss, or null. That is the run's own criterion if it is one for
+ * classifiers, such as F1. Otherwise it is the mean recall, if that is so far below the accuracy that some classes must
+ * be failing.
+ */
 export function furtherCriterion({ best_by, has }: RunView, score: Score | undefined): string | null {
   if (needsClasses(best_by)) return best_by;
   if (score === undefined || score.recall === null || score.accuracy === null || !has.named_classes) return null;
   return score.accuracy - score.recall >= HIDDEN_GAP ? 'recall' : null;
 }
 
-/** Return the criterion that the report of a fit shows: the AUC, R² or the concordance. */
+/** Return the criterion of a fitted statistical model: AUC if logistic, R² if linear, concordance for survival. */
 export function fitCriterion({ classes, quantity }: TaskTraits): string {
   if (classes) return 'auc';
   return quantity ? DEFAULT_CRITERION : `max:${CONCORDANCE}`;
@@ -137,7 +146,7 @@ export function fitCriterion({ classes, quantity }: TaskTraits): string {
 /** Return the criteria that the run's newest score has, or else the expected ones. The first is the main one. */
 export function reportedCriteria(view: RunView): readonly [string, ...string[]] {
   if (view.kind === 'survival') return [fitCriterion(view.has)];
-  // Own code chooses its measures, also for held-out examples on the server.
+  // On its own held-out examples, the server always measures these two, unless the users' code does the evaluation.
   if (view.has.held_out && view.kind !== 'code') return [DEFAULT_CRITERION, 'loss'];
   const score = scoredRounds(view).at(-1)?.score ?? firstScoreOfSites(view);
   const [main, ...others] = score ? criteriaIn(score, view.best_by) : [];
@@ -145,6 +154,7 @@ export function reportedCriteria(view: RunView): readonly [string, ...string[]] 
   return view.has.classes || view.has.quantity ? [DEFAULT_CRITERION] : ['loss'];
 }
 
+/** Return any score that a single site has reported. It shows which criteria to expect before scores are pooled. */
 function firstScoreOfSites(view: RunView): Score | null {
   const evaluations = [...view.real_users.values()].flatMap((site) => [...site.evaluations.values()]);
   return evaluations.find(({ score }) => score)?.score ?? null;
@@ -153,6 +163,7 @@ function firstScoreOfSites(view: RunView): Score | null {
 /** Return the criteria for which one of the runs has a curve, except the loss. */
 export function criteriaOf(views: readonly RunView[]): readonly string[] {
   const all = new Set([...MEASURE_KEYS, ...views.map(({ best_by }) => best_by)].filter(needsClasses));
+  // The score of the base model, from which a run starts, shows which criteria the run measures.
   const isKnown = (criterion: string): boolean =>
     views.some(({ base, best_by }) => criterion === best_by || valueIn(base, criterion, best_by) !== null);
   const reported = new Set(views.flatMap(reportedCriteria).filter((criterion) => criterion !== 'loss'));
@@ -167,6 +178,7 @@ export function scoreText(score: Score): string {
   const { accuracy, mean_absolute_error } = score;
   const [main = 'loss'] = criteriaIn(score);
   if (accuracy === null) return `${metricBy(main, DEFAULT_KIND).name} ${plain(valueIn(score, main, main))}`;
+  // Only a regression has a mean absolute error, and its `accuracy` holds R².
   return mean_absolute_error === null ? ACCURACY.text(accuracy) : `${R2.name} ${R2.text(accuracy)}`;
 }
 

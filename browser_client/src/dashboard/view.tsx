@@ -24,6 +24,8 @@ import { hrefOf, type Route } from './route';
 const MANY_EVENTS = 1_000;
 
 export function View({ route }: { route: Route }): JSX.Element {
+  // `visitedRun` is the run that this tab can join as a visitor, with the person's own examples. It is the run of the
+  // tab's token, or the only open one. It is null unless that run learns from visitors.
   const { visitedRun, tab, runList, link } = useModel();
   switch (route.view) {
     case 'runs':
@@ -37,16 +39,17 @@ export function View({ route }: { route: Route }): JSX.Element {
     case 'train': {
       const awaitsRuns = runList === null && ['connecting', 'open'].includes(link.state);
       if (awaitsRuns) return <Notice title="Take part">Loading …</Notice>;
-      // A tab that trains other runs keeps its button to pause.
+      // A tab that is already training stays on `TrainPage`, because the button to pause is there.
       if (visitedRun === null || tab?.participation?.view.running) return <TrainPage />;
       return <OwnView isVisit />;
     }
     case 'own': {
+      // `first` is the run that the URL preselects.
       const run = route.first ?? visitedRun;
       if (run !== null && run === visitedRun) return <OwnView isVisit />;
-      // The places of any other run need a link of their own, as that page explains.
-      const hasPlaces = runList?.some((line) => line.run === run && listedContents(line).places);
-      return hasPlaces ? <TrainPage /> : <OwnView isVisit={false} />;
+      // Any other run with visitors can be joined only through its own link, which `TrainPage` explains.
+      const takesVisitors = runList?.some((line) => line.run === run && listedContents(line).places);
+      return takesVisitors ? <TrainPage /> : <OwnView isVisit={false} />;
     }
     case 'unknown':
       return (
@@ -62,6 +65,7 @@ export function View({ route }: { route: Route }): JSX.Element {
 /** Load and show the page for the person's own examples. With `isVisit`, it is the one that a run's visitors see. */
 function OwnView({ isVisit }: { isVisit: boolean }): JSX.Element {
   const { tab } = useModel();
+  // The first argument is the key of what is loaded. Without a gateway, `tab` is null and nothing loads.
   const { value, problem } = useLoaded(tab && String(isVisit), async () => ({ Page: await tab!.loadOwnPage(isVisit) }));
   if (value !== null) return <value.Page />;
   let text = 'Loading …';
@@ -94,6 +98,7 @@ function RunRoute({ route }: { route: Extract<Route, { run: string }> }): JSX.El
 }
 
 function whyMissing(run: OpenRun, name: string): string {
+  // Only a dashboard with a gateway has a feed of events. It marks the names of runs from files with a suffix.
   if (run.feed === null) return 'The opened files contain no run with this name.';
   if (name.endsWith(FILE_SUFFIX)) {
     return 'This run came from a file, which has to be opened again after a reload. Drop the file here.';
@@ -104,6 +109,7 @@ function whyMissing(run: OpenRun, name: string): string {
 function PageOfRun({ route, run }: { route: Extract<Route, { run: string }>; run: OpenRun }): JSX.Element {
   switch (route.view) {
     case 'run':
+      // A run that fits a regression model shows a statistical report in place of the usual page.
       return run.playback.view.has.coefficients ? <FitPage run={run} /> : <RunPage run={run} />;
     case 'round':
       return <RoundPage run={run} number={route.round} />;

@@ -4,6 +4,9 @@
  * The client sends `ready`, and the gateway assigns a task under a lease: a token that holds the task for this client
  * until it ends or is revoked. A task goes from `queued` through `training` to `uploading`. After a lost connection,
  * the gateway's `welcome` lists the leases that still hold. Events end in `#proceed`, which takes the next step.
+ *
+ * A task of a protected run has `terms`, such as the noise, and its update is masked. "Own" examples are those that the
+ * person at this browser has added. The client reports less about tasks of either kind.
  */
 import type { Terms } from '../privacy/policy';
 import { ERROR_CODES, MAX_REASON, NO_FAULT } from '../schemas/generated/constants';
@@ -88,7 +91,10 @@ export type OpenConnection = (
   handlers: Pick<ConnectionOptions, 'engine' | 'speed' | 'resume' | 'onWelcome' | 'onMessage' | 'onState'>,
 ) => Connection;
 
-/** Called before an update leaves. Whoever answers false must end the client, or the task's lease. */
+/**
+ * Decide whether an update may be uploaded. After false, the task stays in the stage `training` and blocks the next
+ * one, so the callback must also end the client or the task's lease.
+ */
 export type MayUpload = (task: ActiveTask, sha256: string) => Promise<boolean>;
 
 type Done = Extract<TrainerEvent, { type: 'done' }>;
@@ -112,6 +118,7 @@ export class Client {
     problem: '',
     stuck: false,
   };
+  /** The tasks by their lease. */
   readonly #tasks = new Map<string, ActiveTask>();
   readonly #connection: Connection;
   #isMeasureRequested = false;
@@ -120,6 +127,7 @@ export class Client {
   #consecutiveFailures = 0;
   #lastAccepted: ActiveTask | null = null;
   #maskedProgressAt = -Infinity;
+  /** Whether the trainer has refused a run for too little protection since the person's policy last changed. */
   #hasRefused = false;
   #maxTasks = MAX_TASKS;
 
@@ -169,7 +177,7 @@ export class Client {
         this.#drop(task.lease);
         this.#returnTask(task, 'the client paused');
       }
-      // Only the end of its connection withdraws a request.
+      // The protocol has no message that takes back `ready`, so the client ends the connection on which it was sent.
       if (this.#isTaskRequested) this.reconnect();
     }
     if (this.#connection.state !== 'closed') this.#proceed();
@@ -200,6 +208,7 @@ export class Client {
     for (const { upload } of this.#tasks.values()) upload?.tick(this.#connection);
   }
 
+  /** Connect once the engine is loaded and measured, because the greeting reports its name and speed. */
   #connect(): void {
     const { running, engine, speedReason } = this.view;
     if (running && engine !== '' && speedReason !== '') this.#connection.start();
@@ -211,7 +220,9 @@ export class Client {
     this.onChange();
   }
 
+  /** Continue on a new connection: forget the tasks whose leases have ended, and resume the uploads of the others. */
   #onWelcome(welcome: Welcome): void {
+    // The connection reports `proxy` if something blocks WebSockets. A welcome shows that this is over.
     if (this.view.problem.startsWith('proxy: ')) this.view.problem = '';
     for (const lease of [...this.#tasks.keys()]) {
       if (!welcome.resumed.includes(lease)) this.#drop(lease);
@@ -251,6 +262,7 @@ export class Client {
 
   #onRejected({ lease, code, reason }: UploadRejected): void {
     const wasActive = this.#tasks.delete(lease);
+    // A late or duplicate update is not this client's fault.
     if (NO_FAULT.includes(code)) return;
     if (wasActive) this.view.rejected += 1;
     this.view.problem = `an update was rejected (${code}): ${reason}`;
@@ -371,7 +383,10 @@ export class Client {
     task.upload.begin(this.#connection);
   }
 
-  /** Report as much of a task's progress as its examples and its run allow. */
+  /**
+   * Report a task's progress without revealing private examples. A masked task sends only its phase, at a limited rate.
+   * A task on own examples leaves out their number, the mistakes and the loss. `share` is only for the page.
+   */
   #sendProgress({ lease, contents }: ActiveTask, { share: _, ...measured }: TaskProgress): void {
     if (contents?.terms) {
       if (performance.now() - this.#maskedProgressAt < MASKED_PROGRESS_MS) return;
@@ -382,7 +397,10 @@ export class Client {
     this.#connection.send({ type: 'progress', lease, ...progress });
   }
 
-  /** Get the tasks of refused runs again, after the policy has changed. A refusal lasts as long as its connection. */
+  /**
+   * Reconnect after the person's privacy policy has changed, because a refused run may now be acceptable. The gateway
+   * assigns no more tasks of a refused run on the same connection.
+   */
   #reconsider(): void {
     if (!this.#hasRefused || this.view.stuck) return;
     this.#hasRefused = false;
@@ -440,6 +458,7 @@ export class Client {
     if (task?.stage === 'training') this.trainer.post({ type: 'drop', lease });
   }
 
+  /** Give a task back to the gateway. The protocol uses `task.failed` for this, whatever the reason is. */
   #returnTask({ lease }: ActiveTask, reason: string, more: Pick<TaskFailed, 'refuses_run'> = {}): void {
     this.#tasks.delete(lease);
     this.#connection.send({ type: 'task.failed', lease, reason: reason.slice(0, MAX_REASON), ...more });

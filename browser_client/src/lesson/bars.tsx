@@ -1,4 +1,7 @@
-/** The parts with which a pupil tries a lesson's model on a photo. The lesson calls the model's classes things. */
+/**
+ * The components with which a pupil tries a model on a photo. In a lesson, a school class trains that model on its
+ * phones to tell a few things apart, so `things` are the names of the model's classes.
+ */
 import type { JSX } from 'preact';
 import { useEffect, useRef } from 'preact/hooks';
 import type { Guess } from '../training/logits';
@@ -38,7 +41,9 @@ export function PhotoButton({ text, name = text, source, isQuiet = false, onChoo
   );
 }
 
-/** A square photo, `side` pixels wide. It is a canvas, because the content policy forbids images from memory. */
+/**
+ * A square photo, `side` pixels wide. It is a canvas, because the Content-Security-Policy forbids blob URLs in images.
+ */
 export function Picture({ photo, name, side }: { photo: Blob; name: string; side: number }): JSX.Element {
   const canvas = useRef<HTMLCanvasElement>(null);
   useEffect(() => {
@@ -76,6 +81,8 @@ export function Bars({ photo, things, guesses }: BarsProps): JSX.Element {
         {things.map((thing, thingIndex) => {
           const guess = guesses?.find(({ index }) => index === thingIndex);
           const percent = Math.round(100 * (guess?.share ?? 0));
+          // bars.css draws a bar of the length `--share` in the colour `--here`. Things reuse the dashboard's palette
+          // for runs.
           return (
             <li key={thingIndex} style={{ '--here': `var(--run-${thingIndex})`, '--share': `${percent}%` }}>
               <bdi>{thing}</bdi> <span>{guesses && `${percent}%`}</span>

@@ -42,17 +42,18 @@ export function planEviction<T extends CachedObject>(
   needed: ReadonlySet<string>,
   maxBytes: number,
 ): { readonly evicted: readonly T[]; readonly fits: boolean } {
-  const free = cached.filter(({ sha256 }) => !needed.has(sha256));
+  const evictable = cached.filter(({ sha256 }) => !needed.has(sha256));
   const isOutdated = ({ modelOf }: T): boolean => modelOf !== null && modelOf === incoming.modelOf;
-  const evicted = free.filter(isOutdated);
-  const fits = sizeOf(cached) - sizeOf(free) + incoming.size <= maxBytes;
+  const evicted = evictable.filter(isOutdated);
+  // The new object fits if there is room beside the needed ones. Even if it does not, the cache is cut to its limits.
+  const fits = sizeOf(cached) - sizeOf(evictable) + incoming.size <= maxBytes;
   let bytes = sizeOf(cached) - sizeOf(evicted);
   let count = cached.length - evicted.length;
   if (fits) {
     bytes += incoming.size;
     count += 1;
   }
-  for (const object of free) {
+  for (const object of evictable) {
     if (bytes <= maxBytes && count <= MAX_OBJECTS) break;
     if (isOutdated(object)) continue;
     evicted.push(object);
@@ -74,6 +75,7 @@ const sizeOf = (objects: readonly Ref[]): number => objects.reduce((sum, { size 
 
 /** Cached objects by digest. No method throws, because a tab can download any object again. */
 export class ObjectCache {
+  /** For each purpose of `need`, the function that releases its lock. */
   readonly #release = new Map<string, () => void>();
 
   /** `folder` is the URL before the digest, ending in a slash. */
@@ -111,15 +113,20 @@ export class ObjectCache {
     }
   }
 
-  /** Protect these objects from eviction by any tab, until this tab's next call for `purpose`, or until it closes. */
+  /**
+   * Protect these objects from eviction by any tab, until this tab closes or calls again with the same `purpose`, which
+   * is a label such as "task".
+   */
   need(purpose: string, refs: Iterable<Ref>): void {
     this.#release.get(purpose)?.();
     const released = new Promise<void>((resolve) => this.#release.set(purpose, resolve));
     const name = NEEDS + Array.from(refs, ({ sha256 }) => sha256).join();
-    // The browser shows the names of held locks to all tabs, and releases those of a tab that closes.
+    // The lock excludes nobody, and only publishes the digests in its name. All tabs can list the names of locks, and
+    // the browser releases those of a tab that closes.
     this.locks.request(name, { mode: 'shared' }, () => released).catch(() => undefined);
   }
 
+  /** Make room and store the object, while the caller holds the lock. Return false if it does not fit. */
   async #put(object: CachedObject, bytes: Uint8Array<ArrayBuffer>): Promise<boolean> {
     const url = this.#urlOf(object);
     const cached = (await this.store.keys()).map(describe);
@@ -135,6 +142,7 @@ export class ObjectCache {
       await write();
     } catch {
       // The disk is full, or the quota is below the estimate. Chromium can report 10 GiB as free when they are not.
+      // So delete all that no tab needs, and try once more.
       for (const entry of cached) {
         if (!needed.has(entry.sha256)) await this.store.delete(entry.url);
       }
@@ -143,6 +151,7 @@ export class ObjectCache {
     return true;
   }
 
+  /** Return the digests that any tab has protected with `need`. */
   async #needed(): Promise<ReadonlySet<string>> {
     const { held = [], pending = [] } = await this.locks.query();
     const names = [...held, ...pending].map(({ name = '' }) => name).filter((name) => name.startsWith(NEEDS));
@@ -156,6 +165,7 @@ export class ObjectCache {
   }
 }
 
+/** Read an object's description back from the URL that `#urlOf` has made. */
 function describe({ url }: Request): CachedObject & { readonly url: string } {
   const { pathname, searchParams } = new URL(url);
   const sha256 = pathname.slice(pathname.lastIndexOf('/') + 1);

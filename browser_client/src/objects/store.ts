@@ -1,4 +1,8 @@
-/** Downloads objects by digest: resumes after a lost connection, verifies the bytes, and caches them for all tabs. */
+/**
+ * Downloads objects by digest: resumes after a lost connection, verifies the bytes, and caches them for all tabs.
+ *
+ * An object is an immutable file, such as a model or a user's examples. Its `Ref` consists of its SHA-256 and size.
+ */
 import { sha256 } from '@noble/hashes/sha2.js';
 import { bytesToHex } from '@noble/hashes/utils.js';
 import type { Ref } from '../schemas/generated/protocol';
@@ -53,7 +57,7 @@ export class ObjectStore {
     return pending;
   }
 
-  /** Protect these objects from eviction, until the next call with the same `purpose`. */
+  /** Keep these objects in the cache, until the next call with the same `purpose`, which is a label such as "task". */
   need(purpose: string, refs: Iterable<Ref>): void {
     this.cache?.need(purpose, refs);
   }
@@ -74,6 +78,7 @@ export class ObjectStore {
     return bytes;
   }
 
+  /** Request the missing bytes until all have arrived. Throws ObjectError after too many attempts without progress. */
   async #download(url: string, ref: Ref): Promise<Uint8Array<ArrayBuffer>> {
     const partial = new PartialObject(ref, this.onDownload);
     for (let attempt = 0; ; attempt++) {
@@ -116,6 +121,7 @@ export class ObjectStore {
           `the gateway did not provide object ${partial.ref.sha256} (${response.status})`,
         );
       }
+      // Any other failure, such as a 503, may pass, so the caller tries again.
       if (!response.ok || response.body === null) return;
       // A server that ignores the range sends the object from its start.
       if (response.status !== 206) partial.loaded = 0;

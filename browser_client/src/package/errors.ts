@@ -2,7 +2,7 @@
 
 const NEW_TOKEN = "The gateway's operator makes one with `fedbus token create --role train --run NAME`.";
 const RETRY_HINT = 'Check the connection, and try again.';
-/** The worker brings the hints for its own errors, so that a page need not load them. */
+/** The default advice for each code. The worker sends the hints for its own errors, to keep the page's script small. */
 const HINTS: Readonly<Record<string, string>> = {
   closed: 'Load the model again.',
   content_policy: 'Allow the sources in the README of fedbus-client.',
@@ -23,7 +23,8 @@ export class FedbusError extends Error {
   override readonly name = 'FedbusError';
 
   /**
-   * Also recognise the errors of the element's first script, which has its own copy of this class.
+   * Let `instanceof` compare by name. The script that first shows `<fedbus-client>` is bundled separately, so its
+   * errors come from another copy of this class. Subclasses keep the usual check.
    *
    * @internal
    */
@@ -40,7 +41,8 @@ export class FedbusError extends Error {
     // Only a plain word gets a capital letter. An address or the name of a file does not.
     const capitalised = message.replace(/^[a-z](?=[a-z]* )/, (first) => first.toUpperCase());
     const sentence = capitalised.replace(/[^.]$/, '$&.');
-    // The console shows the stack, which begins with this text.
+    // The console shows the stack, which begins with the text given to `super`. So that text includes hint and code,
+    // and `message` is then reset to the sentence alone.
     super(`${sentence} ${hint} [${code}]`);
     this.message = sentence;
   }

@@ -13,7 +13,9 @@ import type { Offer } from './api';
 import { FedbusError } from './errors';
 import type { Gateway, RunLine } from './gateway';
 
-/** A page's token is public, and it opens the run's models and events. */
+/**
+ * This warning is needed because anybody can read the token in a page, and fetch the run's models and events with it.
+ */
 const OTHER_VISITORS =
   'Other visitors can download the model, and read when your device trained. Unless the run is protected, they also see on how many examples.';
 const MEGABYTE = 1e6;
@@ -26,6 +28,7 @@ export interface Agreement {
   readonly own: (OwnKind & { readonly terms: Terms | null }) | null;
 }
 
+/** The run for which the visitor has examples of their own, and the word for these examples. */
 export interface OwnKind {
   readonly run: string;
   /** Such as `images`. */
@@ -44,9 +47,11 @@ export async function agreementFor(
   open: readonly RunLine[],
   own: OwnKind | null,
 ): Promise<Agreement | null> {
+  // A `RunOffer` is the state of one run's terms. All of them are merged into the one `Offer` that the visitor reads.
   const offers = open.map((line) => offerOf(line, readStatement));
   if (offers.some(({ state }) => state === 'awaiting')) return null;
   const runs = open.map(({ run }) => run);
+  // The index is -1 without own examples, or if their run is not open.
   const ownIndex = runs.indexOf(own?.run ?? '');
   const terms = offers.map((offer, index) => termsOrThrow(offer, open[index]!, index === ownIndex));
   const policy = policyFor(terms);
@@ -66,6 +71,7 @@ export async function agreementFor(
   const unprotected = [...sentences('unprotected'), OTHER_VISITORS];
   const offer = { gateway: gateway.url, runs, downloads, sends, unprotected, text };
 
+  // Undefined means that no open run gets own examples, while null means that an unprotected run gets them.
   const ownTerms = terms[ownIndex];
   if (ownTerms === undefined) return { offer, policy, own: null };
   return { offer, policy, own: { run: own!.run, noun: own!.noun, terms: ownTerms } };
@@ -74,6 +80,9 @@ export async function agreementFor(
 /** Return a sentence about the downloads. Throws FedbusError if the package has no engine for the only run. */
 async function describeDownloads(gateway: Gateway, open: readonly RunLine[]): Promise<string> {
   const sizes = open.map(async ({ artifacts, run }) => {
+    // `artifacts` refers to the model's manifest, which lists the files by role, and the roles that each engine needs.
+    // The package's engines need the set `STEP`, which old artifacts lack. `trainable` has the weights that are
+    // trained.
     if (artifacts === null) return 0;
     const { files, engines } = await gateway.files(artifacts);
     if (engines[STEP] === undefined && open.length === 1) {
@@ -95,8 +104,11 @@ function termsOrThrow(offer: RunOffer, line: RunLine, isOwn: boolean): Terms | n
   const { run } = line;
   const sendsClassSums = Boolean(line.has_visitors && line.has_class_sums);
   const terms = offer.state === 'open' ? offer.terms : null;
+  // Even without demands, a page without HTTPS refuses a protected run, because its code may have been changed.
   let reason =
     offer.state === 'invalid' ? offer.reason : whyRefused(terms, { ...NO_DEMANDS, isSecure: isSecureContext });
+  // The visitor's own examples also need a minimum of users and of noise. Class sums (the features of the examples,
+  // added up for each class) need no noise, because it would drown a round's few examples.
   if (isOwn && terms) reason ??= whyTooWeak(terms, sendsClassSums);
   if (reason === null) return terms;
   throw new FedbusError(
@@ -112,6 +124,7 @@ function policyFor(runs: readonly (Terms | null)[]): Policy {
   const terms = runs.filter((ofRun) => ofRun !== null);
   const areAllProtected = terms.length > 0 && terms.length === runs.length;
   if (!areAllProtected) return policy;
+  // A pin requires a helper with this key in every run, so only helpers that all present runs share can be pinned.
   const commonHelpers = terms[0]!.helpers.filter(({ key }) => terms.every((ofRun) => hasHelper(ofRun, key)));
   return {
     ...policy,

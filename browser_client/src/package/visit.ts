@@ -27,7 +27,10 @@ const HINTS: Readonly<Record<string, string>> = {
   replaced: SAME_NAME,
   run_refused: 'Reload the page to see the terms of the run.',
 };
-/** The rounds that have used own examples, by gateway and run. A new visit must not use them again in these. */
+/**
+ * The rounds that have trained on the visitor's own examples, by gateway and run. The map outlives a visit, so that
+ * stopping and starting again cannot put the same examples into a round twice.
+ */
 const usedRounds = new Map<string, readonly number[]>();
 
 export type Settings = Pick<
@@ -37,12 +40,16 @@ export type Settings = Pick<
 
 export interface VisitListeners extends Pick<TabOptions, 'mayUpload'> {
   readonly onState: (state: VisitState) => void;
+  /** Called when the run has ended, if the token is for one run only. */
   readonly onOver?: () => void;
   /** Called with each message of the gateway, before the client acts on it. */
   readonly onMessage?: (message: GatewayMessage) => void;
 }
 
-/** Return a name with 64 random bits. Whoever guesses it can replace the client, because the token is public. */
+/**
+ * Return a client name with 64 random bits. The gateway replaces a client when another one connects with its name and
+ * token. A page's token is public, so the name must be impossible to guess.
+ */
 export const secretName = (): string => `page-${crypto.getRandomValues(new BigUint64Array(1))[0]!.toString(36)}`;
 
 export class Visit extends TabClient {
@@ -50,7 +57,10 @@ export class Visit extends TabClient {
   readonly #onMessage: VisitListeners['onMessage'];
   #hasEnded = false;
 
-  /** `updates` is the number of accepted updates in earlier visits. Nothing is reported after `end`. */
+  /**
+   * `survey` is what the gateway has reported about itself and the token. `updates` is the number of accepted updates
+   * in earlier visits. Nothing is reported after `end`.
+   */
   constructor(
     settings: Settings,
     { name = secretName(), keepScreenOn = false }: ClientOptions,
@@ -82,11 +92,15 @@ export class Visit extends TabClient {
     });
   }
 
-  /** Follow the visitor's agreement. Their own examples are used only if it mentions them. */
+  /**
+   * Refuse runs with less protection than the visitor has agreed to. Train on `own`, the visitor's examples, only if
+   * the agreement mentions them.
+   */
   apply({ policy, own: agreed }: Agreement, own: Converted | null): void {
     this.follow(policy);
     if (!agreed || !own) return this.trainOn(null);
     const used = usedRounds.get(this.#gateway + agreed.run) ?? [];
+    // `isPublic` warns the trainer that strangers share the token, and could download what the run stores for a user.
     this.trainOn({ ...own, ...agreed, isPublic: true, usedRounds: used });
   }
 
@@ -95,11 +109,13 @@ export class Visit extends TabClient {
     super.end();
   }
 
+  /** Pass a message on to the listener. `TabClient` calls this hook before it handles a message of the gateway. */
   protected override inspect(message: GatewayMessage): GatewayMessage {
     this.#onMessage?.(message);
     return message;
   }
 
+  /** Add the current task's round to `usedRounds`, if the task trains on own examples. */
   #noteOwnRound(): void {
     const { contents, task } = this.view.current ?? {};
     if (!contents?.own) return;
@@ -112,7 +128,10 @@ export class Visit extends TabClient {
   /** Return the URL of a needed file that its server does not have. The workers would retry it for minutes. */
   async #missingFile({ engine, renamed = {} }: Settings): Promise<string | undefined> {
     await sleep(SLOW_START_MS);
+    // `renamed` maps the package's files to their URLs. Those of onnxruntime (`ort…`) exist for the GPU and for the
+    // CPU.
     for (const [name, url] of Object.entries(renamed)) {
+      // The measured speed is described only after the engine has run, which shows that its files are there.
       const hasEngineStarted = this.view.speedReason !== '';
       if (this.#hasEnded || hasEngineStarted) break;
       const isForGpu = /webgpu|asyncify/.test(name);
@@ -140,6 +159,7 @@ export class Visit extends TabClient {
     }
   }
 
+  /** Return the public state. Between two tasks, it describes the last one (`shown`) as complete. */
   #describe(): VisitState {
     const { view, state } = this;
     const { task = null, progress = null, contents } = view.current ?? view.shown ?? {};
@@ -170,7 +190,7 @@ function phaseOf(state: TabClient['state']): VisitState['phase'] {
   return state;
 }
 
-/** Return the error code for a problem that the tab has reported without one. */
+/** Return the error code for a problem that the tab has reported without one. This depends on the tab's wording. */
 function codeOf(problem: string): string {
   if (problem.endsWith('it did not load')) return 'files';
   if (problem.includes('has refused run')) return 'run_refused';

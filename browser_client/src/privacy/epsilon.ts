@@ -16,14 +16,17 @@ function millsRatio(x: number): number {
 }
 
 /**
- * Return the ε of a run with noise, rounded up to three decimals. The ε in the terms is for a δ that the operator chose,
- * and a larger δ lowers it.
+ * Return the ε of a run with noise, rounded up to three decimals. The run's terms state an ε too, but for a δ of the
+ * operator's choice, and a large δ would make it look better. So this function always uses the default δ.
  *
- * `distance` is that between the updates that must look alike, in clip norms: 1 from zeros, and 2 from any other update.
+ * `noise` is σ, and `max_participations` is k. `distance` is the sensitivity in clip norms: 1 if an update must be
+ * indistinguishable from zeros, and 2 if from any other update.
  */
 export function epsilonOf(terms: Pick<Terms, 'noise' | 'max_participations'>, distance: 1 | 2): number {
   const mu = (distance * Math.sqrt(terms.max_participations)) / terms.noise;
-  // Search x = ε / mu - mu / 2, for which no term overflows. It is above 1 unless ε is below 0.001.
+  // Substitute x = ε / mu - mu / 2. With the normal density φ and the Mills ratio R, δ = φ(x) (R(x) - R(x + mu)), which
+  // avoids the overflow of exp(ε). δ falls as x grows, and is below 1e-18 at x = 9. The solution is above 1 unless ε is
+  // below 0.001.
   let low = 1;
   let high = 9;
   while (high - low > 1e-12) {
@@ -33,5 +36,6 @@ export function epsilonOf(terms: Pick<Terms, 'noise' | 'max_participations'>, di
     if (delta > DEFAULT_DELTA) low = x;
     else high = x;
   }
+  // Solve the substitution for ε. The upper end of the interval never understates it.
   return Math.ceil(1000 * mu * (high + mu / 2)) / 1000;
 }

@@ -1,9 +1,11 @@
 /**
- * Limits how often a person's own examples count in a protected run, so that the run's ε holds for them. The helpers,
- * who unmask the sums, count by user name, but a device gets tasks under many names. So the device counts, too.
+ * Limits how often a person's own examples count in a run with differential privacy, so that its ε holds for them.
  *
- * The rounds are in IndexedDB, whose transactions take turns across tabs. Two tabs can both read an old value from
- * localStorage.
+ * The run's terms allow each user `max_participations` rounds. The helpers, who unmask the sums, enforce that by user
+ * name. But a device trains on the same examples in tasks of many users, so it has to count its rounds itself.
+ *
+ * The rounds are stored in IndexedDB, whose transactions take turns across tabs. With localStorage, two tabs could both
+ * read an old value and exceed the limit.
  */
 import { inStore, resultOf } from '../objects/database';
 import type { Terms } from './policy';
@@ -38,7 +40,7 @@ export function claimRound(round: number, terms: Terms): Promise<Claim> {
 export const usedRounds = (terms: Terms): Promise<number[]> =>
   inStore(DATABASE, ROUNDS, (rounds) => read(rounds, terms));
 
-/** A later run with the same name has new seal keys. */
+/** Identify a run by its helpers' encryption keys. Unlike the run's name, they are never reused by a later run. */
 const keyOf = ({ helpers }: Terms): string[] => helpers.map(({ sealKey }) => sealKey).sort();
 
 const read = async (rounds: IDBObjectStore, terms: Terms): Promise<number[]> =>

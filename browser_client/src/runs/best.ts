@@ -24,29 +24,37 @@ export function scoredRounds(view: RunView): ScoredRound[] {
     .sort((a, b) => a.round - b.round);
 }
 
-/** Return the evaluated models. If the run shares one with web pages, leave out those after it. */
+/**
+ * Return the evaluated models up to the one that web pages get (`shared_round`). Later ones were withheld from pages or
+ * undone. A run that gives no model to web pages keeps all.
+ */
 export const keptRounds = (view: RunView): ScoredRound[] =>
   scoredRounds(view).filter(({ round }) => round <= (view.visitors?.shared_round ?? round));
 
-/** Return true if the models of two rounds were measured on the examples of the same users. */
+/**
+ * Return true if the models of two rounds were measured on the same examples. `pooled` lists the sites whose scores
+ * make up each round's score. It is empty if the server evaluates, and then all rounds are comparable.
+ */
 export const areComparable = ({ pooled }: RunView, a: number, b: number): boolean =>
   pooled.get(a)?.join() === pooled.get(b)?.join();
 
 /**
- * Return the round with the best value of `best_by` on the selection half, then the lowest loss and number. If a round
- * has no halves, all examples decide, and the result has none either. Returns null before the first evaluation.
- * Only rounds that are comparable with the newest one compete. Own code may lack the value: then none is best.
- * Without interim models, a round only leads to the next one, so the newest is the best.
+ * Return the round with the best value of `best_by` on the selection half. Ties go to the lower loss, and then to the
+ * earlier round. Only rounds that are comparable with the newest one compete. Return null if there is no candidate.
  */
 export function bestRound(view: RunView): ScoredRound | null {
   const scored = scoredRounds(view);
   const newest = scored.at(-1);
   if (newest === undefined) return null;
+  // Without interim models, the rounds are iterations of a solver, and only the last one is a result.
   if (!view.has.interim_models) return newest;
 
+  // `merit` is higher for a better score, and -Infinity if the score lacks the criterion. Without held-out examples on
+  // the server, scores can come from the users' own code, which need not report it. Such rounds do not compete.
   let candidates = scored
     .filter(({ round }) => areComparable(view, round, newest.round))
     .filter(({ score }) => view.has.held_out || merit(score, view.best_by) > -Infinity);
+  // All candidates must be judged on the same examples. If one lacks halves, the whole scores decide for all of them.
   if (candidates.some(({ halves }) => halves === null)) {
     candidates = candidates.map((candidate) => ({ ...candidate, halves: null }));
   }
@@ -57,7 +65,10 @@ export function bestRound(view: RunView): ScoredRound | null {
   return candidates[0] ?? null;
 }
 
-/** Return true if the model's result is its score on the report half, because the other half decides on stopping. */
+/**
+ * Return true if a model's result is its score on the report half, because the selection half decides on early
+ * stopping.
+ */
 export const isIndependent = (view: RunView, { halves }: ScoredRound): boolean => view.has_stop_rule && halves !== null;
 
 /** Return the score that counts as a model's result. */

@@ -32,11 +32,13 @@ export class RunCost {
     else if (type === 'fedbus.model.published' && !this.rounds.has(data.round)) this.#count(data, time);
   }
 
+  /** Record the cost of a round whose model was published at `time`. */
   #count({ round, updates }: DataOf<'fedbus.model.published'>, time: string): void {
     const planned = this.#plans.get(round);
     if (this.#started === null || planned === undefined) return;
     const cost = { ...trafficOf(this.#started, planned.plan, updates), seconds: secondsBetween(planned.time, time)! };
     this.rounds.set(round, cost);
+    // A model that arrives after that of a later round does not change the total.
     if (round < this.#newest) return;
     this.#newest = round;
     const sum = (key: keyof Cost): number => this.total[key] + cost[key];
@@ -53,20 +55,24 @@ function trafficOf(
   // The central baseline has all examples in one place.
   if (started.partition === 'central') return { bytes_up: 0, bytes_down: 0 };
   const { strategy, training, protection } = started.config;
+  // A user's state is its control variate, its personal parameters, or its personal model in Ditto.
   const keepsState = strategy === 'scaffold' || training.personal.length > 0 || training.ditto > 0;
-  const hasControl = strategy === 'scaffold' && plan.server_state !== null;
-  const hasState = keepsState && (plan.round > 1 || started.forked_from !== null);
+  // There is nothing to download until an earlier round, or the run that this one was forked from, has produced it.
+  const downloadsControl = strategy === 'scaffold' && plan.server_state !== null;
+  const downloadsState = keepsState && (plan.round > 1 || started.forked_from !== null);
   // Control variates and states are float32 vectors as long as the model.
   const vectorBytes = plan.base_model.size;
 
-  // An update contains either `plan.sums` sums, or a change for each parameter.
+  // If the model is solved from sums over the examples, `plan.sums` is their number. Otherwise it is 0, and an update
+  // contains a change for each parameter.
   const values = plan.sums || Math.floor(vectorBytes / Float32Array.BYTES_PER_ELEMENT);
   const unmasked = plan.sums === 0 ? training.encoding : 'sums';
   let upload = encodedSize(protection === null ? unmasked : 'masked', values);
   if (keepsState) upload += vectorBytes;
 
   let download = vectorBytes;
-  if (hasControl) download += vectorBytes;
-  if (hasState) download += vectorBytes;
+  if (downloadsControl) download += vectorBytes;
+  if (downloadsState) download += vectorBytes;
+  // Every selected user downloads, even one whose update does not end up in the model.
   return { bytes_up: updates * upload, bytes_down: plan.users * download };
 }

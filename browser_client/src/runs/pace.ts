@@ -11,20 +11,25 @@ export interface TimeLeft {
 }
 
 /**
- * Return the expected time that the newest round and the run still take. The first updates give the pace of a round.
- * Later rounds are expected to take as long as the latest finished one, or as the open one if that is faster, because
- * the first is often much slower. Pauses do not count.
+ * Return the expected time that the newest round and the run still take. `now` is in milliseconds since the epoch.
+ *
+ * The first updates give the pace of a round. Later rounds are expected to take as long as the latest finished one, or
+ * as the open one if that is faster, because a run's first round is often much slower. Pauses, in which no client
+ * worked (`paused_s`), do not count.
  */
 export function timeLeft(view: RunView, now: number): TimeLeft {
   // A round can be requested while the one before it is open, so the newest planned one counts.
   const planned = [...view.rounds.values()].filter(({ planned_at }) => planned_at !== null);
   const rounds = planned.sort((a, b) => b.round - a.round);
   const [newest] = rounds;
+  // A run has no pace if its rounds wait for the visitors of a website.
   if (view.finished_at !== null || !view.has.pace || newest === undefined) return { round: null, run: null };
+  // `roundSeconds` is null until a round has its model.
   const finished = rounds.find((round) => roundSeconds(round) !== null);
   const clients = [...view.clients.values()].filter(({ progress }) => progress !== null).length;
   const inRound = roundLeft(newest, now, clients);
-  // Without interim models, the planned rounds are only an upper limit.
+  // The whole run cannot be estimated before a round has finished, or if it is a solver without interim models, which
+  // stops when it converges. The exception is the last planned round, with which the run ends too.
   if (finished === undefined || !view.has.interim_models) {
     return { round: inRound, run: newest.round === view.rounds_planned ? inRound : null };
   }
@@ -48,13 +53,16 @@ function roundLeft(round: RoundView, now: number, clients: number): number | nul
   if (phaseOf(round) !== 'open' || done === 0 || round.counted_at === null) return null;
   if (missing <= 0) return 0;
   const elapsed = (now - Date.parse(round.planned_at!)) / 1_000 - round.paused_s;
-  const waited = (now - Date.parse(round.counted_at)) / 1_000;
-  // The clients work at the same time. When the first of them is done, the others usually are almost done.
-  const betweenUpdates = (elapsed - waited) / Math.max(done, clients);
+  const sinceLastUpdate = (now - Date.parse(round.counted_at)) / 1_000;
+  // Divide the time until the latest update among the updates so far. Clients work in parallel, so when the first is
+  // done, the others usually are almost done. Therefore count at least one update for each client.
+  const betweenUpdates = (elapsed - sinceLastUpdate) / Math.max(done, clients);
+  // One task takes `betweenUpdates` times the number of clients. A silence well beyond two tasks counts as a pause.
   const twoTasks = 2 * betweenUpdates * Math.max(1, clients);
-  const isPaused = waited > SHORTEST_PAUSE_S + twoTasks;
+  const isPaused = sinceLastUpdate > SHORTEST_PAUSE_S + twoTasks;
   if (isPaused) return null;
-  const atThisPace = missing * betweenUpdates - waited;
-  // If the next update is late, that value falls and this one rises. It assumes that all missing updates come now.
+  const atThisPace = missing * betweenUpdates - sinceLastUpdate;
+  // While the next update is overdue, `atThisPace` falls towards 0 and below. So the estimate has a lower bound that
+  // grows with time: it uses the time per update that the round would have if all missing updates arrived now.
   return Math.max(atThisPace, (missing * elapsed) / (done + missing));
 }

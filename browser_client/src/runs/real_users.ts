@@ -12,29 +12,30 @@ import { currentRound, roundsDone, type RunView } from './run_view';
 
 export interface RealUser {
   readonly user: string;
-  /** Its latest answer to the run. */
+  /** The site's latest `user.joined`, or null before the first. A site can join again, as after repairing its data. */
   joined: UserJoined | null;
-  /** The number of training examples in its latest answer without a problem. */
+  /** The number of training examples in the latest `user.joined` that reported no problem. */
   announced: number | null;
   /**
-   * The codes of its warnings about its data, from all its answers, because a repair does not change earlier rounds.
+   * The codes of all warnings about the site's data. They stay after a repair, since earlier rounds used the old data.
    */
   readonly doubts: Set<string>;
+  /** Set if the site has left the run. */
   withdrawn?: true;
-  /** By round. Round 0 is the base model. */
+  /** The site's scores by round. Round 0 is the base model. */
   readonly evaluations: Map<number, UserEvaluated>;
 }
 
 const problemTexts = new Map<string, string>(Object.entries(PROBLEMS));
 
-/** Return an event's problem in words, or an empty text. A problem of a later version keeps its code. */
+/** Return an event's problem in words, or an empty text. A code that this version does not know is shown as it is. */
 export function problemOf(data: { problem: string | null; column?: string } | null | undefined): string {
   if (!data?.problem) return '';
   const text = problemTexts.get(data.problem) ?? data.problem;
   return data.column ? `${text} (“${data.column}”)` : text;
 }
 
-/** Return what the run awaits from a user now. */
+/** Return what the run awaits from a site: its update for the open round, or else its scores of the newest model. */
 export function owedBy(view: RunView, { user, evaluations }: RealUser): 'update' | 'scores' | null {
   if (view.finished_at !== null) return null;
   const round = currentRound(view);
@@ -44,13 +45,14 @@ export function owedBy(view: RunView, { user, evaluations }: RealUser): 'update'
   return evaluations.has(roundsDone(view)) ? null : 'scores';
 }
 
-/** Return the names of the users who owe this. */
+/** Return the names of the sites from which the run awaits `what`. */
 export const awaitedUsers = (view: RunView, what: 'update' | 'scores'): string[] =>
   [...view.real_users.values()].filter((user) => owedBy(view, user) === what).map(({ user }) => user);
 
 /**
- * Return a user's curves up to a round: that of the run's models, and that of training alone. `bestAlone` is the best
- * point of the second. For a named mean it is the last point, because nobody has said whether more is better.
+ * Return a site's scores up to the round `until`, as points [round, value] of a criterion such as the accuracy.
+ * `together` is the curve of the run's models, and `alone` that of the site's own. `bestAlone` is the best point of
+ * `alone`, or its last point for a custom metric of which it is unknown whether more is better.
  */
 export function userCurves({ best_by }: RunView, { evaluations }: RealUser, criterion: string, until = Infinity) {
   const curve = (which: 'score' | 'alone'): (readonly [number, number])[] =>

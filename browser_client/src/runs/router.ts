@@ -1,6 +1,9 @@
 /**
- * Decides which round of an asynchronous run receives an event. An update belongs to the first round that closes with
- * it, whatever round its task is from. Mirrors agents/core/rounds/asynchronous.py, which gives the reasons.
+ * Decides which round of an asynchronous run receives an event.
+ *
+ * An event names its "own" round, which is that of its task. But a slow update counts in the round that is open when it
+ * arrives. A sequence is an event's position in the stream, and `round.closed` names that of the round's last update
+ * (`through`). So the events alone decide, and every reader gets the same result. Mirrors agents/core/rounds/router.py.
  */
 import type { DataOf, RoundEvent } from './entry';
 
@@ -23,18 +26,23 @@ export class RoundRouter {
   readonly #bases = new Map<number, string>();
   /** Round and user of the tasks without an update. */
   readonly #openTasks = new Set<string>();
-  /** The round that receives updates now, and the one after which no other does. */
+  /** The round that receives updates now. Null between the end of one round and the plan of the next. */
   #collecting: number | null = null;
+  /** The last or failed round, once it has ended. No round follows, so it receives all later updates. */
   #final: number | null = null;
   /** Each closed round, with the sequence of its last update. */
   readonly #closed: { readonly round: number; readonly through: number }[] = [];
-  /** Events about updates since the last closed round. `position` is the sequence that decides on their round. */
+  /**
+   * The updates and rejections that no closed round has taken. `position` decides on their round. It is the event's
+   * sequence, or for the rejection of a published update the sequence of that update.
+   */
   #undecided: { readonly position: number; readonly stored: StoredEvent }[] = [];
   /** The own round of each update without an open task, by sequence. */
   readonly #refused = new Map<number, number>();
 
   constructor(
     readonly lastRound: number,
+    /** The most rounds by which an update may be later than its task. */
     readonly maxStaleness: number,
   ) {}
 
@@ -52,6 +60,7 @@ export class RoundRouter {
         const isExpected = event.data.base_model === this.#bases.get(event.data.round);
         const endsOpenTask = isExpected && this.#openTasks.delete(keyOf(event.data));
         if (endsOpenTask) return this.#collect(sequence, stored);
+        // The update has no open task, or comes from the wrong model. Its own round rejects it.
         this.#refused.set(sequence, event.data.round);
         return [toOwnRound];
       }
@@ -83,16 +92,22 @@ export class RoundRouter {
     return round === null ? [] : this.#deliver(round, stored);
   }
 
-  /** Leave out updates that are too old: their round rejects them. */
+  /**
+   * Address an event to a round. An update that is too old is left out, since its rejection follows as another event.
+   */
   #deliver(round: number, stored: StoredEvent): readonly Delivery[] {
     const isUpdate = stored.event.type === 'fedbus.update.submitted';
     const isTooOld = round - stored.event.data.round > this.maxStaleness;
     return isUpdate && isTooOld ? [] : [{ ...stored, round }];
   }
 
-  /** Route a rejection. One whose `attempt` is `seq-N` goes to the round that has the update with the sequence N. */
+  /**
+   * Route a rejection. If its `attempt` is `seq-N`, it concerns the update with the sequence N, and goes to the round
+   * that has this update. Any other rejection has no update in the stream, so its own sequence decides.
+   */
   #reject(data: DataOf<'fedbus.update.rejected'>, stored: StoredEvent): readonly Delivery[] {
     if (!data.attempt.startsWith('seq-')) {
+      // The code `refused` means that no client can do the task, so no update is expected any more.
       if (data.code === 'refused') this.#openTasks.delete(keyOf(data));
       return this.#collect(stored.sequence, stored);
     }

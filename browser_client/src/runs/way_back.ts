@@ -3,6 +3,9 @@
  *
  * The owner can take the answers of a round or of a visitor out of the model, for example after an attack. A later
  * round then makes a model without them. Going back to a model from before that removal would bring those answers back.
+ *
+ * An answer is an example that a website's visitor has labelled. Models are named by their round, and form a tree: each
+ * continues its `parent`, and round 0 is the root. `taken_out` maps each round that made a removal to what it removed.
  */
 import type { Removal } from '../schemas/generated/events';
 import { isCounted } from './round_view';
@@ -35,13 +38,15 @@ function removedFrom(view: RunView, round: number): Part[] {
 export function modelsWithRemovedAnswers(view: RunView): Set<number> {
   const { models, taken_out, newest } = view.visitors!.choice;
   // For each model, the parts that it still contains although some round has taken them out.
+  // A model inherits the parts of its parent, which comes earlier in `models`, and adds those of its own round.
   const unwantedIn = new Map<number, readonly Part[]>();
   for (const [round, { parent }] of models) {
     const removal = taken_out.get(round);
     const parts = [...(unwantedIn.get(parent) ?? []), ...removedFrom(view, round)];
     unwantedIn.set(round, removal ? parts.filter((part) => !takesOut(removal, part)) : parts);
   }
-  // The owner has brought these back already.
+  // If the newest model contains a removed part, the owner has already restored it by going back, so it is no obstacle.
+  // The set compares by identity, which works because models inherit the same objects.
   const restored = new Set(unwantedIn.get(newest));
   const bringsBack = (round: number): boolean => unwantedIn.get(round)!.some((part) => !restored.has(part));
   return new Set([...models.keys()].filter(bringsBack));
@@ -52,6 +57,7 @@ export function safeRound(view: RunView, latest: number): number {
   const { models, shared } = view.visitors!.choice;
   const unwanted = modelsWithRemovedAnswers(view);
   let round = latest;
+  // The loop ends at round 0 at the latest, which pages have had and which contains no answers.
   while (!shared.has(round) || unwanted.has(round)) round = models.get(round)!.parent;
   return round;
 }

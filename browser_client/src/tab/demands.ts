@@ -8,7 +8,7 @@
 import { type Keys, NO_DEMANDS, outsideHelpers, type Policy, type Terms } from '../privacy/policy';
 
 const REQUIREMENT_KEY = 'fedbus.protected';
-/** Both hold keys in the notation of links. */
+/** The next two items of the storage hold helpers as `NAME:KEY,…`, like the parameter `helpers` of a link. */
 const PINS_KEY = 'fedbus.pins';
 const KNOWN_HELPERS_KEY = 'fedbus.helpers';
 
@@ -42,14 +42,16 @@ export class Demands {
   }
 
   /**
-   * Add the demands of a URL fragment: `protected=1` and `helpers=NAME:KEY,…`. The operator may have written the link, so
-   * it removes no demand, and replaces no known key.
+   * Add the demands of a URL fragment: `protected=1` and `helpers=NAME:KEY,…`. The demands protect the person from the
+   * server's operator, who may have written the link. So a link removes no demand, and replaces no known key.
    */
   readLink(hash: string): void {
+    // Drop the `#` and a route such as `/train` before the parameters.
     const parameters = new URLSearchParams(hash.replace(/^#(\/[^?]*)?/, ''));
     if (parameters.get('protected') === '1') this.requireProtection(true);
     const pins = parseKeys(parameters.getAll('helpers').join(','));
-    // A replaced pin becomes a known key, so that the person is asked about the new one.
+    // If the link pins another key for a name, the old key becomes a known one. A run with the new key then conflicts
+    // with it, so the person is asked first.
     const replaced = [...this.#keys(PINS_KEY)].filter(([name, key]) => pins.has(name) && pins.get(name) !== key);
     this.#store(KNOWN_HELPERS_KEY, [...replaced, ...this.#keys(KNOWN_HELPERS_KEY)]);
     this.#store(PINS_KEY, [...this.#keys(PINS_KEY), ...pins]);
@@ -63,7 +65,7 @@ export class Demands {
     this.#store(PINS_KEY, []);
   }
 
-  /** Remember the keys of the outside helpers whose names are new. */
+  /** Remember the keys of a run's helpers, except the operator's own helper. A name that is known keeps its key. */
   remember(terms: Terms): void {
     this.#store(KNOWN_HELPERS_KEY, [
       ...outsideHelpers(terms).map(({ name, key }) => [name, key] as const),
@@ -80,7 +82,7 @@ export class Demands {
     return parseKeys(this.storage.getItem(item) ?? '');
   }
 
-  /** Store the last key of each name. */
+  /** Store pairs of name and key. If a name occurs twice, the later pair wins, so callers put what must stay last. */
   #store(item: string, keys: readonly (readonly [string, string])[]): void {
     const entries = [...new Map(keys)].map(([name, key]) => `${name}:${key}`);
     this.#set(item, entries.sort().join(','));
@@ -110,6 +112,7 @@ export function pageDemands(): Demands {
   demands.readLink(location.hash);
   addEventListener('hashchange', () => demands.readLink(location.hash));
   addEventListener('storage', ({ key }) => {
+    // The key is null if the whole storage was cleared.
     if (key === null || [REQUIREMENT_KEY, PINS_KEY, KNOWN_HELPERS_KEY].includes(key)) demands.changed();
   });
   return demands;

@@ -24,6 +24,7 @@ export class ScreenLock {
   #lock: WakeLockSentinel | null = null;
 
   constructor(
+    /** Called after each request for the lock, because `problem` may have changed. */
     private readonly onChange: () => void,
     private readonly host = thisBrowser(),
   ) {
@@ -48,6 +49,9 @@ export class ScreenLock {
     void this.#update();
   }
 
+  /**
+   * Acquire or release the lock, as wanted. Browsers refuse it to a hidden page, which tries again once it is visible.
+   */
   async #update(): Promise<void> {
     const { wakeLock, page } = this.host;
     if (wakeLock === undefined) return;

@@ -1,7 +1,9 @@
 /**
- * Reads a CSV file that a person adds to the dashboard as their own examples, for a run that trains on a table. The
- * run's schema names the columns. The file may write numbers and dates in another notation, so cells are returned in a
- * plain one.
+ * Reads a CSV file that a person adds to the dashboard as their own examples, for a run that trains on a table.
+ *
+ * The run's schema names the columns. The file may have its own notation, such as decimal commas or the day before the
+ * month. Cells are returned in the plain notation: `1234.5`, `2024-12-31`, `yes` or `no`, and empty for a missing
+ * value.
  */
 import Papa from 'papaparse';
 import type { TableSchema } from '../schemas/generated/tables';
@@ -10,7 +12,7 @@ import { findDayFirst, MS_PER_DAY, timeOf } from './dates';
 import { categoryOf, type Column, encodeCell, isGap, isRequired, plain } from './encode';
 import { findDecimal, type Notation, numberOf, withoutUnit } from './notation';
 
-/** A row in the notation of this page. The label is empty if the file has none. */
+/** A row in the plain notation, in the order of the schema's columns. The label is empty if the file has none. */
 export interface LabelledRow {
   readonly cells: readonly string[];
   readonly label: string;
@@ -18,7 +20,7 @@ export interface LabelledRow {
 
 export interface CsvRows {
   readonly rows: readonly LabelledRow[];
-  /** Which rows were left out and why, and which words the model does not know. */
+  /** Which rows were left out and why, and which categories the model does not know. */
   readonly problem: string;
 }
 
@@ -28,6 +30,7 @@ const HEADER_ROWS = 20;
 /** Return the usable rows of a file. `name` is the name of the file, for messages. */
 export function readCsv(name: string, bytes: Uint8Array, schema: TableSchema): CsvRows {
   const { columns, label } = schema;
+  // The imported `plain` only trims a cell and normalises its characters.
   const lines = Papa.parse<string[]>(decodeFile(bytes)).data.map((row) => row.map(plain));
   const names = columns.map((column) => column.name);
   const hasAllColumns = (row: readonly string[]): boolean => names.every((column) => positionOf(column, row) >= 0);
@@ -40,9 +43,9 @@ export function readCsv(name: string, bytes: Uint8Array, schema: TableSchema): C
     const position = positionOf(column, lines[header]!);
     return lines.map((row) => row[position] ?? '');
   };
-  const cells = names.map(columnAt);
+  const cellsByColumn = names.map(columnAt);
   const labels = columnAt(label.name);
-  const belowHeader = cells.map((ofColumn) => ofColumn.slice(header + 1));
+  const belowHeader = cellsByColumn.map((ofColumn) => ofColumn.slice(header + 1));
   const notation = findNotation(schema, belowHeader);
   if (notation === null) {
     return { rows: [], problem: `${name} has numbers with a decimal point and others with a decimal comma.` };
@@ -53,10 +56,13 @@ export function readCsv(name: string, bytes: Uint8Array, schema: TableSchema): C
   const unknown = new Set<string>();
   for (let line = header + 1; line < lines.length; line++) {
     if (lines[line]!.every((cell) => cell === '')) continue;
-    const row = columns.map((column, index) => plainCell(column, cells[index]![line]!, notation));
-    const gap = columns.findIndex((column, index) => row[index] === '' && isRequired(column));
-    if (gap >= 0) {
-      problems.push(`row ${line + 1} has ${quoted(cells[gap]![line]!)} in the column ${names[gap]}`);
+    const row = columns.map((column, index) => plainCell(column, cellsByColumn[index]![line]!, notation));
+    // A column is required if the schema has no replacement for its missing values.
+    const missingAt = columns.findIndex((column, index) => row[index] === '' && isRequired(column));
+    if (missingAt >= 0) {
+      problems.push(
+        `row ${line + 1} has ${quoted(cellsByColumn[missingAt]![line]!)} in the column ${names[missingAt]}`,
+      );
       continue;
     }
     rows.push({ cells: row, label: plainLabel(label, labels[line]!, notation) });
@@ -69,7 +75,10 @@ export function readCsv(name: string, bytes: Uint8Array, schema: TableSchema): C
   return { rows, problem: [leftOut(name, problems), unknownWords(unknown)].filter(Boolean).join(' ') };
 }
 
-/** Return the notation that the cells of all columns show, or null if they have both decimal signs. */
+/**
+ * Infer the decimal sign and the order of dates from the cells, with the schema's as defaults. Return null if the
+ * numbers have both decimal signs.
+ */
 function findNotation(schema: TableSchema, cellsByColumn: readonly (readonly string[])[]): Notation | null {
   const ofType = (type: Column['type']): readonly string[] =>
     schema.columns.flatMap((column, index) => {
@@ -82,7 +91,7 @@ function findNotation(schema: TableSchema, cellsByColumn: readonly (readonly str
   return { decimal, dayFirst: findDayFirst(ofType('date'), schema.day_first) };
 }
 
-/** Return a class as it is, and a quantity as a plain number, or an empty text if it is none. */
+/** Return a class label unchanged, and a numeric label as a plain number, or as an empty text if it is not a number. */
 function plainLabel(label: TableSchema['label'], cell: string, { decimal }: Notation): string {
   if (label.type === 'classes') return cell;
   const quantity = numberOf(withoutUnit(cell, label.unit), decimal);
@@ -117,10 +126,12 @@ function quoted(cell: string): string {
   return `“${cell}”`;
 }
 
-/** Return a cell in the notation of this page, or an empty text if it is missing or not of the column's type. */
+/** Return a cell in the plain notation, or an empty text if it marks a missing value or is not of the column's type. */
 function plainCell(column: Column, cell: string, notation: Notation): string {
   if (isGap(column, cell, notation)) return '';
+  // A known category gets the schema's spelling. An unknown one stays as it is.
   if (column.type === 'category') return column.categories[categoryOf(column.categories, cell)] ?? cell;
+  // Every other type is encoded as a single number, which is NaN if the cell cannot be read.
   const [value] = encodeCell(column, cell, notation) as readonly [number];
   if (Number.isNaN(value)) return '';
   if (column.type === 'number') return String(value);

@@ -15,17 +15,19 @@ export const encodeBytes: Encoder = (text, length) => [...new TextEncoder().enco
  */
 export async function encoderOf(json: string, addsSpecialTokens = true): Promise<Encoder> {
   const { Tokenizer } = await import('@huggingface/tokenizers');
+  // `repaired` adapts the description, so that the JavaScript library gives the same ids as Python's.
   const tokenizer = new Tokenizer(JSON.parse(repaired(json)) as object, {});
   return (text, length) => {
     const all = tokenizer.encode(text, { add_special_tokens: addsSpecialTokens }).ids;
     if (all.length <= length) return all;
     const content = tokenizer.encode(text, { add_special_tokens: false }).ids;
-    const special = all.length - content.length;
-    // Find where the text begins behind the special tokens.
+    const specialCount = all.length - content.length;
+    // `all` is `content` with special tokens around it. Find how many come before it, and then shorten only the
+    // content.
     const beginsAt = (start: number): boolean => content.every((id, index) => all[start + index] === id);
-    const possibleStarts = Array.from({ length: special + 1 }, (_, start) => start);
+    const possibleStarts = Array.from({ length: specialCount + 1 }, (_, start) => start);
     const before = possibleStarts.find(beginsAt)!;
-    const kept = content.slice(0, length - special);
+    const kept = content.slice(0, length - specialCount);
     return [...all.slice(0, before), ...kept, ...all.slice(before + content.length)];
   };
 }

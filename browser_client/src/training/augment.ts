@@ -1,9 +1,11 @@
 /**
- * Augments images in integer arithmetic. The pixels are identical to those of agents/core/learning/augment.py, which
- * describes the algorithm.
+ * Augments images in integer arithmetic, so that the pixels are identical to those of agents/core/learning/augment.py.
+ *
+ * Each copy gets a random flip, shift, rotation and zoom, with bilinear interpolation, and then a random contrast and
+ * brightness. The spec has the limits of these changes, and fixed-point tables of the possible rotations and zooms.
  *
  * Positions are integers in float64, which is exact far beyond 32 bits, so no table of rotations or zooms can overflow
- * them. `Math.floor(x / 2**k)` is the arithmetic shift `x >> k`.
+ * them. `Math.floor(x / 2**k)` is the arithmetic shift `x >> k`. Adding half of the divisor first rounds to nearest.
  */
 import type { AugmentationSpec } from '../schemas/generated/protocol';
 import { mix, randomBits } from './random';
@@ -28,6 +30,7 @@ enum Slot {
 
 /** Return a random integer from 0 to n - 1. The product has at most 44 bits, which float64 holds exactly. */
 function randomBelow(key: number, image: number, copy: number, slot: Slot, n: number): number {
+  // Each draw has its own counter, with room for 8 slots in a copy and 64 copies of an image.
   const counter = 1 + slot + 8 * (copy + 64 * image);
   return Math.floor((randomBits(key, counter) * n) / 2 ** 32);
 }
@@ -76,6 +79,7 @@ interface Warp {
   readonly channels: number;
   readonly a: number;
   readonly b: number;
+  /** -1 flips the image horizontally, and 1 does not. */
   readonly sign: number;
   readonly shiftX: number;
   readonly shiftY: number;
@@ -95,6 +99,8 @@ function warp(source: Uint8Array, out: Uint8Array, by: Warp): void {
       const x = a * dx + b * dy + originX;
       const y = a * dy - b * dx + originY;
       // Interpolate between the four pixels around (x, y). `fx` and `fy` are the fractions of a pixel, in 256ths.
+      // Being doubled, x and y have 17 fractional bits. Dividing by 512 drops the lower 9, and the mask keeps the other
+      // 8.
       const x0 = Math.floor(x / (2 * ONE));
       const y0 = Math.floor(y / (2 * ONE));
       const fx = Math.floor(x / 512) & 255;

@@ -1,5 +1,9 @@
 /**
- * Encodes updates. The bytes are identical to those of agents/core/learning/encodings.py, which describes the formats.
+ * Encodes updates as bytes, which are identical to those of agents/core/learning/encodings.py.
+ *
+ * An update is usually the change of the trained parameters, as `float32`, `float16`, `int8` or sparse `topk`. If the
+ * model is solved from sums over the examples, the update contains those `sums` as fixed-point int64. `masked` updates
+ * are written in privacy/, and only their size is computed here. All formats are little-endian and have no header.
  */
 import { bytesOf } from '../schemas/bytes';
 
@@ -51,14 +55,16 @@ export function encodeSums(sums: Float64Array): Uint8Array<ArrayBuffer> {
   return new Uint8Array(integers.buffer);
 }
 
-/** Return the bytes of an update with `count` values. It is NaN for an unknown encoding. */
+/** Return the size in bytes of an update with `count` values. It is NaN for an unknown encoding. */
 export function encodedSize(encoding: string, count: number): number {
   if (encoding === 'float32') return 4 * count;
   if (encoding === 'float16') return 2 * count;
   if (encoding === 'int8') return 4 * Math.ceil(count / BLOCK) + count;
   if (encoding === 'sums') return 8 * count;
-  // A masked update ends with three reported figures.
+  // A masked update has 64 bits for each value and for three statistics: whether it was within the clip norm, its
+  // accuracy and its loss.
   if (encoding === 'masked') return 8 * (count + 3);
+  // `topk` has a uint32 index and a float32 for each kept value.
   return 8 * keptOf(count, parseFloat(encoding.replace('topk:', '')));
 }
 
@@ -66,7 +72,10 @@ export function encodedSize(encoding: string, count: number): number {
 const keptOf = (count: number, fraction: number): number =>
   Math.min(count, Math.max(1, Math.ceil(fraction * count - 1e-9)));
 
-/** Append the user's new state to an encoded update, if the run keeps one. Throws EncodingError if it is not finite. */
+/**
+ * Append the user's new state, such as a control variate, to an encoded update, if the run keeps one. Throws
+ * EncodingError if it is not finite.
+ */
 export function withState(
   update: Uint8Array<ArrayBuffer>,
   state: Float32Array<ArrayBuffer> | null,
@@ -87,6 +96,7 @@ function halfBits(value: number): number {
   const rounded = roundToEven(magnitude / 2 ** (exponent - 10)) * 2 ** (exponent - 10);
   if (rounded > HALF_MAX) throw new EncodingError(`a value is beyond ±${HALF_MAX}, the range of float16`);
   if (rounded < 2 ** -14) return sign | (rounded / 2 ** -24);
+  // Rounding may have reached the next power of two, so the exponent is computed again.
   const stored = Math.floor(Math.log2(rounded));
   // The exponent has the bias 15, and the leading 1 of the 11 bits is not stored.
   const fraction = rounded / 2 ** (stored - 10) - 1024;
@@ -112,12 +122,15 @@ function encodeInt8(delta: Float32Array): Uint8Array<ArrayBuffer> {
   return bytesOf([scales, quantised]);
 }
 
-/** Keep a fraction of the values, the largest in magnitude. Return their uint32 indices, then their float32 values. */
-function encodeTopK(delta: Float32Array, fraction: number, row: number): Uint8Array<ArrayBuffer> {
+/**
+ * Keep a fraction of the values, the largest in magnitude. Return their uint32 indices, then their float32 values. Each
+ * run of `rowLength` values is ranked by its largest one, so that rows are kept as a whole.
+ */
+function encodeTopK(delta: Float32Array, fraction: number, rowLength: number): Uint8Array<ArrayBuffer> {
   const indices = new Uint32Array(keptOf(delta.length, fraction));
   const values = new Float32Array(indices.length);
   const valueBits = new Int32Array(delta.buffer, delta.byteOffset, delta.length);
-  const bits = row > 1 ? largestInRows(valueBits, row) : valueBits;
+  const bits = rowLength > 1 ? largestInRows(valueBits, rowLength) : valueBits;
   let { least, ties } = thresholdOf(bits, indices.length);
   let kept = 0;
   for (let index = 0; kept < indices.length; index++) {
@@ -136,10 +149,10 @@ function encodeTopK(delta: Float32Array, fraction: number, row: number): Uint8Ar
 }
 
 /** Give each value the largest magnitude in its row. */
-function largestInRows(bits: Int32Array, row: number): Int32Array {
+function largestInRows(bits: Int32Array, rowLength: number): Int32Array {
   const result = new Int32Array(bits.length);
-  for (let start = 0; start < bits.length; start += row) {
-    const end = Math.min(bits.length, start + row);
+  for (let start = 0; start < bits.length; start += rowLength) {
+    const end = Math.min(bits.length, start + rowLength);
     let largest = 0;
     for (let index = start; index < end; index++) largest = Math.max(largest, bits[index]! & WITHOUT_SIGN);
     result.fill(largest, start, end);
@@ -148,8 +161,10 @@ function largestInRows(bits: Int32Array, row: number): Int32Array {
 }
 
 /**
- * Return the least of the `count` largest magnitudes, and how often it is among them. Magnitudes have the same order as
- * their bits, so counting the values of the upper and then of the lower 16 bits finds it without sorting.
+ * Return the bits of the `least` of the `count` largest magnitudes, and as `ties` how often it is among them.
+ *
+ * This is a radix selection, which needs no sorting. Magnitudes have the same order as their bits, so one histogram
+ * finds the upper 16 bits of the threshold, and a second one the lower 16.
  */
 function thresholdOf(bits: Int32Array, count: number): { least: number; ties: number } {
   let least = 0;
@@ -158,9 +173,11 @@ function thresholdOf(bits: Int32Array, count: number): { least: number; ties: nu
     const counts = new Int32Array(2 ** 16);
     for (let index = 0; index < bits.length; index++) {
       const digits = (bits[index]! & WITHOUT_SIGN) >> shift;
-      // The second pass counts only the values whose upper half the first pass has found.
+      // In the first pass both sides are 0, so all values count. The second counts only those with the upper half
+      // found.
       if (digits >> 16 === least) counts[digits & 0xffff]!++;
     }
+    // Walk down from the largest digit. Meanwhile, `ties` is the number of values that remain to be chosen.
     let digit = 0xffff;
     while (counts[digit]! < ties) {
       ties -= counts[digit]!;

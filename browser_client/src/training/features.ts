@@ -1,27 +1,28 @@
 /**
  * Provides features, the inputs of a model's trained layers, during one task. The task first predicts all examples of
- * its shard with `compute`, and the training steps reuse those features. "Generated" examples are augmented copies.
+ * its shard (one user's data) with `compute`, and the training steps reuse those features. "Generated" examples are
+ * augmented copies.
  */
 import { joined, part } from './batch_values';
 import type { Engine } from './engine';
 import type { FrozenLayers } from './frozen_layers';
 import type { Batch, Shard } from './kind';
 
-/** Largest number of values in the model's inputs of a user that are kept during a task: 64 MB as float32. */
+/** Without frozen layers, a shard's features are kept only up to this number of values: 64 MB as float32. */
 const KEPT_VALUES = 2 ** 24;
 
 /**
- * Features are computed once if they take little memory, or if the layers before the trained ones are frozen. Otherwise
- * they are the model's inputs, which can take several times the memory of the examples. These are converted anew for
- * each batch.
+ * The features of one shard. If frozen layers come before the trained ones, features are their outputs, which are
+ * costly and always kept. Otherwise they are just the model's inputs, which can take several times the memory of the
+ * examples. Those of a large shard are therefore converted anew for each batch.
  */
 export class Features {
   /** The features of each example. Empty if they are not kept. */
   readonly #kept: Float32Array<ArrayBuffer>[] = [];
 
   /**
-   * `layers` reuse earlier results, if they are not null. `atOnce` is the largest number of generated examples that the
-   * engine processes at a time. `onPart` is called before the next ones.
+   * `layers` caches the outputs of the frozen layers across tasks. It is null if there are none that are worth caching.
+   * The engine processes at most `atOnce` generated examples at a time, and `onPart` is awaited between two such parts.
    */
   constructor(
     private readonly engine: Engine,
@@ -36,11 +37,13 @@ export class Features {
     return this.#kept.length === this.shard.count;
   }
 
-  /** Compute the features of the examples from `start` to before `end`. */
+  /** Compute the features of the examples from `start` to before `end`, and keep them for the training if possible. */
   async compute(start: number, end: number): Promise<Float32Array<ArrayBuffer>> {
     const { layers, shard } = this;
     const count = end - start;
     if (layers) {
+      // `ofShard` remembers the result under this range, which saves converting and hashing the examples to look them
+      // up.
       const compute = () => layers.features(shard.inputs(start, end), count);
       const features = await layers.ofShard(shard, `${start} ${end}`, compute);
       this.#keep(features, start, count);
@@ -72,11 +75,17 @@ export class Features {
     const compute = (): Promise<Float32Array<ArrayBuffer>> => this.#ofGenerated(batch);
     const { layers, shard } = this;
     const first = indices[0]!;
+    // A batch has a `recipe` if its copies are the same in every round. It describes how they follow from the first
+    // example. Only such copies can be cached.
     if (layers === null || recipe === undefined) return joined([originals, await compute()]);
+    // Look them up by the example's index in the shard, then by its content, and compute them only if both fail.
     const find = () => layers.ofGenerated(shard.inputs(first, first + 1), recipe, compute);
     return joined([originals, await layers.ofShard(shard, `${first} ${recipe}`, find)]);
   }
 
+  /**
+   * Compute the features of a batch's generated examples, in parts. With `isThinned`, a ViT may skip half its patches.
+   */
   async #ofGenerated({ generatedInputs, generatedCount, isThinned }: Batch): Promise<Float32Array<ArrayBuffer>> {
     const size = generatedInputs.length / generatedCount;
     const parts: Float32Array<ArrayBuffer>[] = [];

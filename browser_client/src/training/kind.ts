@@ -7,7 +7,9 @@ import type { Task, TaskSpec } from '../schemas/generated/protocol';
 import { moduleName } from './engine';
 import type { Images, Rows } from './shards';
 
-/** The batch of one training step: examples of the shard, followed by examples that were generated from them. */
+/**
+ * The batch of one training step: examples of the user's shard, followed by generated ones, such as augmented copies.
+ */
 export interface Batch {
   /**
    * Indices in the shard. They are enough, because the inputs of the trained layers for these examples were already
@@ -17,21 +19,28 @@ export interface Batch {
   /** The model's inputs for the generated examples. They may be computed on access. */
   readonly generatedInputs: Float32Array<ArrayBuffer>;
   readonly generatedCount: number;
-  /** How the generated examples follow from the first of the others, if they are the same in every round. */
+  /**
+   * Describes how the generated examples were made from the example `indices[0]`, as a key for caching their features.
+   * It is set only if they are the same in every round.
+   */
   readonly recipe?: string;
-  /** The argument of `Engine.features` for the generated examples. */
+  /** Whether a Vision Transformer may skip every second patch of the generated examples, to save time. */
   readonly isThinned?: boolean;
-  /** Number of examples that do not count as trained, because the model knows them or the batch has them already. */
+  /**
+   * The number of examples to leave out of the reported count of trained examples. They are duplicates within the
+   * batch, or examples that the model already gets right and only rehearses.
+   */
   readonly repeated?: number;
   /** The target classes: one for each example, or one for each token of a text. */
   readonly targets: readonly number[];
 }
 
 /**
- * A user's examples as the page shows them, in their order. Vectors are shown as rows of a table, or as pictures if
- * they probably are flattened square images. The classes of windows of a text are tokens. Separate texts to classify are
- * `tokens` if only the run's tokenizer knows what their ids mean. `type` is also the word that the page uses for the
- * examples.
+ * A user's examples as the page shows them, in their order. `type` is also the page's word for them.
+ *
+ * `vectors` are probably flattened square images, and any other vectors are `rows` of a table. `windows` are pieces of
+ * a long text, whose next token is predicted. `texts` are classified as a whole, and come as `tokens` if only the run's
+ * tokenizer can decode them.
  */
 export type Exhibit =
   | { readonly type: 'images'; readonly pictures: Images }
@@ -42,13 +51,13 @@ export type Exhibit =
 
 /** The examples of one user. */
 export interface Shard {
-  /** Identifies the model's inputs for a user's examples. The person's own examples have none. */
+  /** Identifies the examples and the model, as a key for caching. Examples added in this browser have no id. */
   readonly id?: string;
   readonly count: number;
   readonly exhibit: Exhibit;
   /** Return the model's inputs for the examples from `start` to before `end`, by default for all. */
   inputs(start?: number, end?: number): Float32Array<ArrayBuffer>;
-  /** Return the targets of the example at an index, if they are more than its label. */
+  /** Return the targets of the example at an index, if it has several, such as one for each token of a text. */
   targets?(index: number, label: number): readonly number[];
   /** Return the steps of one epoch on the examples at the chosen indices, which must all have labels. */
   batches(chosen: readonly number[], task: Task, spec: TaskSpec): Iterable<Batch>;

@@ -19,6 +19,7 @@ export const sidesOf = (size: ImageSpec['image_size']): readonly [height: number
 
 /** Return the shape of one example as the model takes it. */
 export function inputShape(model: Manifest['model']): readonly number[] {
+  // Only a model for vectors has `values`, and only one for texts has `tokens`. Each is the length of an example.
   if ('values' in model) return [model.values];
   return 'tokens' in model ? [model.tokens] : [model.channels, ...sidesOf(model.image_size)];
 }
@@ -36,10 +37,12 @@ export function resizingOf({ base }: Manifest): Resizing {
 }
 
 /**
- * Return the roles of the files in each set. If the manifest does not list the sets, they follow from its files.
+ * Return the sets of files that the model offers to engines, as lists of roles by the name of the set. An old manifest
+ * lists no sets. It offers only that for onnxruntime's training API, provided that it has all of its files.
  */
 export function offered({ engines, files, prefix }: Manifest): Readonly<Record<string, readonly string[]>> {
   if (Object.keys(engines).length > 0) return engines;
+  // A model with a `prefix` is split into frozen first layers, and the trained rest, which is the suffix.
   const model =
     prefix === null
       ? ['training_model', 'eval_model', 'checkpoint']

@@ -15,13 +15,18 @@ interface Upload {
 }
 
 export interface Packing {
-  /** The terms that the helpers have signed, or null in a plain run. */
+  /** The privacy settings that the helpers have signed, such as the noise. Null in a plain run. */
   readonly terms: Terms | null;
-  /** Return the upload. `isOwn` is true if the task has trained on the person's own examples. */
+  /**
+   * Return the upload. A result has `sums` over its examples if the model is solved from those, and otherwise a `delta`
+   * of the weights. `isOwn` is true for examples of the person at this browser, whose predictions and losses stay here.
+   */
   pack(result: TaskResult, isOwn: boolean): Promise<Upload>;
 }
 
-/** Choose the packing of a task. Throws RefusalError if the helpers' statements are wrong or do not fit the task. */
+/**
+ * Choose the packing of a task. Throws RefusalError if the helpers' signed terms are invalid or do not fit the task.
+ */
 export const packingOf = async (task: Task, spec: TaskSpec): Promise<Packing> =>
   spec.protection === null ? plain(task, spec) : masked(task, spec, spec.protection);
 
@@ -38,6 +43,7 @@ async function masked(task: Task, spec: TaskSpec, protection: TaskProtection): P
   const { termsOfTask } = await import('../privacy/statements');
   const terms = termsOfTask(task, spec, protection);
   const { maskSums, maskUpdate } = await import('../privacy/masked_upload');
+  // A masked upload never reports predictions or losses openly, so `isOwn` makes no difference.
   const pack: Packing['pack'] = (result) => {
     if (result.sums) return maskSums(result.sums, task, terms.helpers);
     return maskUpdate(result, protection.clip_norm, task, terms.helpers);

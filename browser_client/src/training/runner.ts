@@ -3,6 +3,9 @@
  *
  * A task is one user's work in one round, and its lease identifies it. Its shard is the file with that user's examples.
  * "Own" examples are those of the person at this browser, which take the place of a shard if `Admission` allows it.
+ *
+ * A task of a protected run has `terms`, such as the noise, and its update is masked. The task of a website's visitor
+ * has no shard, so it needs own examples. A headless tab trains without showing anything to a person.
  */
 import { type FeatureCache, MemoryFeatures } from '../objects/feature_cache';
 import { type ObjectStore, sha256Hex } from '../objects/store';
@@ -38,12 +41,13 @@ export class TaskRunner {
   readonly #admission = new Admission((reason) => this.emit({ type: 'own.unused', reason }));
   /** What the frozen layers compute for the person's own examples. It is never written to the device. */
   #ownFeatures = new MemoryFeatures();
-  /** The person's examples as the latest model takes them. They stay the same from round to round. */
+  /** The decoded own examples, which are reused until they or the model's files (`artifacts`) change. */
   #ownShard: { readonly own: OwnExamples; readonly artifacts: string; readonly shard: Shard } | null = null;
   /** The shards of one run that a headless tab keeps in memory, by digest. */
   readonly #shards = new Map<string, Uint8Array<ArrayBuffer>>();
-  /** That run, and the bytes of the shards that were loaded for it. */
+  /** The run that `#shards` belongs to, and the bytes of all shards loaded for it, including those beyond the limit. */
   #kept = { run: '', bytes: 0 };
+  /** The end of the chain of work. Tasks and predictions share the engine, so they must not overlap. */
   #queue: Promise<void> = Promise.resolve();
 
   constructor(
@@ -64,6 +68,7 @@ export class TaskRunner {
    */
   async prepare(task: Task): Promise<void> {
     const missing = userObjects(task).filter(({ sha256 }) => !this.#shards.has(sha256));
+    // `need` protects the files from eviction from the cache, until the next call with the same label.
     this.objects.need('next task', [task.spec, ...missing]);
     await Promise.allSettled([this.#rounds.get(task.spec), ...missing.map((ref) => this.objects.get(ref))]);
   }
@@ -102,6 +107,7 @@ export class TaskRunner {
     }
   }
 
+  /** Do a task and emit its update. Throws Interrupted if it is dropped, and RefusalError if the policy forbids it. */
   async #train(lease: string, task: Task): Promise<void> {
     const started = performance.now();
     let ready = started;
@@ -112,8 +118,8 @@ export class TaskRunner {
     const { spec, manifest, taskType, base, control, personal } = round;
     const { terms, pack } = await this.#admission.admit(task, spec);
 
-    // 2. Choose the examples. The user's are loaded even if they are replaced. Otherwise a gateway that withholds them
-    // would see who has own ones.
+    // 2. Choose the examples. The user's shard is loaded even if own examples replace it. Otherwise a gateway could
+    // withhold the shard, and conclude from a finished task that this person has own examples.
     const usersShard = task.shard && (await this.#shardBytes(task.run, task.shard));
     this.#current!.isMasked = terms !== null;
     const own = await this.#admission.ownFor(task, spec, terms);
@@ -147,23 +153,28 @@ export class TaskRunner {
       const isOver = (): boolean => performance.now() - started >= 1000 * (spec.time_limit_s ?? Infinity);
       const atOnce = forwardBatch(manifest);
       const inputs = { task: trainedTask, spec, shard, base, state, control, personal, layers, atOnce };
+      // Some runs solve their last layer from the sum of the features of each class, and take no gradient steps.
       if (spec.sums > 0) return sumClasses(inputs, taskType, engine, onProgress);
       return runTask(inputs, taskType, engine, onProgress, isOver);
     });
 
-    // 4. Pack the update.
+    // 4. Pack the update. Only a classroom lesson sets `scale`, to show what a cheating client can do.
     const scale = own?.scale;
     if (scale !== undefined) result.delta.set(result.delta.map((value) => scale * value));
+    // `withVerdicts` adds a visitor's running totals of predicted and of misclassified examples.
     const counted = own ? withVerdicts(result.metrics, own, estimatesQuantity(manifest)) : result.metrics;
     const metrics = { ...counted, fetch_s: (ready - started) / 1000 };
     const upload = await pack({ ...result, metrics }, own !== null);
     const sha256 = await sha256Hex(upload.bytes);
-    // The person may have demanded more during the training.
+    // Check the terms again, because the person may have demanded more protection during the training.
     this.#admission.check(terms);
     this.emit({ type: 'done', lease, ...upload, sha256 }, [upload.bytes.buffer]);
   }
 
-  /** Return a user's shard. Reading and verifying photos again takes a third of a task whose features are known. */
+  /**
+   * Return a user's shard. A headless tab keeps shards in memory, because reading and verifying photos again would take
+   * a third of the time of a task whose features are cached.
+   */
   async #shardBytes(run: string, shard: Ref): Promise<Uint8Array<ArrayBuffer>> {
     if (this.#kept.run !== run) {
       this.#shards.clear();
@@ -215,14 +226,15 @@ export class TaskRunner {
     return this.#queue;
   }
 
+  /** Emit the `top` classes of each example. By default, the round's base model classifies the own examples. */
   async #guess({ id, spec, model, shard: bytes, top }: GuessCommand, own: OwnExamples | null): Promise<void> {
     try {
       const round = await this.#rounds.get(spec);
       const { taskType, base, manifest } = round;
-      const other = model && (await this.objects.get(model, round.spec.run));
-      const weights = other ? readVector(other, base.length, 'the model') : base;
+      const modelBytes = model && (await this.objects.get(model, round.spec.run));
+      const weights = modelBytes ? readVector(modelBytes, base.length, 'the model') : base;
       const shard = bytes === null ? this.#shardOf(own!, round) : taskType.decode(bytes);
-      // These are the parts in which a task predicts, so it finds their features at once.
+      // Features are cached by range of examples. Using the same ranges as a task lets that task reuse them.
       const atOnce = Math.min(taskType.predictBatchSize, forwardBatch(manifest));
       const logits = await this.engines.use(round.job, this.#ownFeatures, async (engine, layers) => {
         await engine.begin(weights, round.spec.learning_rate);

@@ -47,7 +47,7 @@ export function readVectors(file: Uint8Array<ArrayBuffer>): Rows<Float32Array<Ar
   return { count: shape[0]!, size: shape[1]!, data: new Float32Array(data.slice().buffer) };
 }
 
-/** Read the token windows of a shard. */
+/** Read the token ids of a shard, with one row for each text or window of a text. */
 export function readTokens(file: Uint8Array<ArrayBuffer>): Rows<Int32Array<ArrayBuffer>> {
   const { shape, data } = findTensor(file, 'tokens', 'I32', 2, readHeader(file, 'shard'));
   return { count: shape[0]!, size: shape[1]!, data: new Int32Array(data.slice().buffer) };

@@ -1,4 +1,9 @@
-/** Turns the batches of a task into the steps that an engine trains on, for `runTask`. */
+/**
+ * Turns the batches of a task into the steps that an engine trains on, for `runTask`.
+ *
+ * A batch names examples of the user, and may add generated ones, which are augmented copies. A run that trains on the
+ * model's mistakes can also repeat the examples that the model gets right. These do not count as trained.
+ */
 import { MAX_JOINED } from '../schemas/generated/constants';
 import { joined } from './batch_values';
 import type { Features } from './features';
@@ -12,7 +17,10 @@ export interface Step {
   readonly targets: readonly number[];
 }
 
-/** Join the steps that only repeat examples. For a large head, one example takes nearly as long as many. */
+/**
+ * Join consecutive steps that only repeat examples into one, up to `MAX_JOINED` at a time. This saves time, because
+ * with a large last layer, a step on one example takes nearly as long as a step on many.
+ */
 export async function* withJoinedRepetitions(steps: AsyncIterable<Step>): AsyncGenerator<Step> {
   const waiting: Step[] = [];
   const asOne = (parts: Step[]): Step => ({
@@ -32,14 +40,17 @@ export async function* withJoinedRepetitions(steps: AsyncIterable<Step>): AsyncG
 
 /** The training steps of a task, with the features that the trained layers take. */
 export class TrainingSteps {
-  /** The steps of one epoch. They are kept if features are, so that those of generated examples are computed once. */
+  /**
+   * The steps of the first epoch, so that later epochs need not compute the features of generated examples again. It
+   * stays null if the examples' own features are already too large to keep in memory.
+   */
   #kept: readonly Step[] | null = null;
 
-  /** `batches` returns those of one epoch. `areRepeated` is true if the task uses them more than once. */
+  /** `batches` returns the batches of one epoch. `areReused` is true if the task passes over them more than once. */
   constructor(
     private readonly features: Features,
     private readonly batches: () => Iterable<Batch>,
-    private readonly areRepeated: boolean,
+    private readonly areReused: boolean,
   ) {}
 
   /** Return the steps of `count` epochs. They are the same in each epoch. */
@@ -48,7 +59,7 @@ export class TrainingSteps {
   }
 
   async *#newEpoch(): AsyncGenerator<Step> {
-    const mayKeep = this.areRepeated && this.features.areKept;
+    const mayKeep = this.areReused && this.features.areKept;
     const steps: Step[] = [];
     for (const batch of this.batches()) {
       const features = await this.features.ofBatch(batch);

@@ -18,7 +18,7 @@ export function personalRanges(tensors: Manifest['trainable'], names: TaskSpec['
     .map(({ offset, shape }) => [offset, offset + sizeOf(shape)]);
 }
 
-/** Read the first `count` float32 values of an object, whose name is `where`. Throws CheckError if it has fewer. */
+/** View the first `count` float32 values of a file. Throws CheckError, which names it as `where`, if it has fewer. */
 export function readVector(bytes: Uint8Array<ArrayBuffer>, count: number, where: string): Float32Array<ArrayBuffer> {
   if (bytes.length < 4 * count) {
     throw new CheckError(`${where}: ${bytes.length} bytes are too few for the model's ${count} parameters`);
@@ -56,6 +56,7 @@ export interface TrainedTask {
   /** The parameters before and after the training. */
   readonly base: Float32Array;
   readonly final: Float32Array;
+  /** The user's state before the task, or null if there is none yet. */
   readonly state: Float32Array | null;
   /** The server's minus the user's control variate, or null if the run has none. */
   readonly drift: Float32Array | null;
@@ -67,15 +68,19 @@ export interface TrainedTask {
 /** Return the user's state after a task with control variates or personal parameters, or null for other tasks. */
 export function newState(task: TrainedTask): Float32Array<ArrayBuffer> | null {
   const { spec, base, final, state, drift, personal, steps } = task;
+  // With personal parameters, the state has their trained values, and zeros elsewhere.
   if (spec.personal.length > 0) return replaceRanges(new Float32Array(base.length), final, personal);
   if (drift === null) return null;
   const control = new Float32Array(base.length);
+  // Without a step, the control variate stays as it was.
   if (steps === 0) {
     if (state !== null) control.set(state);
     return control;
   }
-  // This is option II of SCAFFOLD. The subtraction from 0 gives no negative zero, as in Python.
+  // Option II of SCAFFOLD: new variate = user's variate - server's variate + (base - final) / (steps * learning rate).
+  // To get the same bits as Python, each operation is rounded to float32, and `0 - drift` avoids a negative zero.
   const divisor = Math.fround(steps * spec.learning_rate);
+  // The last `spec.statistics` parameters are running statistics of batch norms, whose control variates stay 0.
   for (let index = 0; index < control.length - spec.statistics; index++) {
     control[index] = 0 - drift[index]! + Math.fround(Math.fround(base[index]! - final[index]!) / divisor);
   }

@@ -11,9 +11,10 @@ import { usedColumns, withOption } from './option_changes';
 import { asking, fieldsFor, type OptionField } from './option_fields';
 import type { Options } from './upload';
 
-/** Value of the choice to type another value. No option has it. */
+/** The value of the menu entry that opens a text field, for a value that is not listed. No real choice has it. */
 const OTHER_VALUE = '…';
 
+/** The form. `options` are the person's choices. For any other option, it shows what the gateway has `found`. */
 export function DataOptions(props: {
   summary: DataSummary | null;
   problem: DataProblem | null;
@@ -21,8 +22,10 @@ export function DataOptions(props: {
   onChange: (options: Options) => void;
 }): JSX.Element | null {
   const { summary, problem, options, onChange } = props;
+  // A problem that names an option is a question. It spells the name with dashes, as the command line does.
   const question = problem !== null && problem.option !== '' ? problem : null;
   const asked = question?.option.replaceAll('-', '_') ?? '';
+  // `asking` makes sure that the option in question has a field, with the possible answers as its choices.
   const fields = asking(fieldsFor(summary), asked, question?.choices ?? []);
   if (fields.length === 0) return null;
   const option = (shown: OptionField): JSX.Element => (
@@ -34,20 +37,22 @@ export function DataOptions(props: {
       onChange={(value) => onChange(withOption(options, shown.name, value))}
     />
   );
-  const more = fields.filter(({ more }) => more);
+  // Options that few people need are folded away, unless one of them is in question or has been set.
+  const rareFields = fields.filter(({ more }) => more);
   return (
     <>
       <div class="fields">{fields.filter(({ more }) => !more).map(option)}</div>
-      {more.length > 0 && (
-        <details open={more.some(({ name }) => name === asked || options[name] !== undefined)}>
+      {rareFields.length > 0 && (
+        <details open={rareFields.some(({ name }) => name === asked || options[name] !== undefined)}>
           <summary>How the file is read</summary>
-          <div class="fields">{more.map(option)}</div>
+          <div class="fields">{rareFields.map(option)}</div>
         </details>
       )}
     </>
   );
 }
 
+/** One option: a menu of its choices, or a text field if it has none. A `question` replaces its help text. */
 function Option(props: {
   field: OptionField;
   question: DataProblem | null;
@@ -55,11 +60,12 @@ function Option(props: {
   onChange: (value: string) => void;
 }): JSX.Element {
   const { field, question, value, onChange } = props;
+  // Only a field that accepts unlisted values has `other`, the text of the menu entry for typing one.
   const { other, choices } = field;
   const [isTyping, setTyping] = useState(false);
   const isListed = value === '' || choices.some(([choice]) => choice === value);
-  const isOther = isTyping || (other !== undefined && !isListed);
-  // An open question selects no answer.
+  const showsTextField = isTyping || (other !== undefined && !isListed);
+  // While the gateway asks about this option, nothing is preselected, so that any answer causes a change event.
   const selected = question === null ? value : '';
   const id = `option-${field.name}`;
   const common = { id, 'aria-describedby': `about-${id}`, 'aria-invalid': question !== null };
@@ -71,7 +77,7 @@ function Option(props: {
       ) : (
         <select
           {...common}
-          value={isOther ? OTHER_VALUE : selected}
+          value={showsTextField ? OTHER_VALUE : selected}
           onChange={(event) => {
             const chosen = event.currentTarget.value;
             setTyping(chosen === OTHER_VALUE);
@@ -87,7 +93,7 @@ function Option(props: {
           {other !== undefined && <option value={OTHER_VALUE}>{other}</option>}
         </select>
       )}
-      {isOther && (
+      {showsTextField && (
         <TextOption
           id={`${id}-name`}
           aria-label={`${field.label}: name`}

@@ -11,7 +11,7 @@ import type { ChosenFiles } from './chosen_files';
 /** Options to read the data, by name. Lists are names of columns. */
 export type Options = UploadEntry['options'];
 
-/** The state of an upload and of its preparation. */
+/** The state of an upload and of its preparation, in which the gateway turns the files into a dataset. */
 export const dataState = record({
   ...UploadEntry.shape,
   ...PreparationReport.shape,
@@ -54,16 +54,17 @@ export function* uploadBodies(files: readonly SourceFile[]): Generator<Blob> {
     do {
       const describe = (length: number): Uint8Array<ArrayBuffer> =>
         encoder.encode(`${JSON.stringify({ path, offset, size: length })}\n`);
-      // No description of this part is longer, because its size has at most as many digits.
-      const header = describe(file.size).length;
-      if (size > 0 && size + header >= MAX_REQUEST) {
+      // The part's length depends on that of its JSON line, which in turn contains the part's length. So reserve room
+      // for the longest possible line, the one with the size of the whole file.
+      const headerBytes = describe(file.size).length;
+      if (size > 0 && size + headerBytes >= MAX_REQUEST) {
         yield new Blob(parts);
         parts = [];
         size = 0;
       }
-      const length = Math.min(file.size - offset, MAX_REQUEST - size - header);
+      const length = Math.min(file.size - offset, MAX_REQUEST - size - headerBytes);
       parts.push(describe(length), file.slice(offset, offset + length));
-      size += header + length;
+      size += headerBytes + length;
       offset += length;
     } while (offset < file.size);
   }
@@ -82,16 +83,20 @@ export class DataUpload {
   problem = '';
 
   constructor(
+    /** Null in a dashboard without a gateway, which cannot upload. */
     private readonly api: GatewayApi | null,
     private readonly onChange: () => void,
   ) {}
 
-  /** Return why the upload of these data failed. It is empty for all others. */
+  /** Return why the upload with this id failed. The text is empty unless it is the latest upload and has failed. */
   problemOf(id: string): string {
     return id === this.id ? this.problem : '';
   }
 
-  /** Upload files and have them prepared. `onBegin` gets the id of the data before their files are sent. */
+  /**
+   * Upload files and ask the gateway to prepare them. `onBegin` gets the id of the data before their files are sent. A
+   * failure is stored in `problem`. During another upload, the call does nothing.
+   */
   async start(chosen: ChosenFiles, onBegin: (id: string) => void): Promise<void> {
     if (this.api === null || this.isSending) return;
     const { name, files } = chosen;
@@ -117,8 +122,9 @@ export class DataUpload {
 
   /** Send one request. It is repeated if the gateway cannot be reached, but not if it refuses the files. */
   async #send(body: Blob): Promise<void> {
-    // Reading the files here tells a changed or unreadable file from a lost connection.
+    // Read the files before the request. Otherwise a changed or unreadable file would look like a lost connection.
     const bytes = await body.arrayBuffer();
+    // `withRetries` repeats a call that throws, so a refusal is passed out as a value and thrown afterwards.
     const refused = await withRetries(() =>
       this.api!.upload(`data/${this.id}/files`, bytes, record({})).then(
         () => null,

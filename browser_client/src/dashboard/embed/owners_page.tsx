@@ -1,6 +1,8 @@
 /**
  * The form fields that describe the web page on which visitors take part in a run: its address, owner and privacy
  * policy.
+ *
+ * The owner is the person or company that runs the website. Visitors see that name when they are asked for consent.
  */
 import type { JSX } from 'preact';
 import type { GatewayApi } from '../../gateway/api';
@@ -13,24 +15,31 @@ const OwnersPage = record({ address: text(), owner: text(), policy: text() });
 type OwnersPage = Checked<typeof OwnersPage>;
 const checkResult = record({ problems: named(text()) });
 
-/** All forms share one draft, because the next run is probably for the same website. */
+/**
+ * Return the fields' values and their setter. All forms share one draft, because the next run is probably for the same
+ * website.
+ */
 export const useOwnersPage = () => useDraft('owners-page', OwnersPage, { address: '', owner: '', policy: '' });
 
-/** Return whether this dashboard can start runs and create tokens. */
+/**
+ * Return whether this dashboard can start runs and create tokens. That takes an administrator's token, and a gateway
+ * whose settings let it start and end runs (`steers`).
+ */
 export const mayManage = (model: Model): boolean => model.hasRole('admin') && model.me?.steers === true;
 
-/** Let the gateway check the fields, and return what to correct. */
+/** Let the gateway check the fields, and return a message for each faulty one, by its name. */
 export async function problemsOfPage(api: GatewayApi, page: OwnersPage): Promise<Problems> {
   return (await api.post('pages/check', { ...page, gateway: api.base }, checkResult)).problems;
 }
 
+/** The three fields. `submission` has the problems from the last attempt to submit. Editing a field clears its own. */
 export function PageFields(props: {
   page: OwnersPage;
   onChange: (page: OwnersPage) => void;
   submission: Submission;
 }): JSX.Element {
   const { page, onChange, submission } = props;
-  const bound = (name: keyof OwnersPage) => ({
+  const propsOf = (name: keyof OwnersPage) => ({
     name,
     value: page[name],
     problem: submission.problems[name],
@@ -42,15 +51,15 @@ export function PageFields(props: {
   return (
     <div class="fields page-fields">
       <Field
-        {...bound('address')}
+        {...propsOf('address')}
         kind="url"
         label="Address of the page"
         placeholder="https://shop.example"
         help="Or localhost:8000, for a first try."
       />
-      <Field {...bound('owner')} label="Owner" placeholder="Example Shop" help="The consent names the owner." />
+      <Field {...propsOf('owner')} label="Owner" placeholder="Example Shop" help="The consent names the owner." />
       <Field
-        {...bound('policy')}
+        {...propsOf('policy')}
         kind="url"
         label="Privacy policy (optional)"
         placeholder="/privacy"

@@ -1,6 +1,9 @@
 /**
- * The table of a fitted regression model's coefficients, in the units of their columns. effects.ts explains their
- * kinds.
+ * The table of a fitted regression model's coefficients, in the units of the data's columns.
+ *
+ * An effect is a coefficient with its interval. It is the `intercept`, the `slope` of a numeric column, a `level` of a
+ * categorical column, or a `knot`, which is a point on an additive model's curve. Levels and knots are relative to a
+ * reference value of their column.
  */
 import { Fragment, type JSX } from 'preact';
 import { useState } from 'preact/hooks';
@@ -15,7 +18,7 @@ import { effectTexts, numberText, pText } from './numbers';
 import { Row } from './table_rows';
 
 const FILE = 'coefficients.csv';
-/** What an estimate changes, for each family of models. */
+/** What an estimate changes in a logistic, a linear and a survival model. */
 const CHANGED = { classes: 'the log-odds', quantity: 'the label', survival: 'the log-hazard' };
 
 /** A column of the table: its heading, its cell for an effect, and that for a reference category. */
@@ -25,6 +28,7 @@ interface Field {
   readonly ofReference?: string;
 }
 
+/** Return the table's columns. `ratio` names exp(estimate), such as "odds ratio", and is empty for a linear model. */
 function fieldsOf({ ratio, effects }: FitResult): Field[] {
   const isRatio = ratio !== '';
   const fields: Field[] = [
@@ -34,11 +38,13 @@ function fieldsOf({ ratio, effects }: FitResult): Field[] {
   if (isRatio)
     fields.push({ name: capital(ratio), text: (effect) => effectTexts(effect, true).value, ofReference: '1' });
   fields.push({ name: '95% interval', text: (effect) => effectTexts(effect, isRatio).interval });
+  // An estimate that a penalty has shrunk has no p-value.
   if (effects.some(({ p_value }) => p_value !== null))
     fields.push({ name: 'p', text: (effect) => pText(effect.p_value) });
   return fields;
 }
 
+/** The card, with one table for each outcome. With more than two classes, each class but the first is an outcome. */
 export function Coefficients({ result }: { result: FitResult }): JSX.Element {
   const [showsKnots, setShowsKnots] = useState(false);
   const hasKnots = result.effects.some(({ kind }) => kind === 'knot');
@@ -85,11 +91,13 @@ export function Coefficients({ result }: { result: FitResult }): JSX.Element {
 function Column({ effects, fields }: { effects: readonly Effect[]; fields: readonly Field[] }): JSX.Element {
   const first = effects[0]!;
   const cells = (effect: Effect): string[] => fields.map(({ text }) => text(effect));
+  // The intercept has no column name. The remark says what the effect compares, for a slope a step of 1 unit.
   if (effects.length === 1) {
     return <Row name={first.column || INTERCEPT} remark={comparisonOf(first, 1)} cells={cells(first)} />;
   }
   const referenceCells = fields.map(({ ofReference }) => ofReference ?? '');
   const reference = <Row name={first.reference} remark="(reference)" kind="level" cells={referenceCells} />;
+  // If the reference is among the effects, its row keeps that position. Otherwise it comes first.
   const isReference = ({ level }: Effect): boolean => level === first.reference;
   return (
     <>

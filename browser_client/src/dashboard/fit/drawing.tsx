@@ -1,4 +1,7 @@
-/** The card around a figure of a fit's report. It draws the figure at its own width, and offers it as an SVG file. */
+/**
+ * The card around a figure in the report of a fitted regression model. It draws the figure at the card's width, and
+ * offers it as an SVG file.
+ */
 import { type JSX, render } from 'preact';
 import { useLayoutEffect, useMemo, useRef, useState } from 'preact/hooks';
 import { useRunName } from '../context';
@@ -13,9 +16,9 @@ export interface Strip {
   readonly content: JSX.Element;
 }
 
-/** Pixels of width in a file. Across a journal's page of 180 mm, its text then has 7 points. */
+/** The width of a downloaded figure, in pixels. Printed across a journal's page of 180 mm, its text has 7 points. */
 const FILE_WIDTH = 840;
-/** A narrower panel has no room for the labels of its ticks. */
+/** The least width of a panel, one of several plots in a row, in pixels. A narrower one cannot label its ticks. */
 const NARROWEST_PANEL = 260;
 const TEXT_STYLE = { 'font-family': FONT, 'font-size': FONT_SIZE };
 
@@ -38,7 +41,7 @@ export function sideBySide(panels: readonly Strip[]): Strip {
   return { width: width * panels.length, height, content: <>{moved}</> };
 }
 
-/** Stack the strips into one file, with a white background. */
+/** Stack the strips into one file, with a white background and a margin of `GAP` pixels. */
 function svgFile(title: string, strips: readonly Strip[]): Blob {
   const width = Math.max(...strips.map((strip) => strip.width)) + 2 * GAP;
   const stacked = [];
@@ -63,21 +66,23 @@ interface DrawingProps {
   readonly id: string;
   readonly title: string;
   readonly caption: string;
+  /** Return the figure's strips from top to bottom, for a width in pixels. */
   readonly draw: (width: number) => readonly Strip[];
 }
 
 export function Drawing({ id, title, caption, draw }: DrawingProps): JSX.Element {
   const run = useRunName();
   const holder = useRef<HTMLDivElement>(null);
-  const [room, setRoom] = useState(0);
+  const [cardWidth, setCardWidth] = useState(0);
   useLayoutEffect(() => {
     const element = holder.current!;
-    setRoom(element.clientWidth);
-    const observer = new ResizeObserver(() => setRoom(element.clientWidth));
+    setCardWidth(element.clientWidth);
+    const observer = new ResizeObserver(() => setCardWidth(element.clientWidth));
     observer.observe(element);
     return () => observer.disconnect();
   }, []);
-  const strips = useMemo(() => (room > 0 ? draw(room) : []), [draw, room]);
+  // The width is 0 until the card has been measured.
+  const strips = useMemo(() => (cardWidth > 0 ? draw(cardWidth) : []), [draw, cardWidth]);
   const save = (): void => saveFile(svgFile(title, draw(FILE_WIDTH)), `${run}-${id}.svg`);
   const button = (
     <button type="button" class="mini" aria-label={`Download SVG: ${title}`} onClick={save}>
@@ -92,7 +97,7 @@ export function Drawing({ id, title, caption, draw }: DrawingProps): JSX.Element
           <svg
             key={index}
             viewBox={`0 0 ${width} ${height}`}
-            style={{ width: `${(100 * width) / room}%`, maxWidth: `${width}px` }}
+            style={{ width: `${(100 * width) / cardWidth}%`, maxWidth: `${width}px` }}
             {...TEXT_STYLE}
           >
             {content}

@@ -8,10 +8,10 @@ const SMALLEST_P = 0.001;
 const SMALLEST_PLAIN = 1e-6;
 const LARGEST_PLAIN = 1e9;
 const USUAL_DIGITS = 3;
-/** Most significant digits. Python writes a knot with so many, which hides the rounding errors of a float. */
+/** The most significant digits to show. Python writes the knots of fitted curves with 10, to hide rounding errors. */
 const MOST_DIGITS = 10;
 
-/** A smaller ratio would be off by more than a tenth with two decimals. */
+/** Ratios from this one up to 1 get fixed decimals. Two decimals could misstate a smaller one by more than 10%. */
 const SMALLEST_FRACTION = 0.05;
 
 const isFraction = (ratio: number): boolean => ratio >= SMALLEST_FRACTION && ratio < 1;
@@ -29,7 +29,7 @@ export function numberText(value: number, digits = USUAL_DIGITS): string {
   return withMinus(value.toLocaleString('en', { minimumSignificantDigits: shown, maximumSignificantDigits: shown }));
 }
 
-/** Format a round number, such as a tick or a knot, without zeros at its end. */
+/** Format a round number, such as the tick of an axis, without zeros at its end. */
 export function roundText(value: number): string {
   const rounded = Number(value.toPrecision(MOST_DIGITS));
   if (needsExponent(Math.abs(value))) return withMinus(rounded.toExponential());
@@ -41,9 +41,13 @@ export function pText(p: number | null): string {
   return p < SMALLEST_P ? `<${SMALLEST_P}` : p.toFixed(3);
 }
 
-/** Format an effect or its ratio, and the interval. A ratio gets the digits that tell its limits apart. */
+/**
+ * Format a regression coefficient and its confidence interval. With `isRatio`, format their exponentials, such as an
+ * odds ratio, with enough digits to tell the two limits apart.
+ */
 export function effectTexts({ estimate, low, high }: Effect, isRatio: boolean): { value: string; interval: string } {
-  // Show the digit before the point, and the decimals down to the second digit of the interval's width.
+  // Near 1, a ratio's interval is about as wide as `high - low`. Count the digit before the point, and the decimals
+  // down to the second digit of that width. A width of 0.004 thus needs 5 digits: "1.0012 to 1.0052".
   const needed = high > low ? 2 - Math.floor(Math.log10(high - low)) : 0;
   const digits = Math.min(MOST_DIGITS, Math.max(USUAL_DIGITS, needed));
   // Give 0.98 as many decimals as 1.02.

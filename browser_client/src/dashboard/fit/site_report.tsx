@@ -1,6 +1,7 @@
 /**
- * The report of a fit that one site, such as a hospital, writes for itself. viewer.tsx shows it in place of the
- * dashboard, because a site sees only a part of the run's events.
+ * The report that one site, such as a hospital, writes for itself about a fit: a regression model that several sites
+ * have estimated together. viewer.tsx shows it in place of the dashboard, because a site sees only a part of the run's
+ * events.
  */
 import type { JSX } from 'preact';
 import { doubtsOfUsers } from '../../runs/site_answers';
@@ -13,6 +14,8 @@ import { FitReport } from './report';
 
 export function SiteReport({ run, site }: { run: OpenRun; site: string }): JSX.Element {
   const { playback } = run;
+  // Both lists contain warnings as sentences. Findings about the data were recorded when the run started. Doubts are
+  // what this site, which is a user of the run, has reported about its own data.
   const findings = runStartOf(run)?.findings ?? [];
   const doubts = doubtsOfUsers(visibleSites(playback, site));
   const warnings = [...findings, ...doubts].map((text) => <Warning key={text} text={text} />);

@@ -1,4 +1,9 @@
-/** The cards in which a person gives a run's model images from this device, to try the model or to train it. */
+/**
+ * The cards in which a person gives a run's model images from this device, to try the model or to train it.
+ *
+ * The dashboard's state (`useModel`) keeps two lists of files: `own.images` to train on, and `own.tried` only to
+ * classify. Each list converts its files into a shard, which is one tensor file with images of the model's size.
+ */
 import type { JSX } from 'preact';
 import { useMemo } from 'preact/hooks';
 import { displayName } from '../../runs/details';
@@ -14,43 +19,45 @@ import type { Encode, OwnExample, OwnList } from './examples';
 import { useGuesses } from './guesses';
 import { MAX_LISTED_CLASSES, OwnTraining } from './training';
 
-/** Most classes that get a card each. A model such as ViT has a thousand. */
+/** Up to this many classes, each gets a card to which images can be added. A model such as ViT has a thousand. */
 const MAX_CARDS = 20;
 
 export function OwnImages(props: { run: OpenRun; manifest: Manifest; images: ImageSpec }): JSX.Element {
   const { run, manifest, images } = props;
   const { classes } = images;
-  const model = useModel();
-  const { own } = model;
+  const dashboard = useModel();
+  const { own } = dashboard;
   const target = targetOf(manifest, images);
   const isGrey = target.channels === 1;
   const invertLight = isGrey && own.invertLight;
   const format = JSON.stringify({ ...target, invertLight });
-  // An effect would run too late: the cards would first give this model the images that were made for another one.
+  // Convert while rendering. `useEffect` would run too late: the cards would first give this model the images that were
+  // made for another one. `convertTo` does nothing unless `format` has changed.
   const encode = convertingOnce((file) => toImages([file], target, invertLight));
   for (const list of [own.images, own.tried]) void list.convertTo(format, encode);
   const add = (files: readonly File[], label: string | null = null): void =>
     void readable(files, label).then(({ examples, problem }) => own.images.add(examples, problem));
   const converted = useImages(own.images);
   const hasCards = classes.length <= MAX_CARDS;
-  const inversion = isGrey && (
+  const invertCheckbox = isGrey && (
     <label>
       <input
         type="checkbox"
         checked={own.invertLight}
         onChange={(event) => {
           own.invertLight = event.currentTarget.checked;
-          model.drawNow();
+          dashboard.drawNow();
         }}
       />{' '}
       Invert images with a light background (for models trained on light objects on black)
     </label>
   );
+  // An ended run has no card for training, so the checkbox moves to the card for trying photos.
   const hasEnded = run.playback.view.finished_at !== null;
   return (
     <>
       <TryPhoto run={run} classes={classes}>
-        {hasEnded && inversion}
+        {hasEnded && invertCheckbox}
       </TryPhoto>
       {!hasEnded && (
         <OwnTraining
@@ -69,7 +76,7 @@ export function OwnImages(props: { run: OpenRun; manifest: Manifest; images: Ima
           </p>
           <div class="tools">
             <FileButton label="Add unsorted images" accept="image/*" onChoose={add} />
-            {inversion}
+            {invertCheckbox}
           </div>
         </OwnTraining>
       )}
@@ -77,7 +84,7 @@ export function OwnImages(props: { run: OpenRun; manifest: Manifest; images: Ima
   );
 }
 
-/** Show what the run's newest model sees in photos. They are apart from the examples, so a training goes on. */
+/** Show how the run's newest model classifies photos. They have their own list, so they do not disturb the training. */
 function TryPhoto(props: { run: OpenRun; classes: readonly string[]; children?: JSX.Element | false }): JSX.Element {
   const { run, classes, children } = props;
   const { own, tab } = useModel();
@@ -132,7 +139,10 @@ function convertingOnce(convert: (file: File) => Promise<Images>): Encode<File> 
   };
 }
 
-/** Return the files as examples of a class, and a problem that names those that the browser cannot read as images. */
+/**
+ * Return the files as examples of the class `label`, or with null as unsorted ones. `problem` names the files that the
+ * browser cannot read as images.
+ */
 async function readable(files: readonly File[], label: string | null) {
   const unreadable: string[] = [];
   const examples: OwnExample<File>[] = [];

@@ -1,6 +1,8 @@
 /**
  * The page of a privacy audit. The gateway tries to rebuild a user's images from one update and from the sums of its
  * round, and the page shows the results beside the true images.
+ *
+ * A run whose `feed` is null comes from a recorded file. No gateway can audit it, so the page names the command.
  */
 import type { JSX } from 'preact';
 import { useMemo } from 'preact/hooks';
@@ -21,12 +23,13 @@ interface AuditProps {
 
 const TITLE = 'What the update reveals';
 
-/** The way to the audit from the user's view. Without a gateway, it names the command. */
+/** The link from a user's page to the audit. It appears for runs on images, once the round has produced its model. */
 export function AuditLink({ run, round, user }: AuditProps): JSX.Element | null {
   const model = useModel();
   const name = useRunName();
   if (!run.playback.view.has.images || run.playback.latest('model.published', round) === null) return null;
-  // A token for one run is public, so it opens no updates.
+  // Reading an update needs the role `train`. A token that is limited to one run (`me.run`) may not read updates even
+  // with that role, because web pages publish such tokens.
   if (run.feed !== null && (!model.hasRole('train') || model.me!.run !== null)) return null;
   return (
     <p class="lead" id="audit-link">
@@ -102,7 +105,10 @@ export function AuditPage({ run, round, user }: AuditProps): JSX.Element {
   );
 }
 
-/** A table with a row for each true image, and a column for each thing that was attacked. */
+/**
+ * A table with a row for each true image, and a column for each update or sum that was attacked. Its footer helps to
+ * judge the correlations: `baseline` is what the mean image reaches, and `control` is the result for strangers' images.
+ */
 function Pictures({ audit }: { audit: Audit }): JSX.Element {
   return (
     <table id="pictures">
@@ -145,7 +151,10 @@ function Pictures({ audit }: { audit: Audit }): JSX.Element {
   );
 }
 
-/** The rebuilt image that comes closest to a true one. */
+/**
+ * The rebuilt image that comes closest to a true one. The gateway withholds its pixels if they may show a real person's
+ * examples.
+ */
 function Candidate({ audit, column, row }: { audit: Audit; column: AuditColumn; row: number }): JSX.Element {
   const picture = column.pictures[row];
   if (picture === undefined) {

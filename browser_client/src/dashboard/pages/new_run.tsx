@@ -1,4 +1,7 @@
-/** The page "New run". It offers simulated users, visitors and sites as ways to begin, or shows the chosen form. */
+/**
+ * The page "New run". It offers three ways to begin, or shows the form of the chosen `way`. A run can learn from
+ * simulated users (`TryIt`), from the visitors of a website, or at sites such as hospitals.
+ */
 import type { JSX } from 'preact';
 import { useModel } from '../context';
 import { Heading, Link, Notice } from '../parts/elements';
@@ -12,8 +15,11 @@ import { Ways } from '../starting/ways';
 export function NewRunPage({ route }: { route: NewRunRoute }): JSX.Element {
   const model = useModel();
   const { api, me } = model;
+  // `like` names a run whose settings are the defaults, and `data` is the id of uploaded data. Either one implies
+  // simulated users. `requested` names a run with visitors that the gateway is already preparing.
   const { way, like, data, requested } = route;
   if (api === null) return <Notice title="New run">This file has no gateway, so it cannot start runs.</Notice>;
+  // `me` describes this tab's token. It is null until the gateway has answered, and the form is shown meanwhile.
   if (me !== null && !model.hasRole('admin')) {
     return (
       <Notice title="New run">

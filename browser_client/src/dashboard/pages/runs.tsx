@@ -25,13 +25,18 @@ const wide = (text: string | null) => ({ text, class: 'wide' });
 
 export function RunsPage(): JSX.Element {
   const model = useModel();
+  // The runs that are ticked for a comparison, which takes at most `MAX_RUNS`.
   const [chosen, setChosen] = useState<readonly string[]>([]);
+  // The gateway sends one summary line for each run. The list is null until it has arrived.
   const lines = [...(model.runList ?? [])].reverse();
-  const [shown, more] = useFirstRows(lines, MAX_RUNS_LISTED, 'runs');
-  const files = [...model.opened].filter(([, run]) => run.feed === null && !isMissing(run));
+  const [shown, showAllButton] = useFirstRows(lines, MAX_RUNS_LISTED, 'runs');
+  // A run without a feed of live events was opened from a file.
+  const recordings = [...model.opened].filter(([, run]) => run.feed === null && !isMissing(run));
   const isEmpty = model.runList?.length === 0;
+  // `further` names a metric, such as the recall, that a row shows before its accuracy. The heading must then be
+  // general.
   const hasFurther = lines.some(({ further }) => further !== '');
-  const metric = hasFurther ? 'Score' : capital(sharedName(lines.map(({ kind }) => kind)));
+  const scoreHeading = hasFurther ? 'Score' : capital(sharedName(lines.map(({ kind }) => kind)));
   const toggle = (run: string): void =>
     setChosen(chosen.includes(run) ? chosen.filter((other) => other !== run) : [...chosen, run]);
   return (
@@ -61,7 +66,7 @@ export function RunsPage(): JSX.Element {
               'Run',
               { text: 'Status', class: 'run-state' },
               wide('Rounds'),
-              { text: metric, class: 'run-score' },
+              { text: scoreHeading, class: 'run-score' },
               wide('Learns from'),
               wide('Started'),
             ]}
@@ -77,20 +82,21 @@ export function RunsPage(): JSX.Element {
               />
             ))}
           </Table>
-          {more}
+          {showAllButton}
         </section>
       )}
       {isEmpty && <NoRuns />}
       <InvitedSites />
       {isEmpty && model.sites.length === 0 && model.clients !== null && <Devices clients={model.clients} />}
       {model.runList === null && model.link.state === 'connecting' && <p class="lead">Loading the runs …</p>}
-      {files.length > 0 && (
+      {recordings.length > 0 && (
         <Card title="Opened recordings">
           <ul class="plain">
-            {files.map(([run, { playback }]) => (
+            {recordings.map(([run, { playback }]) => (
               <li key={run}>
                 <Link to={{ view: 'run', run }}>{titleOf(run)}</Link>{' '}
                 {playback.view.simulated !== null && <Chip kind="simulated">simulated</Chip>}{' '}
+                {/* Only a run with masked updates has a privacy budget. */}
                 {playback.view.has.budget && <MaskedChip />}
               </li>
             ))}
@@ -122,7 +128,7 @@ function NoRuns(): JSX.Element {
 
 /** The devices that wait for the first run, and the invitation for more. Only administrators get their list. */
 function Devices({ clients }: { clients: readonly ClientLine[] }): JSX.Element {
-  const [shown, more] = useFirstRows(clients, MAX_DEVICES_LISTED, 'devices');
+  const [shown, showAllButton] = useFirstRows(clients, MAX_DEVICES_LISTED, 'devices');
   return (
     <Card title="Devices" id="devices" aside={<span class="soft">{counted(clients.length)} connected</span>}>
       <ul class="plain">
@@ -135,7 +141,7 @@ function Devices({ clients }: { clients: readonly ClientLine[] }): JSX.Element {
           </li>
         ))}
       </ul>
-      {more}
+      {showAllButton}
       <Invitation />
     </Card>
   );

@@ -1,4 +1,11 @@
-/** The page of one user's task in one round, from its examples to its update. */
+/**
+ * The page of one user's task in one round, from its examples to its update.
+ *
+ * A user owns examples, and a client is the tab or process that trains on them. The user is either simulated, with
+ * examples on the server, or a site such as a hospital (`real_users`), or a place: a slot in the round that any visitor
+ * of a website may take. A place that nobody has filled has the state `free`. A user is `excused` if the round went on
+ * without it, which is not shown as a rejection.
+ */
 import type { JSX } from 'preact';
 import { lossCurve } from '../../runs/curves';
 import { formatSeconds } from '../../runs/durations';
@@ -33,7 +40,8 @@ export function UserPage(props: { run: OpenRun; round: number; user: string }): 
   const name = useRunName();
   const round = view.rounds.get(roundNumber);
   const task = round?.tasks.get(user);
-  const sections = useSections(3);
+  // This counts from 1 to 3 over the first frames, so that no frame has to draw the whole page.
+  const drawnSections = useSections(3);
   if (round === undefined || task === undefined) {
     return (
       <Notice title={userName(user)}>
@@ -49,8 +57,11 @@ export function UserPage(props: { run: OpenRun; round: number; user: string }): 
   const state = stateOf(task, round);
   const { has } = view;
   const later = task.submitted_at === null ? laterRound(view, roundNumber, user) : undefined;
+  // The server has the labels only of simulated users. Even then, a client may have trained on its own examples.
   const usedOwnExamples = update?.metrics.own_examples === true;
   const usedServerExamples = has.labels && !usedOwnExamples;
+  // `user_figures` means that updates report their losses, counts and times, which masked updates do not. Without
+  // `training_steps`, the model is solved from sums, as is a regression model with `coefficients`.
   const hasLosses = has.user_figures && has.labels && has.training_steps;
   const Figures = has.user_figures ? Metrics : Masked;
   return (
@@ -99,13 +110,13 @@ export function UserPage(props: { run: OpenRun; round: number; user: string }): 
       {usedServerExamples && assignment !== null && !has.coefficients && (
         <TaskExamples key={assignment.id} run={run} assignment={assignment} update={has.user_figures ? update : null} />
       )}
-      {sections > 1 && (
+      {drawnSections > 1 && (
         <div class="columns">
           {update !== null && hasLosses && <Training update={update} />}
           {task.norm !== null && has.training_steps && <Norm task={task} round={round} />}
         </div>
       )}
-      {sections > 2 && (
+      {drawnSections > 2 && (
         <details class="card" id="user-events">
           <summary>
             <h2>Events</h2>
@@ -124,7 +135,7 @@ function laterRound({ rounds }: RunView, number: number, user: string): RoundVie
   );
 }
 
-/** Return the events about a user's task in a round, and about all of their examples. */
+/** Return a user's events of this round, and those that belong to no round, such as the labelling of the examples. */
 function eventsOf({ playback }: OpenRun, number: number, user: string): readonly Entry[] {
   return playback.eventsOf(user).filter((entry) => [undefined, number].includes(idsOf(entry).round));
 }
@@ -137,9 +148,10 @@ function Metrics(props: { run: OpenRun; task: TaskView; update: UpdateSubmitted 
   const waited = secondsWaited(task);
   const isSubmitted = task.submitted_at !== null;
   const usedOwnExamples = update?.metrics.own_examples === true;
+  const countsMistakes = measuresOwn(run.playback.view);
   return (
     <dl class="figures">
-      {measuresOwn(run.playback.view) && (
+      {countsMistakes && (
         <Figure
           value={isSubmitted && !usedOwnExamples ? `${task.mismatched_images} of ${task.images}` : '–'}
           label="misclassified examples"
@@ -154,7 +166,7 @@ function Metrics(props: { run: OpenRun; task: TaskView; update: UpdateSubmitted 
   );
 }
 
-/** The figures of a task in a protected run. */
+/** The figures of a task whose update is masked. `BLANK_METRICS` is a sentence on why there are so few. */
 function Masked({ task, update }: { task: TaskView; update: UpdateSubmitted | null }): JSX.Element {
   const seconds = secondsBetween(task.assigned_at, task.submitted_at);
   return (

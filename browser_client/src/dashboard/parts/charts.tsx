@@ -65,7 +65,7 @@ function Plot(props: Props): JSX.Element {
   const container = useRef<HTMLDivElement>(null);
   const chart = useRef<uPlot | null>(null);
   const data = aligned(curves, end);
-  // A change of the colour scheme draws the chart again, which needs the data of that time.
+  // `draw` also runs later, when the colour scheme changes. The ref gives it the current data, not that of its closure.
   const latest = useRef(data);
   latest.current = data;
   // Create the chart once for each set of curves. New data only updates it. Create it before the browser paints,
@@ -89,8 +89,10 @@ function Plot(props: Props): JSX.Element {
       chart.current = null;
     };
   }, [shape]);
+  // `data` is a new array in every render, so the effect depends on its content instead.
   const numbers = JSON.stringify(data);
   useEffect(() => chart.current?.setData(data as uPlot.AlignedData), [numbers]);
+  const [xValues, ...yColumns] = data;
   return (
     <figure class="chart">
       <figcaption>{title}</figcaption>
@@ -100,10 +102,10 @@ function Plot(props: Props): JSX.Element {
           <caption>{title}</caption>
           <Head columns={[xLabel, ...curves.map(({ name }) => name)]} />
           <tbody>
-            {data[0]!.slice(0, MAX_TABLE_ROWS).map((x, index) => (
+            {xValues!.slice(0, MAX_TABLE_ROWS).map((x, index) => (
               <tr key={x}>
                 <th scope="row">{xText(xLabel, x)}</th>
-                {data.slice(1).map((column, curve) => (
+                {yColumns.map((column, curve) => (
                   <td key={curve}>{yText(format, column[index])}</td>
                 ))}
               </tr>
@@ -143,6 +145,10 @@ export function aligned(curves: readonly Curve[], end?: number): (number | null)
   return [sorted, ...columns];
 }
 
+/**
+ * Return uPlot's options. A canvas cannot use CSS variables, so the colours are read from `element`. In uPlot, series 0
+ * holds the x values, and series 1 is the first curve.
+ */
 function options({ curves, xLabel, hasSeconds, format, height = HEIGHT }: Props, element: HTMLElement): uPlot.Options {
   const style = getComputedStyle(element);
   const colour = (name: string): string => style.getPropertyValue(`--${name}`);
@@ -205,6 +211,7 @@ function showLatest(chart: uPlot): void {
   if (chart.cursor.idx !== null && chart.cursor.idx !== undefined) return;
   const curve = [...(chart.data[1] ?? [])];
   while (curve.length > 0 && (curve.at(-1) ?? null) === null) curve.pop();
+  // `false` keeps uPlot from firing the hook `setLegend`, which would call this function again.
   if (curve.length > 0) chart.setLegend({ idx: curve.length - 1 }, false);
 }
 

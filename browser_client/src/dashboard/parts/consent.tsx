@@ -1,8 +1,11 @@
 /**
  * The card "What leaves this device", which a person reads before this tab trains.
  *
- * It explains the offer of each run (offer.ts) in the sentences of privacy/wording.ts. Below them, the person can
- * demand protection (demands.tsx). Reports cannot train, so they do not load this module.
+ * A run's offer says on which terms the tab would train. In a plain run, the server sees each update. In a protected
+ * run, updates are masked, and helpers hold the keys and sign the terms, such as the noise. privacy/wording.ts puts an
+ * offer into sentences. Below them, the person can demand protection (demands.tsx).
+ *
+ * A dashboard that is saved as a file cannot train, so it does not load this module.
  */
 import type { JSX } from 'preact';
 import { openRuns } from '../../gateway/api';
@@ -23,12 +26,12 @@ export function OpenRunsConsent(): JSX.Element {
   const model = useModel();
   const open = openRuns(model.runsForTabs);
   const isIdle = model.runList !== null && open.length === 0;
-  const alike = open.filter((run) => isPlainOnServerExamples(model, run));
-  const others = open.filter((run) => !alike.includes(run));
+  const plainRuns = open.filter((run) => isPlainOnServerExamples(model, run));
+  const others = open.filter((run) => !plainRuns.includes(run));
   return (
     <FoldingCard title={TITLE} id="privacy">
       {isIdle && <Explanation runs={[]} offer={{ state: 'no run' }} ownNoun={null} />}
-      {alike.length > 0 && <Explanation runs={alike} offer={PLAIN_OFFER} ownNoun={null} />}
+      {plainRuns.length > 0 && <Explanation runs={plainRuns} offer={PLAIN_OFFER} ownNoun={null} />}
       {others.map((run) => (
         <RunExplanation key={run} run={run} />
       ))}
@@ -49,6 +52,7 @@ export function OwnConsent(props: ExplanationProps): JSX.Element {
 
 /** Return whether a run has no masks and gets none of the person's examples. All such runs share one text. */
 function isPlainOnServerExamples(model: Model, run: string): boolean {
+  // `own.run` is the run for which the person has added examples from this device.
   if (run === model.own.run) return false;
   const { helpers } = model.runList!.find((line) => line.run === run)!;
   return helpers === null;
@@ -69,6 +73,7 @@ interface ExplanationProps {
   readonly ownNoun: string | null;
 }
 
+/** Explain one offer. `Obstacle` adds a warning if the tab refuses its terms, for example for the person's demands. */
 function Explanation({ runs, offer, ownNoun }: ExplanationProps): JSX.Element {
   const { policy } = useModel().tab!.demands;
   if (offer === null) return <p class="lead">Checking the terms of run {runs[0]} …</p>;

@@ -16,7 +16,7 @@ export const Link = ({ to, ...rest }: { to: Route } & Omit<JSX.IntrinsicElements
   <a href={hrefOf(to)} {...(rest as object)} />
 );
 
-/** A value with its label. A number is a count. */
+/** A value with its label, for use in a `<dl>`. A number is formatted as a count. The tone `loss` marks a bad value. */
 export function Figure(props: { value: ComponentChildren; label: string; tone?: 'loss' }): JSX.Element {
   const { value, label, tone } = props;
   return (
@@ -64,7 +64,7 @@ export function Bar({ label, share, mark }: { label: string; share: number; mark
   );
 }
 
-/** A section of a view with its heading. */
+/** A section of a view with its heading. `aside` stands beside the heading. */
 export function Card(props: {
   title: string;
   id?: string;
@@ -114,11 +114,12 @@ export function Heading({ title, children }: { title: ComponentChildren; childre
   );
 }
 
-/** Return the views above this one with their names. `run` is empty while the view has no loaded run. */
+/** Return the breadcrumbs of a view, as names with routes. `run` is empty while the view has no loaded run. */
 function viewsAbove(route: Route, run: string): readonly (readonly [string, Route])[] {
   if (route.view === 'own') return [['Take part', { view: 'train' }]];
   if (['runs', 'sweep', 'train', 'unknown'].includes(route.view)) return [];
   const above: (readonly [string, Route])[] = [['Runs', { view: 'runs' }]];
+  // With any of these parameters, "New run" shows a form. The breadcrumb leads back to the choice of forms.
   if (route.view === 'new' && (route.way || route.like || route.data)) above.push(['New run', newRun()]);
   if (run === '') return above;
   if (route.view !== 'run') above.push([titleOf(run), { view: 'run', run }]);
@@ -172,7 +173,7 @@ interface FileButtonProps {
 export function FileButton({ label, isFolder = false, accept, onChoose }: FileButtonProps): JSX.Element {
   const choose = (input: HTMLInputElement): void => {
     const files = [...(input.files ?? [])];
-    // Otherwise the browser ignores the choice of the same file, which may have changed or been removed from the page.
+    // Without this reset, choosing the same file again would fire no event, even if its content has changed.
     input.value = '';
     if (files.length > 0) onChoose(files);
   };
@@ -191,5 +192,8 @@ export function FileButton({ label, isFolder = false, accept, onChoose }: FileBu
   );
 }
 
-/** Return the style that gives the mark of an element a colour. `name` is a CSS variable without its dashes. */
+/**
+ * Return a style that sets `--here`, from which the style sheet colours an element's marker, such as a dot. `name` is
+ * the CSS variable of the colour, without its dashes.
+ */
 export const markedIn = (name: string): Readonly<Record<string, string>> => ({ '--here': `var(--${name})` });

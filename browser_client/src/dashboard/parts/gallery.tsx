@@ -35,9 +35,12 @@ interface Props {
   readonly classes: readonly string[];
   /** Class index of each example, or null if it has no label. */
   readonly labels: readonly (number | null)[];
-  /** Predicted class index of each example. While predicting, the list is shorter than `labels`. Null: hidden. */
+  /**
+   * Predicted class index of each example. While the model predicts, the list is shorter than `labels`. It is null if
+   * the run does not reveal predictions.
+   */
   readonly predictions: readonly number[] | null;
-  /** False if the labels are quantities. An estimate is then neither right nor wrong. */
+  /** False for a regression. Its estimates are not marked as right or wrong. */
   readonly hasClasses: boolean;
   /** Render more content for the example at an index. */
   readonly children?: (index: number) => ComponentChildren;
@@ -51,19 +54,21 @@ interface Shown {
   readonly prediction: string | null | undefined;
   /** Whether the prediction is right. */
   readonly match: 'unknown' | 'yes' | 'no';
+  /** What `children` has rendered for this example. */
   readonly more: ComponentChildren;
 }
 
 export function Gallery(props: Props): JSX.Element {
   const { run, classes, labels, predictions, hasClasses, children } = props;
   const exhibit = useReadable(run, props.tokenizer, props.exhibit);
-  const [all, setAll] = useState(false);
+  const [showsAll, setShowsAll] = useState(false);
+  // Rows contain encoded numbers. The origin describes the table that they came from, to show its columns and units.
   const { value } = useTableOrigin('rows' in exhibit ? run : null);
   const origin = value ?? UNKNOWN_ORIGIN;
   const first = SHOWN_FIRST[exhibit.type];
   const name = (index: number | null): string | null =>
     index === null ? null : classNameOf(classes, index, exhibit.type);
-  const shown = labels.slice(0, all ? labels.length : first).map((label, index): Shown => {
+  const shown = labels.slice(0, showsAll ? labels.length : first).map((label, index): Shown => {
     const prediction = predictions?.[index] ?? null;
     let match: Shown['match'] = 'unknown';
     if (hasClasses && label !== null && prediction !== null) match = label === prediction ? 'yes' : 'no';
@@ -87,8 +92,8 @@ export function Gallery(props: Props): JSX.Element {
         </ol>
       )}
       {labels.length > first && (
-        <button type="button" class="quiet" aria-expanded={all} onClick={() => setAll(!all)}>
-          {all ? `Show the first ${first}` : `Show all ${counted(labels.length)}`}
+        <button type="button" class="quiet" aria-expanded={showsAll} onClick={() => setShowsAll(!showsAll)}>
+          {showsAll ? `Show the first ${first}` : `Show all ${counted(labels.length)}`}
         </button>
       )}
     </>
@@ -98,7 +103,10 @@ export function Gallery(props: Props): JSX.Element {
 /** Examples that have rows. */
 type WithRows = Extract<ReadableExhibit, { rows: unknown }>;
 
-/** Return whether to show the examples as a table. A table with several columns has no flattened images. */
+/**
+ * Return whether to show the examples as a table. `vectors` have a square length, and are presumed to be flattened
+ * images. A schema with several columns shows that they are rows of a table after all.
+ */
 const isTable = (exhibit: ReadableExhibit, { schema }: TableOrigin): exhibit is WithRows =>
   exhibit.type === 'rows' || (exhibit.type === 'vectors' && schema !== null && schema.columns.length > 1);
 
@@ -185,19 +193,19 @@ const MAX_TOKENIZER_BYTES = 3_000_000;
 type ReadableExhibit = Exclude<Exhibit, { readonly tokens: unknown }>;
 
 /**
- * Return the examples of a run with texts in place of token ids. Without the words, a text is described by its length.
- * `tokenizer` refers to the file `tokenizer.json` of the model, if it has one.
+ * Return the examples of a run with texts in place of token ids. `tokenizer` refers to the model's `tokenizer.json`. If
+ * that is missing, too large or still loading, each text is described by its length.
  */
 function useReadable(run: string, tokenizer: Ref | null, exhibit: Exhibit): ReadableExhibit {
   const model = useModel();
   const isUseful = 'tokens' in exhibit && tokenizer !== null && tokenizer.size <= MAX_TOKENIZER_BYTES;
-  const { value: toText } = useLoaded(isUseful ? tokenizer.sha256 : null, async () => {
+  const { value: decoder } = useLoaded(isUseful ? tokenizer.sha256 : null, async () => {
     const bytes = await model.run(run).object(tokenizer!);
-    return bytes && { of: parseTokenizer(new TextDecoder().decode(bytes)) };
+    return bytes && { toText: parseTokenizer(new TextDecoder().decode(bytes)) };
   });
   return useMemo(() => {
     if (!('tokens' in exhibit)) return exhibit;
     const describe = (ids: readonly number[]): string => `a text of ${counted(ids.length)} tokens`;
-    return { type: 'texts', texts: exhibit.tokens.map(toText?.of ?? describe) };
-  }, [exhibit, toText]);
+    return { type: 'texts', texts: exhibit.tokens.map(decoder?.toText ?? describe) };
+  }, [exhibit, decoder]);
 }

@@ -6,7 +6,7 @@ import { isNarrow, isTouched, TOUCH_HEIGHT } from '../screen';
 interface LongListProps {
   readonly label: string;
   readonly count: number;
-  /** Height of every row, in pixels. Rows are higher on screens for fingers. */
+  /** Height of every row, in pixels. Narrow screens and touch screens use `TOUCH_HEIGHT` instead. */
   readonly rowHeight: number;
   /** Largest height of the list, in rows. */
   readonly visibleRows?: number;
@@ -29,9 +29,10 @@ export function LongList(props: LongListProps): JSX.Element {
     if (start !== scrolledTo.current) list.current!.scrollTop = start * rowHeight;
     scrolledTo.current = start;
   }, [start]);
+  // The limit uses `props.rowHeight`, so with higher rows the list shows fewer of them instead of growing.
   const height = Math.min(count * rowHeight, visibleRows * props.rowHeight);
   const first = Math.max(0, Math.min(count, Math.floor(top / rowHeight)) - EXTRA_ROWS);
-  const last = Math.min(count, Math.ceil((top + height) / rowHeight) + EXTRA_ROWS);
+  const end = Math.min(count, Math.ceil((top + height) / rowHeight) + EXTRA_ROWS);
   return (
     <div
       class="long"
@@ -43,7 +44,7 @@ export function LongList(props: LongListProps): JSX.Element {
       onScroll={(event) => setTop(event.currentTarget.scrollTop)}
     >
       <ol style={{ height: `${count * rowHeight}px` }}>
-        {Array.from({ length: Math.max(0, last - first) }, (_, index) => (
+        {Array.from({ length: Math.max(0, end - first) }, (_, index) => (
           <li
             key={first + index}
             aria-posinset={first + index + 1}

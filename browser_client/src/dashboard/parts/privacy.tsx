@@ -3,6 +3,9 @@
  *
  * In such a run, clients mask their updates, and send the seeds of the masks to the run's helpers in encrypted seals.
  * The helpers unmask only the sum of a round. With noise, each round spends a part of a privacy budget ε.
+ *
+ * The terms are the noise and the budget that the helpers have signed. `real_users` are sites, such as hospitals.
+ * `BLANK_METRICS` is a sentence on why a masked update reports no figures.
  */
 import type { JSX } from 'preact';
 import { formatSeconds } from '../../runs/durations';
@@ -20,7 +23,7 @@ import { Table } from './tables';
 /** Format the ε of a protected run, which Python has rounded up. Without noise, it is infinite. */
 export const epsilonText = (epsilon: number | null): string => (epsilon === null ? '∞' : String(epsilon));
 
-/** Mark a protected run. The word promises nothing, because the protection depends on the helpers. */
+/** Mark a protected run. It says "masked" and not "private", because the privacy depends on who runs the helpers. */
 export const MaskedChip = (): JSX.Element => (
   <span title="Clients mask their updates. The page of the run says from whom that hides them.">
     <Chip kind="masked">masked</Chip>
@@ -34,7 +37,8 @@ export function Privacy({ view }: { view: RunView }): JSX.Element | null {
   const { terms, min_users } = protection;
   const spent = epsilonSoFar(view);
   const norm = currentRound(view)?.clip_norm ?? null;
-  const [first, ...others] = privacyNotes(view);
+  // The first note says who can unmask the updates, so it stands out.
+  const [mainNote, ...otherNotes] = privacyNotes(view);
   return (
     <Card title="Privacy" id="privacy">
       <div class="columns privacy">
@@ -56,10 +60,10 @@ export function Privacy({ view }: { view: RunView }): JSX.Element | null {
           <Helpers view={view} protection={protection} />
         </div>
         <div>
-          <p class="said">{first}</p>
-          {others.length > 0 && (
+          <p class="said">{mainNote}</p>
+          {otherNotes.length > 0 && (
             <p>
-              <ExternalText>{others.join(' ')}</ExternalText>
+              <ExternalText>{otherNotes.join(' ')}</ExternalText>
             </p>
           )}
           <p class="lead">
@@ -73,6 +77,7 @@ export function Privacy({ view }: { view: RunView }): JSX.Element | null {
   );
 }
 
+/** List the helpers. A key is null until its helper joins, and the command that starts the helper is shown instead. */
 function Helpers({ view, protection }: { view: RunView; protection: Protection }): JSX.Element {
   const round = currentRound(view);
   const isOpen = view.finished_at === null;
@@ -104,16 +109,18 @@ function HelperChip({ hasJoined, isAwaited }: { hasJoined: boolean; isAwaited: b
   return <Chip kind="accepted">joined</Chip>;
 }
 
-/** The two answers of each helper in a round, and the noisy means that the round's sum contains. */
+/** Show when each helper checked its seals and sent the sum of its masks, beside the noisy means of the round. */
 export function HelperSteps({ view, round }: { view: RunView; round: RoundView }): JSX.Element {
   const awaited = view.finished_at === null ? awaitedHelpers(round) : [];
-  const isChecked = round.checked_at.size === round.has.helpers.length;
+  // A helper's sum is due only after all helpers have checked their seals.
+  const haveAllChecked = round.checked_at.size === round.has.helpers.length;
   const cell = (name: string, times: ReadonlyMap<string, string>, isDue: boolean): JSX.Element => {
     const seconds = secondsBetween(round.closed_at, times.get(name) ?? null);
     const missing = isDue && awaited.includes(name) ? <Chip kind="awaited">awaited</Chip> : NONE;
     return <td>{seconds === null ? missing : `after ${formatSeconds(seconds)}`}</td>;
   };
   const leftOut = [...round.tasks.values()].filter(({ state, code }) => state === 'rejected' && code === 'seal').length;
+  // There are no means to show at sites, for a fitted regression model, or for a failed round that the run has skipped.
   const hasMeans = view.real_users.size === 0 && !view.has.coefficients && !round.isDropped;
   return (
     <div class="columns">
@@ -129,7 +136,7 @@ export function HelperSteps({ view, round }: { view: RunView; round: RoundView }
                 <ExternalText>{name}</ExternalText>
               </th>
               {cell(name, round.checked_at, true)}
-              {cell(name, round.summed_at, isChecked)}
+              {cell(name, round.summed_at, haveAllChecked)}
             </tr>
           ))}
         </Table>
@@ -139,6 +146,10 @@ export function HelperSteps({ view, round }: { view: RunView; round: RoundView }
   );
 }
 
+/**
+ * Explain the means. `privacy` is null until the round has a result. `unclipped` is one of the three means, the share
+ * of updates within the clip norm. It is null if they are too noisy to publish.
+ */
 function aboutMeans(privacy: RoundView['privacy']): string {
   if (privacy === null) return 'The sum of the round contains three means instead.';
   if (privacy.unclipped === null) return 'The means in the sum of this round have too much noise to be shown.';

@@ -11,7 +11,10 @@ import type { OpenRun } from '../model';
 import { newRun } from '../route';
 import { Card, Chip, Link } from './elements';
 
-/** Return each site's connection. The map is empty for a file, the past, an ended run, and a token for one run. */
+/**
+ * Return the state of each site's connection, by name. The states describe the present, so the map is empty for a run
+ * from a file (no `feed`), during a replay, and after the run's end. A token for only one run gets no states either.
+ */
 export function useConnections({ feed, playback }: OpenRun): ReadonlyMap<string, SiteState['state']> {
   const { sites } = useModel();
   const isNow = feed !== null && playback.isLive && playback.view.finished_at === null;
@@ -28,7 +31,10 @@ export function tally(states: readonly (string | undefined)[]): string {
   return parts.join(', ');
 }
 
-/** Say what a site has yet to approve, or has refused. */
+/**
+ * Describe what a site has yet to approve, or has refused. `withheld` is the code of the reason why it does not send
+ * the summary (counts and sums) of its data. `undecided` and `declined` count open runs.
+ */
 function openDecisions({ withheld, undecided, declined }: Omit<SiteState, 'site' | 'state'>): string[] {
   const texts = [];
   if (withheld) texts.push(`its newest summary ${WITHHELD[withheld]}`);
@@ -37,7 +43,7 @@ function openDecisions({ withheld, undecided, declined }: Omit<SiteState, 'site'
   return texts;
 }
 
-/** The sites that the gateway has invited, if there are any. */
+/** List the invited sites, if any. A site without a valid token is `revoked`, also if its invitation only expired. */
 export function InvitedSites(): JSX.Element | null {
   const { sites } = useModel();
   if (sites.length === 0) return null;

@@ -6,7 +6,7 @@ import { byteSize, percent, toDecimals } from '../format';
 import { Bar, Card, Figure } from './elements';
 import { Gallery } from './gallery';
 
-/** Show the progress and the examples of one task in this tab. */
+/** Show the progress and the examples of the task `held`, whose contents must have loaded. */
 export function TaskPanel(props: { view: ClientView; held: ActiveTask; isIdle: boolean }): JSX.Element {
   const { view, held, isIdle } = props;
   const { progress } = held;
@@ -14,6 +14,7 @@ export function TaskPanel(props: { view: ClientView; held: ActiveTask; isIdle: b
   const share = held.stage === 'uploading' ? 1 : (progress?.share ?? 0);
   const total = view.uploads.reduce((sum, upload) => sum + upload.size, 0);
   const sent = view.uploads.reduce((sum, upload) => sum + upload.acknowledged, 0);
+  // The person's own examples replace those of the task's user, so the task's labels do not apply to them.
   const labels = isOwn ? [] : held.task.labels;
   const selected = select === 'all' ? 'all labelled examples' : 'the misclassified examples';
   return (
@@ -50,10 +51,11 @@ export function TaskPanel(props: { view: ClientView; held: ActiveTask; isIdle: b
 /** Describe what the client is doing. `isIdle` means that there is no active run. */
 export function describeClient(view: ClientView, isIdle: boolean): string {
   const { current, running, connection, download, speedReason } = view;
-  const isLast = current !== null && !running;
-  if (isLast) return `${activityOf(current, download)} Then the tab pauses.`;
+  const isPausing = current !== null && !running;
+  if (isPausing) return `${activityOf(current, download)} Then the tab pauses.`;
   if (current !== null || download !== null) return activityOf(current, download);
   if (!running) return 'Paused. The tab takes no new tasks.';
+  // `speedReason` describes the measured speed, and is empty until the measurement is done.
   if (speedReason === '') return 'Loading the training engine and measuring its speed.';
   if (connection !== 'open') return 'Connecting to the gateway.';
   return isIdle
@@ -61,6 +63,7 @@ export function describeClient(view: ClientView, isIdle: boolean): string {
     : 'Waiting for a task.';
 }
 
+/** Describe the stage of a task. It downloads its contents, predicts, and then trains and reports progress. */
 function activityOf(task: ActiveTask | null, download: ClientView['download']): string {
   if (download !== null) return `Downloading: ${byteSize(download.loaded)} of ${byteSize(download.size)}.`;
   if (task === null) return '';
@@ -70,6 +73,7 @@ function activityOf(task: ActiveTask | null, download: ClientView['download']): 
   if (task.progress === null) return hasClasses ? 'Predicting the classes.' : 'Estimating the labels.';
   // An estimated quantity is neither right nor wrong.
   if (!hasClasses) return 'Training on all examples.';
+  // These fields count examples of any type. `exhibit.type` is their noun, such as "rows".
   const { mismatched_images, images_seen } = task.progress;
   const misclassified = `${mismatched_images} of ${images_seen} ${exhibit.type}`;
   if (select === 'all') return `Training on all examples. The model misclassified ${misclassified}.`;

@@ -1,4 +1,8 @@
-/** Draws the tasks of a round as bars on a shared time axis. */
+/**
+ * Draws the tasks of a round as bars on a shared time axis.
+ *
+ * `round.has.user_figures` is false if updates are masked. They then report no times, so a bar has only one part.
+ */
 import type { JSX } from 'preact';
 import { useMemo, useState } from 'preact/hooks';
 import { hasUserPredictions } from '../../runs/contents';
@@ -18,7 +22,10 @@ const ROW_HEIGHT = 28;
 /** The shortest axis of an open round, so that one which has just begun has a width. */
 const SHORTEST_AXIS_MS = 1_000;
 
-/** Rank a task by its update. Tasks without one come first while the round is open, and last after it has ended. */
+/**
+ * Return a key that is larger the later a task's update arrived: the update's position in the event stream. Tasks
+ * without an update sort first while the round is open, and last after it has ended.
+ */
 function lateness(task: TaskView, round: RoundView): number {
   if (task.submitted_at !== null) return round.sequences.get(task.user) ?? 0;
   return round.ended_at === null ? Infinity : -1;
@@ -29,6 +36,7 @@ const ORDERS = {
   'latest update first': lateness,
   'order of assignment': () => 0,
   'longest computation first': (task: TaskView) => task.predict_s + task.train_s,
+  // `code` is that of the task's latest rejection.
   'rejected first': ({ code }: TaskView) => (code === null ? 0 : 1),
 } as const;
 type Order = keyof typeof ORDERS;
@@ -97,13 +105,15 @@ export function Waterfall({ round, version, now }: { round: RoundView; version: 
 function Timeline(props: { task: TaskView; from: number; to: number; round: RoundView; link: Route }): JSX.Element {
   const { task, from, to, round, link } = props;
   const hasTimes = round.has.user_figures;
+  /** Return where a time lies on the axis, in percent. An unknown time is at its start. */
   const position = (time: number): number => {
     const share = (time - from) / (to - from);
     return Number.isNaN(share) ? 0 : 100 * Math.max(0, Math.min(1, share));
   };
   const assigned = Date.parse(task.assigned_at ?? '') || from;
   const submitted = task.submitted_at === null ? null : Date.parse(task.submitted_at);
-  const began = computationStart(task);
+  const computingStart = computationStart(task);
+  // A rejection ends the bar, unless the task also has an update.
   const rejected = submitted === null && task.refused_at !== null ? Date.parse(task.refused_at) : null;
   const trainingStart = submitted === null ? to : submitted - 1000 * task.train_s;
   const part = (name: string, start: number, end: number): JSX.Element => (
@@ -113,7 +123,9 @@ function Timeline(props: { task: TaskView; from: number; to: number; round: Roun
     />
   );
   const seconds = secondsBetween(task.assigned_at, task.submitted_at ?? task.refused_at);
+  // `excused` means that the round went on without this user. That is stored as a rejection, but drawn as waiting.
   const state = stateOf(task, round);
+  // The last column has the age of an update from an earlier round, and the client unless it is named like the user.
   const by = [ageOf(task), task.client].filter((text) => text !== '' && text !== task.user).join(', ');
   return (
     <Link to={link} class="fall">
@@ -125,10 +137,10 @@ function Timeline(props: { task: TaskView; from: number; to: number; round: Roun
       />
       <span class="track">
         {rejected === null
-          ? part('waited', assigned, began ?? to)
+          ? part('waited', assigned, computingStart ?? to)
           : part(state === 'excused' ? 'waited' : 'refused', assigned, rejected)}
-        {hasTimes && submitted !== null && part('predicted', began!, Math.max(began!, trainingStart))}
-        {hasTimes && submitted !== null && part('trained', Math.max(began!, trainingStart), submitted)}
+        {hasTimes && submitted !== null && part('predicted', computingStart!, Math.max(computingStart!, trainingStart))}
+        {hasTimes && submitted !== null && part('trained', Math.max(computingStart!, trainingStart), submitted)}
       </span>
       <span class="seconds">{seconds === null || state === 'excused' ? state : formatSeconds(seconds)}</span>
       <span class="by" title={by}>

@@ -16,20 +16,24 @@ const MAX_CLIENTS = 100;
  * updates, speed and current tasks.
  */
 export function Clients({ view }: { view: RunView }): JSX.Element | null {
+  // The gateway reports who is connected now, while `view.clients` comes from the run's events. A client can be in
+  // either or both.
   const connected = new Map(useModel().clients?.map((line) => [line.client, line]));
   const names = new Set([...view.clients.keys(), ...(view.finished_at === null ? connected.keys() : [])]);
   const rows = [...names]
     .sort()
     .map((name) => ({ name, inRun: view.clients.get(name), connection: connected.get(name) }));
-  const [shown, more] = useFirstRows(rows, MAX_CLIENTS, 'devices');
+  const [shown, showAllButton] = useFirstRows(rows, MAX_CLIENTS, 'devices');
   if (rows.length === 0) return null;
+  // Masked updates report no counts or times, from which the speed would follow.
+  const hasSpeeds = view.has.user_figures;
   const speed = {
     text: 'Examples/s',
     title: 'Training examples per second of training time, including augmented copies',
   };
   return (
     <Card title="Devices" id="clients" aside={<span class="soft">{rows.length}</span>}>
-      <Table label="Devices" isTall head={['Device', 'Updates', view.has.user_figures && speed, 'Current tasks']}>
+      <Table label="Devices" isTall head={['Device', 'Updates', hasSpeeds && speed, 'Current tasks']}>
         {shown.map(({ name, inRun, connection }) => (
           <tr key={name}>
             <th scope="row">
@@ -39,12 +43,12 @@ export function Clients({ view }: { view: RunView }): JSX.Element | null {
               </small>
             </th>
             <td>{inRun?.updates ?? 0}</td>
-            {view.has.user_figures && <td>{speedText(inRun)}</td>}
+            {hasSpeeds && <td>{speedText(inRun)}</td>}
             <td>{tasksText(view, inRun, connection)}</td>
           </tr>
         ))}
       </Table>
-      {more}
+      {showAllButton}
     </Card>
   );
 }

@@ -1,6 +1,9 @@
 /**
- * The card that says how good a run's model is. It shows one leading figure beside simple alternatives to the model, a
- * learning curve, and a row of lesser figures. readings.ts chooses the figures.
+ * The card that says how good a run's model is, with one leading figure, a learning curve, and a row of lesser figures.
+ *
+ * Each figure is a `Reading` (readings.ts): the model's value in one metric, and the values of its alternatives, which
+ * are baselines such as the model before training. The strongest alternative comes first. Values come from held-out
+ * examples, or else from the visitors of a website, who report how often the model was right.
  */
 import type { JSX } from 'preact';
 import { keptRounds, resultOf } from '../../runs/best';
@@ -26,8 +29,11 @@ export function Quality({ run, details }: { run: OpenRun; details: ClassResults 
   const { view } = run.playback;
   const baseName = useBaseName(run);
   const [first, ...others] = readingsOf(view, details, baseName);
+  // `base` is the score of the model before training. It is null as long as nothing has been evaluated.
   const isScored = view.base !== null;
+  // Without interim models, rounds are iterations of a solver. Only the last model counts, so there is no curve.
   const hasCurve = view.has.interim_models && hasTwoScores(view);
+  // `totals` has an entry for each visitor who has sent an update.
   const awaitsFirstVisitor = view.visitors?.totals.size === 0;
   return (
     <section class="card quality" id="quality" aria-label="Quality of the model" data-curve={hasCurve}>
@@ -46,6 +52,7 @@ export function Quality({ run, details }: { run: OpenRun; details: ClassResults 
 /** Return whether there is enough for a curve, from evaluations or else from what visitors report. */
 function hasTwoScores(view: RunView): boolean {
   if (view.base !== null) return roundsDone(view) > 0;
+  // A pool joins the reports of neighbouring rounds into one point of the curve.
   return (view.visitors?.pools.length ?? 0) > 1;
 }
 
@@ -53,6 +60,7 @@ function hasTwoScores(view: RunView): boolean {
 function Verdict({ view, reading }: { view: RunView; reading: Reading }): JSX.Element {
   const { metric, value, label, model, alternatives } = reading;
   const rows = [{ name: model, value }, ...alternatives];
+  // A full bar stands for 1, which is 100%, unless a value such as a loss is larger.
   const fullLength = Math.max(1, ...rows.map((row) => row.value));
   return (
     <div class="verdict">
@@ -77,6 +85,7 @@ function Verdict({ view, reading }: { view: RunView; reading: Reading }): JSX.El
   );
 }
 
+/** Name the model that the card is about: the newest evaluated one, but none after the one that web pages get. */
 function titleOf(view: RunView): string {
   const round = keptRounds(view).at(-1)?.round;
   if (round === undefined) return 'The model, as visitors found it';
@@ -105,25 +114,26 @@ function Margin({ reading: { metric, value, alternatives } }: { reading: Reading
 /** The figures that say what the score rests on, and what it has cost. */
 function Counts({ view }: { view: RunView }): JSX.Element {
   const shown = keptRounds(view).at(-1);
-  const pooled = shown && view.pooled.get(shown.round);
+  const scoringSites = shown && view.pooled.get(shown.round);
   const rounds = [...view.rounds.values()];
   const trained = rounds.reduce((sum, round) => sum + round.trained_images, 0);
+  // A run has no pace if its rounds wait for visitors, so a typical duration would mean nothing.
   const usual = view.has.pace ? usualSeconds(rounds) : null;
   const spent = view.has.budget ? epsilonSoFar(view) : null;
+  // The count is shown for simulated users, whose labels the server has, unless masks hide the updates' figures.
+  const countsExamples = view.has.labels && view.has.user_figures;
   return (
     <>
       {view.has.quantity && shown && (
         <Figure value={errorText(resultOf(view, shown).mean_absolute_error)} label="mean absolute error" />
       )}
-      {pooled && <Figure value={`${pooled.length} of ${view.users}`} label="sites in the score" />}
+      {scoringSites && <Figure value={`${scoringSites.length} of ${view.users}`} label="sites in the score" />}
       <VisitorCounts view={view} />
       {spent !== null && (
         <Figure value={`ε = ${spent}`} label={`privacy spent${view.simulated ? ' (simulated)' : ''}`} />
       )}
       <Figure value={roundsText(view)} label={roundsText(view) === '1' ? 'round completed' : 'rounds completed'} />
-      {view.has.labels && view.has.user_figures && trained > 0 && (
-        <Figure value={trained} label="training examples processed" />
-      )}
+      {countsExamples && trained > 0 && <Figure value={trained} label="training examples processed" />}
       {usual !== null && <Figure value={formatSeconds(usual)} label="for a typical round" />}
     </>
   );
@@ -144,6 +154,7 @@ function whyNoScore({ playback }: OpenRun): string {
   const { has, finished_at } = playback.view;
   const failure = playback.latestData('fedbus.evaluation.failed');
   if (failure) return `${asSentence(failure.reason)} Training does not need scores.`;
+  // Only a run with visitors and without held-out examples is never evaluated.
   if (!hasEvaluations(has)) {
     const reports = has.classes && has.user_figures ? 'Visitors report how often the model is right. ' : '';
     return `${reports}For a score of your own, start a run with held-out examples (--held-out).`;

@@ -1,7 +1,9 @@
 /**
  * Decides what the top of a run's page says about the run's situation. status.tsx draws it.
  *
- * "Pages" in these texts are the web pages that embed the model of a run with visitors.
+ * A run learns from simulated users, for whom devices train, from sites such as hospitals (`real_users`), or from the
+ * visitors of websites. "Pages" are the web pages that embed its model, and a model that is "held back" is not given to
+ * them. Helpers hold the keys of a protected run, whose updates are masked.
  */
 import { about, duration, formatSeconds } from '../../runs/durations';
 import { timeLeft } from '../../runs/pace';
@@ -17,7 +19,7 @@ export interface Situation {
   readonly title: string;
   /** Whole sentences. They can contain text from events. */
   readonly text: string;
-  /** The next step of the owner, if there is one. */
+  /** What the person who manages the run should do next, if anything. */
   readonly step?:
     'add-device' | 'start' | 'embed' | 'see-rounds' | 'see-sites' | 'see-helpers' | 'download' | 'try-again';
 }
@@ -26,13 +28,18 @@ export interface Situation {
 export interface Presence {
   /** The time that the page shows, in milliseconds. */
   readonly now: number;
-  /** The number of connected clients. Null for a file, for the past, and for a token that may not ask. */
+  /**
+   * The number of connected clients. Null for a recorded file, during a replay, and without an administrator's token.
+   */
   readonly devices: number | null;
   /** The connection of each site. Empty if they are unknown. */
   readonly sites: ReadonlyMap<string, string>;
 }
 
-/** Milliseconds without an event after which earlier work no longer shows that another gateway has devices. */
+/**
+ * Milliseconds without an event after which the run's clients count as gone. Before that, they may be working through
+ * another gateway, whose connections this one does not count.
+ */
 const QUIET_MS = 30_000;
 /** Milliseconds without an event after which the page no longer claims that all is well. An agent may be down. */
 const SILENT_MS = 120_000;
@@ -51,6 +58,7 @@ export function situationOf(view: RunView, presence: Presence): Situation {
     const text = 'Nothing trains until a browser tab or a client takes part.';
     return { tone: 'waiting', title: 'Waiting for a device', text, step: 'add-device' };
   }
+  // `totals` has an entry for each visitor who has sent an update.
   if (view.visitors?.totals.size === 0) {
     const text = 'Put the model on your page, or share a link to it.';
     return { tone: 'waiting', title: 'Waiting for the first visitor', text, step: 'embed' };
@@ -71,7 +79,7 @@ export function situationOf(view: RunView, presence: Presence): Situation {
   return { tone: 'working', title, text: outlook(view, presence) };
 }
 
-/** Say why pages do not get the newest model. Empty if they do, or if its score is only on the way. */
+/** Explain why pages do not get the newest model. The text is empty if they do, or if it only awaits its evaluation. */
 export function heldBackText({ visitors }: RunView): string {
   if (visitors === null) return '';
   const { newest, held_back } = visitors.choice;
@@ -88,11 +96,15 @@ export function heldBackText({ visitors }: RunView): string {
 /** Return whether a round of simulated users is open, but no client is there to train them. */
 function lacksDevice(view: RunView, { now, devices }: Presence): boolean {
   const isRoundOpen = currentRound(view)?.ended_at === null;
+  // The server has labels only for simulated users. `view.simulated` marks an offline simulation, which needs no
+  // clients.
   if (!isRoundOpen || !view.has.labels || view.simulated !== null) return false;
+  // If no client has ever worked for the run, an unknown number of devices counts as none.
   if (view.clients.size === 0) return devices === null || devices === 0;
   return devices === 0 && now - Date.parse(view.last_at!) > QUIET_MS;
 }
 
+/** Describe each site that holds the run up. A site whose connection is unknown is presumed to be connected. */
 function siteTroubles(view: RunView, { sites }: Presence): string[] {
   return [...view.real_users.values()].flatMap(({ user, joined, withdrawn }) => {
     const connection = sites.get(user) ?? 'connected';
@@ -106,6 +118,7 @@ function siteTroubles(view: RunView, { sites }: Presence): string[] {
 /** Say what comes next in a run without a known obstacle. */
 function outlook(view: RunView, { now, sites }: Presence): string {
   const ago = (time: string): string => `${duration(Math.max(0, now - Date.parse(time)) / 1_000)} ago`;
+  // Places are tasks that wait for any visitor to come by, so a long silence is normal for them.
   if (view.has.places && currentRound(view)?.ended_at === null) {
     const answered = [...view.rounds.values()].flatMap(({ counted_at }) => counted_at ?? []).at(-1);
     return `There is nothing to do.${answered ? ` The last answer came ${ago(answered)}.` : ''}`;
@@ -113,9 +126,10 @@ function outlook(view: RunView, { now, sites }: Presence): string {
   if (now - Date.parse(view.last_at!) > SILENT_MS) {
     return `The last event was ${ago(view.last_at!)}. To see what the run waits for: fedbus watch ${view.run}`;
   }
+  // A run with coefficients fits a regression model, for which the number of rounds is not known in advance.
   if (view.has.coefficients) return 'The report appears here when the model has converged, usually within ten rounds.';
   const started = `There is nothing to do. The run began ${ago(view.started_at!)}`;
-  // Nobody knows whether a site of unknown connection is there.
+  // Estimate the time only if rounds have a steady pace and every site's connection is known, since a site may be away.
   const isPredictable = view.has.pace && [...view.real_users.keys()].every((site) => sites.has(site));
   const left = isPredictable ? timeLeft(view, now).run : null;
   if (left === null) return `${started}.`;
@@ -128,6 +142,7 @@ function ending(view: RunView): Situation {
   if (view.status === 'failed') {
     return { tone: 'failed', title: `The run failed ${after}`, text: view.reason, step: 'try-again' };
   }
+  // A cancelled run leaves a usable model only if each round's model is a result, and not just a solver's iteration.
   const hasModel = done > 0 && (view.status === 'completed' || view.has.interim_models);
   const step = hasModel ? 'download' : 'try-again';
   if (view.status === 'cancelled') {
@@ -138,6 +153,7 @@ function ending(view: RunView): Situation {
   // A run without interim models is complete when it has converged, so its reason would only repeat the title.
   if (view.reason !== '' && view.has.interim_models) sentences.push(asSentence(view.reason));
   sentences.push(`It took ${took}${view.simulated?.devices ? ' of virtual time' : ''}.`);
+  // Early stopping looks at one half of the held-out examples, so that the other half gives an unbiased result.
   if (view.has_stop_rule && view.base_halves !== null) {
     sentences.push('The result is measured on the report half: the held-out examples that took no part in stopping.');
   }

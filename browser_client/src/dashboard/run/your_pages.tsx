@@ -1,6 +1,9 @@
 /**
  * The card "Your pages", in which the owner of a website controls the model that its visitors get. It names that model,
  * offers to go back to an earlier one, and has the code that embeds it. runs/model_choice.ts decides on the model.
+ *
+ * A model is named by its round, and round 0 is the model before training. An answer is an example that a visitor has
+ * labelled. A new model is "held back" from pages if it is clearly worse, or could not be measured.
  */
 import type { JSX } from 'preact';
 import { useMemo, useState } from 'preact/hooks';
@@ -16,13 +19,20 @@ import { Answer, UseModel } from './undo';
 
 export function YourPages({ run }: { run: OpenRun }): JSX.Element {
   const { view, version, isLive } = run.playback;
+  // `choice.round` is the model that pages get. `totals` has an entry for each visitor who has sent an update.
   const { choice, totals } = view.visitors!;
   const commands = useCommands(run);
-  // Leave the code open when the first visitor comes, because its token is shown only once.
+  // The embed code starts unfolded if there is no visitor yet. The state keeps that first value, so that the code does
+  // not fold when a visitor comes, because the token in it is shown only once.
   const [isNew] = useState(totals.size === 0);
+  // `parent` is the model that this one continues. `head` is null unless its last layer was solved from sums of
+  // answers.
   const { head, parent } = choice.models.get(choice.round)!;
+  // The run can be changed only if it comes from a gateway, is not being replayed, and has not ended.
   const isOpen = run.feed !== null && isLive && view.finished_at === null;
-  // Learning continues from a model that is held back, so the way back leads to the one that pages have.
+  // Training continues from the newest model even if that is held back. Going back then means returning to the model
+  // that pages have, and otherwise to its parent. `safeRound` goes further back if pages never had that model, or if it
+  // contains answers that the owner has removed.
   const isHeldBack = heldBackText(view) !== '';
   const previous = useMemo(() => safeRound(view, isHeldBack ? choice.round : parent), [view, version]);
   const canGoBack = isHeldBack || choice.round > 0;
@@ -38,6 +48,7 @@ export function YourPages({ run }: { run: OpenRun }): JSX.Element {
   );
   return (
     <Card title="Your pages" id="visitors" aside={buttons}>
+      {/* This is the outcome of the last command, not an answer of a visitor. */}
       <Answer commands={commands} />
       <p>
         Pages get <b>{modelName(choice.round)}</b>. {head !== null && basisText(head)}

@@ -2,7 +2,10 @@
  * Writes the shell commands with which a coordinator starts a run at sites, such as hospitals. at_sites.tsx shows them.
  */
 
-/** The options of `fedbus run start` for what the sites have. All of these models come from sums. */
+/**
+ * The options of `fedbus run start` for each type of data. All of these models are solved from sums that the sites
+ * compute over their examples, without gradient steps.
+ */
 const MODELS = {
   table: '--model additive',
   texts: '--model sentence-transformers/all-MiniLM-L6-v2 --strategy class-sums',
@@ -17,12 +20,15 @@ export function inviteCommand(gateway: string, sites: readonly string[]): string
   return `FEDBUS_GATEWAY_URL=${quoted(gateway.replace(/\/$/, ''))} fedbus site invite ${sites.map(quoted).join(' ')}`;
 }
 
-/** Return the commands that agree on a schema and start the run. Without `sites`, all invited ones take part. */
-export function startCommands(sites: readonly string[], data: SiteData, column: string): string {
+/**
+ * Return two commands. The first writes the schema, which describes the sites' data, and the second starts the run with
+ * it. If `sites` is empty, all invited ones take part. `labelColumn` is the column of a table to predict, or empty.
+ */
+export function startCommands(sites: readonly string[], data: SiteData, labelColumn: string): string {
   const names = quoted(sites.join(',') || 'all');
   const schema = ['fedbus site schema'];
   if (sites.length > 0) schema.push(`--sites ${names}`);
-  if (data === 'table' && column !== '') schema.push(`--label ${quoted(column)}`);
+  if (data === 'table' && labelColumn !== '') schema.push(`--label ${quoted(labelColumn)}`);
   const start = `fedbus run start --sites ${names} --like schema.json ${MODELS[data]} --start-round`;
   return `${schema.join(' ')} -o schema.json &&\n${start}`;
 }

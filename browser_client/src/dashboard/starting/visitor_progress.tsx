@@ -22,7 +22,8 @@ const POLL_MS = 700;
 
 export function VisitorProgress({ api, run }: { api: GatewayApi; run: string }): JSX.Element {
   const { phase, detail } = useProgress(api, run);
-  // A link or a reload must not create a token.
+  // With `isRequested`, `EmbedCode` creates a token for the website without asking. That must happen only in the tab
+  // that submitted the form, and only once. So `forgetForm` clears the stored request as soon as the run has started.
   const [requested] = useRequestedRun();
   const isRequested = requested === run;
   useEffect(() => {
@@ -104,7 +105,8 @@ function useProgress(api: GatewayApi, run: string): Progress {
   const [progress, setProgress] = useState<Progress>({ phase: 'building', detail: '' });
   useEffect(() => {
     if (progress.phase === 'started' || progress.phase === 'failed') return undefined;
-    // Each new object causes the next request. A lost connection has its own banner.
+    // The effect runs again whenever `progress` is a new object. After a lost connection, a copy therefore keeps the
+    // polling alive. The dashboard shows its own banner for that error.
     const afterError = (error: unknown): Progress =>
       isLost(error) ? { ...progress } : { phase: 'failed', detail: messageOf(error) };
     const ask = () =>

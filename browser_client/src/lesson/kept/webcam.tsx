@@ -10,6 +10,7 @@ interface Props {
 export function Webcam({ onPhoto, onProblem }: Props): JSX.Element {
   const video = useRef<HTMLVideoElement>(null);
   const [state, setState] = useState<'off' | 'starting' | 'on'>('off');
+  /** Start the camera at the first press, and take the photo at the second. */
   const press = async (view: HTMLVideoElement): Promise<void> => {
     if (state === 'starting') return;
     try {
@@ -23,6 +24,7 @@ export function Webcam({ onPhoto, onProblem }: Props): JSX.Element {
     } catch {
       onProblem('The camera does not work. Allow this file to use it, or choose a photo.');
     }
+    // Turn the camera off, both after the photo and after a failure.
     for (const track of (view.srcObject as MediaStream | null)?.getTracks() ?? []) track.stop();
     setState('off');
   };

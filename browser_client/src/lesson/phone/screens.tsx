@@ -3,6 +3,9 @@
  *
  * The class trains one model on photos of a few things. Each phone is named after an animal. In the step "cheat", some
  * phones are saboteurs: they swap their labels, and can "shout" by scaling up their updates.
+ *
+ * `view` is what the teacher's laptop reports about the lesson, and `phone` is the local state. `phone.checked` records
+ * which photos the latest model gets right, and is null until a model has loaded. Round 0 is the untrained model.
  */
 import type { JSX } from 'preact';
 import { useEffect, useState } from 'preact/hooks';
@@ -25,9 +28,10 @@ const BAR_OF_DOWNLOAD = 0.85;
 /** The whole page of a phone that has joined the lesson. */
 export function Seated({ phone }: { phone: Phone }): JSX.Element {
   const { view, problem, deleted } = phone;
+  // `deleted` counts the photos that were deleted at the end of the lesson. Until then it is null.
   const isOver = deleted !== null;
   const isLoading = !isOver && phone.checked === null;
-  // News from the teacher appear at the top.
+  // Scroll up when the teacher moves on, because the new instructions appear at the top.
   useEffect(() => void scrollTo(0, 0), [view?.step, view?.cheating, isOver]);
   return (
     <>
@@ -88,10 +92,12 @@ export function Hero({ title, text, mark }: { title: string; text?: string; mark
   );
 }
 
+/** The screen of the lesson's current step. */
 function Step(props: Props): JSX.Element {
   const { phone, view } = props;
   const { step, animal } = view;
   if (step === 'join') {
+    // An animal is an emoji, a space and a name.
     const [picture, name] = animal.split(' ');
     return <Hero mark={picture!} title={`You are ${name}.`} text={`Look at the front. ${STAY_AWAKE}`} />;
   }
@@ -99,7 +105,8 @@ function Step(props: Props): JSX.Element {
   const cards = view.things.map((thing, thingIndex) => (
     <Thing key={thing} {...props} thing={thing} thingIndex={thingIndex} />
   ));
-  // Keys keep a file input in its place if the teacher goes on while the camera is open.
+  // The keys keep the file inputs mounted if the teacher changes the step while the camera is open. Otherwise that
+  // photo would be lost.
   return (
     <>
       {step === 'photos' && (
@@ -182,6 +189,7 @@ function Thing({ phone, view, thing, thingIndex }: Props & { thing: string; thin
   );
 }
 
+/** Show why a file was left out, in the card of its thing. Null stands for the card "Try the model". */
 function Notice({ phone: { notice }, thing }: { phone: Phone; thing: string | null }): JSX.Element | null {
   return notice?.thing === thing ? (
     <p class="problem" role="alert">
@@ -198,6 +206,7 @@ function activityOf(phone: Phone, state: PhoneView['state']): string {
   return phone.isBlocked ? 'cannot connect' : 'is getting ready';
 }
 
+/** Show what the phone has learned and sent, or ask for photos while a thing has none. */
 function Progress({ phone, view }: Props): JSX.Element {
   const { animal, sent, state } = view;
   const { score } = phone;
@@ -240,7 +249,14 @@ function Try({ phone }: { phone: Phone }): JSX.Element {
   );
 }
 
-/** Honest phones get a similar card and button, so that neither a look nor a tap betrays a saboteur. */
+/**
+ * The card that tells a pupil their secret role. Honest phones get a similar card and button, so that neither a look
+ * nor a tap betrays a saboteur.
+ *
+ * Cheating is `none`, `quiet` (swapped labels) or `loud` (shouting too). `view.cheating` is what the teacher allows the
+ * saboteurs, and `view.may_cheat` what this phone may do. The pupil chooses within that limit with `phone.wish`, unless
+ * the teacher shouts for them (`is_forced`). `phone.cheats` is the result.
+ */
 function Cheat({ phone, view }: Props): JSX.Element {
   const { things, loudness, is_forced } = view;
   const [pretends, setPretends] = useState(false);
@@ -250,6 +266,7 @@ function Cheat({ phone, view }: Props): JSX.Element {
     if (isHonest) setPretends(!pretends);
     else phone.wish(isLoud ? 'quiet' : 'loud');
   };
+  // `is_ignored` means that the robust aggregation has left this phone's update out of the newest model.
   const saboteurTitle = view.is_ignored ? 'The class ignored you.' : 'You cheat now. Tell nobody!';
   const shoutLabel = isHonest ? 'Pretend to shout' : `Shout ${loudness} times louder`;
   const isPressed = isHonest ? pretends : isLoud;

@@ -6,6 +6,7 @@ interface DialogProps {
   readonly label: string;
   readonly title: string;
   readonly class?: string;
+  /** The label of the button that closes the dialog. */
   readonly close?: string;
   /** A further button beside the one that closes the dialog. */
   readonly action?: JSX.Element;
@@ -15,6 +16,7 @@ interface DialogProps {
 export function DialogButton(props: DialogProps): JSX.Element {
   const dialog = useRef<HTMLDialogElement>(null);
   const [isOpen, setOpen] = useState(false);
+  // The dialog is rendered only while it is open, so this does nothing after it has closed.
   useEffect(() => dialog.current?.showModal(), [isOpen]);
   return (
     <>

@@ -1,5 +1,8 @@
 /**
  * The teacher's screens that open a lesson, from naming the things (the model's classes) until the phones have joined.
+ *
+ * In a lesson, a school class trains one model on its phones, and the teacher's laptop is the server. `view` is the
+ * server's state. Its `addresses` are the URLs at which phones can reach the laptop.
  */
 import type { JSX } from 'preact';
 import { useState } from 'preact/hooks';
@@ -23,14 +26,16 @@ const Unreachable = (): JSX.Element => (
 
 /** The form in which the teacher names the things, at the start or to correct them later. */
 export function Setup({ view, send, problem, onDone }: Lesson & { onDone: () => void }): JSX.Element {
-  const isOpen = view.things.length > 0;
-  const [things, setThings] = useState(isOpen ? view.things : ['cup', 'pen']);
+  const isCorrecting = view.things.length > 0;
+  const [things, setThings] = useState(isCorrecting ? view.things : ['cup', 'pen']);
+  // `mistake` is what this form finds wrong with the names, while `problem` comes from the server.
   const [mistake, setMistake] = useState('');
   const open = async (event: Event): Promise<void> => {
     event.preventDefault();
     const found = problemWith(things);
     setMistake(found);
     if (found !== '') return;
+    // `send` resolves to whether the server has accepted the command.
     if (await send({ type: 'open', things })) onDone();
   };
   const rename = (renamed: number, name: string): void => {
@@ -71,15 +76,15 @@ export function Setup({ view, send, problem, onDone }: Lesson & { onDone: () => 
             </button>
           )}
         </div>
-        {isOpen && <p>A corrected name keeps its photos. Adding or removing a thing removes your test photos.</p>}
+        {isCorrecting && <p>A corrected name keeps its photos. Adding or removing a thing removes your test photos.</p>}
         {view.addresses.length === 0 && <Unreachable />}
         <div class="buttons">
-          {isOpen && (
+          {isCorrecting && (
             <button type="button" class="quiet" onClick={onDone}>
               Cancel
             </button>
           )}
-          <button class="next">{isOpen ? 'Save the things' : 'Open the lesson'}</button>
+          <button class="next">{isCorrecting ? 'Save the things' : 'Open the lesson'}</button>
         </div>
       </form>
     </Screen>
@@ -90,6 +95,7 @@ const short = (url: string): string => url.replace(/^http:\/\/|\/$/g, '');
 
 /** Return the link with which phones join, and a menu of the laptop's addresses if it has several. */
 function useLink({ addresses, code }: Lesson['view']): { link: string; menu: JSX.Element | false } {
+  // The choice is in the session storage, so that later screens show the same link. This state only forces a render.
   const [, redraw] = useState('');
   const address = addresses.find((candidate) => candidate === sessionStorage.getItem(ADDRESS_KEY)) ?? addresses[0];
   const choose = (chosen: string): void => {

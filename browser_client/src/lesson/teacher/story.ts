@@ -1,20 +1,25 @@
 /**
  * Reads from the rounds of a lesson how good the model is, and what cheating and the defence did to it.
  *
- * `rounds` has one result for each model, and begins with the untrained one. A result counts the `right` answers out
- * `of` a number of photos. Some phones play saboteurs. They cheat `quiet`ly by swapping their labels, or `loud`ly by
- * also scaling up their updates. The teacher can choose new saboteurs. `saboteursFrom` is the first round of the present
- * ones, so earlier cheating is ignored.
+ * In a lesson, a school class trains a model on its phones. `rounds` has one result for each model, and begins with the
+ * untrained one. In a result, `of` is the number of classified photos, and `right` the number of correct ones.
+ *
+ * Some phones play saboteurs. `quiet` cheating swaps the labels, and `loud` cheating also scales up the update. The
+ * defence is a robust aggregation. The teacher can choose new saboteurs. `saboteursFrom` is the first round of the
+ * present ones, so earlier cheating is ignored.
  */
 import type { RoundResult } from '../../schemas/generated/lesson';
 
 /** A round whose right answers are counted. `share` is their part of all answers, from 0 to 1. */
 export type CountedRound = RoundResult & { readonly round: number; readonly share: number };
 
-/** The number of latest rounds whose largest count of photos is expected again. */
+/** The newest round is expected to reach the largest number of photos among this many latest rounds. */
 const RECENT_ROUNDS = 4;
 
-/** Return the rounds with a count. Phones report one by one, so the newest round counts once most have done so. */
+/**
+ * Return the rounds that have a score. Phones report one by one, so the newest round is left out until it has half of
+ * the expected photos.
+ */
 export function countedRounds(rounds: readonly RoundResult[]): readonly CountedRound[] {
   const expectedPhotos = Math.max(...rounds.slice(-RECENT_ROUNDS).map((result) => result.of));
   return rounds.flatMap((result, round) => {
@@ -53,6 +58,7 @@ export function marksOf(rounds: readonly RoundResult[], saboteursFrom: number): 
     { kind: 'defended', round: switched(true) },
     { kind: 'undefended', round: switched(false) },
   ];
+  // This also drops the -1 of anything that never happened.
   return marks.filter(({ round }) => round >= Math.max(1, saboteursFrom)).sort((a, b) => a.round - b.round);
 }
 
@@ -70,7 +76,7 @@ export interface Damage {
   readonly isHarmed: boolean;
 }
 
-/** Compare the models since the cheating began with the one before. Returns null while a count is missing. */
+/** Compare the models since the cheating began with the one before. Return null without cheating or without scores. */
 export function damageOf(rounds: readonly RoundResult[], saboteursFrom: number): Damage | null {
   const start = rounds.findIndex(({ cheating }, round) => round >= saboteursFrom && cheating !== 'none');
   const scores = countedRounds(rounds);

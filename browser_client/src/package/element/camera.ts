@@ -9,9 +9,10 @@ import { VisitorMistake } from './problems';
 const BURST_MS = 250;
 const MAIN_BUTTON = 0;
 
-/** The element's one camera. It shows its picture in the field that has opened it. */
+/** The one camera of a `<fedbus-client>` element. Several buttons can open it, each in its own container. */
 export class Camera {
   readonly video = h('video', 'video', { autoplay: true, muted: true, playsInline: true });
+  /** Lasts while the camera is open. Aborting it stops the stream, empties the container and resets the button. */
   #session: AbortController | null = null;
 
   constructor(
@@ -31,28 +32,31 @@ export class Camera {
     this.#session?.abort();
   }
 
-  /** Return a button that opens the camera in `place`, and closes it. `use` runs when the camera shows a picture. */
-  button(place: HTMLElement, use: (closed: AbortSignal) => void): HTMLElement {
+  /**
+   * Return a button that opens the camera in `container`, and closes it. `onOpen` runs when the video plays, and gets a
+   * signal that aborts when the camera closes.
+   */
+  button(container: HTMLElement, onOpen: (closed: AbortSignal) => void): HTMLElement {
     const toggle = async (): Promise<void> => {
       const wasOpen = node.ariaPressed === 'true';
       this.close();
       if (wasOpen) return;
       this.#session = new AbortController();
       node.ariaPressed = 'true';
-      place.replaceChildren();
+      container.replaceChildren();
       this.#session.signal.onabort = () => {
         node.ariaPressed = 'false';
-        place.replaceChildren();
+        container.replaceChildren();
       };
-      await this.#open(this.#session, place, use);
+      await this.#open(this.#session, container, onOpen);
     };
     const node = button(this.wording.text('camera'), toggle, 'camera');
     // Only secure pages may use a camera. A phone offers its own when the visitor chooses photos.
     return Object.assign(node, { ariaPressed: 'false', hidden: !navigator.mediaDevices });
   }
 
-  /** Show the camera's picture in `place` until the session ends. It can end while the browser asks for permission. */
-  async #open(session: AbortController, place: HTMLElement, use: (closed: AbortSignal) => void): Promise<void> {
+  /** Show the video in `container` until the session ends, which can happen while the browser asks for permission. */
+  async #open(session: AbortController, container: HTMLElement, onOpen: (closed: AbortSignal) => void): Promise<void> {
     const { signal } = session;
     try {
       const stream = await navigator.mediaDevices.getUserMedia({ video: { facingMode: 'environment' } });
@@ -63,9 +67,9 @@ export class Camera {
       // People expect a mirror from a camera that faces them.
       this.video.style.scale = track.getSettings().facingMode === 'environment' ? '' : '-1 1';
       this.video.srcObject = stream;
-      place.append(this.video);
+      container.append(this.video);
       await this.video.play();
-      if (!signal.aborted) use(signal);
+      if (!signal.aborted) onOpen(signal);
     } catch {
       if (signal.aborted) return;
       session.abort();

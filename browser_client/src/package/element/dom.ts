@@ -1,4 +1,4 @@
-/** Builds nodes without HTML strings, so that text from others stays text. */
+/** Builds the nodes of `<fedbus-client>`. It uses no HTML strings, so that untrusted text cannot become markup. */
 
 /** Create an element. `part` names it for the page's `::part()`, and for the element's own styles. */
 export function h<Tag extends keyof HTMLElementTagNameMap>(
@@ -23,7 +23,7 @@ export const group = (name: string, part: string): HTMLElement =>
 /** Show a text, or hide the node if there is none. Skip an unchanged text, which screen readers would repeat. */
 export function say(node: HTMLElement, text = ''): void {
   if (node.textContent !== text) node.textContent = text;
-  // Otherwise a visitor with a keyboard would lose their place when a button disappears.
+  // Before hiding a focused node, move the focus to the element's outer box. Keyboard users would otherwise lose it.
   if (!text && node.matches(':focus')) node.closest<HTMLElement>('[part~=box]')!.focus();
   node.hidden = !text;
 }
@@ -54,6 +54,7 @@ export function photoChooser(
   area.append(input);
   input.onchange = () => {
     onFiles([...input.files!]);
+    // Without this reset, choosing the same file again would fire no event.
     input.value = '';
   };
   area.ondragover = (event) => {

@@ -1,6 +1,8 @@
 /**
  * The view of `<fedbus-client>` in which a visitor lends their device to a run that trains on the server's examples. It
  * shows the offer, and after the consent the phase and progress of a `Client`.
+ *
+ * The offer is the text that says what the device would download and send.
  */
 import { Client, type ClientState, type Device, FedbusError, type Offer, type Phase } from '../client';
 import { CORRECTING, ERRORS, JOINING } from '../words/english';
@@ -34,20 +36,26 @@ const KEYS: Readonly<Record<Phase, Keys>> = {
   failed: { main: 'retry' },
 };
 
-/** Show the view. It ends and calls `onVisitors` if the run turns out to have visitors. */
+/**
+ * Show the view in the host's box. The run may turn out to learn from the visitors' own examples, which needs another
+ * view. This one then ends and calls `onVisitors`.
+ */
 export function joining(host: Host<ClientState>, onVisitors: () => void): void {
   const { box, gateway, attribute, report, signal } = host;
   const { text } = wordingFor(host, WORDS);
   const token = attribute('token') ?? '';
-  /** Answers the offer while it is shown. */
-  let answer: ((agrees: boolean) => void) | null = null;
+  /** Resolves the pending consent with the visitor's decision. It is null unless the offer is being shown. */
+  let resolveConsent: ((agrees: boolean) => void) | null = null;
   let hasAgreed = false;
-  /** The client reports `training` until its task is done. */
+  /** Whether the visitor has pressed "Pause". The client's phase stays `training` until its current task is done. */
   let isPausing = false;
   /** An error in the attributes, with which the client does not start. */
-  let mistake: FedbusError | null = null;
+  let setupError: FedbusError | null = null;
 
+  /** Show the offer, and resolve to whether the visitor agrees. The client calls this before it trains. */
   const consent = async ({ text: whole, downloads, sends, unprotected }: Offer): Promise<boolean> => {
+    // The offer's sentences pass through `text`, so that the website can reword them. The sentence on downloads is cut
+    // from the summary, because it gets its own line.
     const lines = (key: Key, items: readonly string[]): string[] => text(key, { text: items.join('\n') }).split('\n');
     const summary = text('offer', { text: whole.replace(downloads, '') });
     offer.replaceChildren(
@@ -57,10 +65,10 @@ export function joining(host: Host<ClientState>, onVisitors: () => void): void {
       ...folded(text('offerRisksTitle'), lines('offerRisks', unprotected)),
     );
     hasAgreed = await new Promise<boolean>((resolve) => {
-      answer = resolve;
+      resolveConsent = resolve;
       render();
     });
-    answer = null;
+    resolveConsent = null;
     return hasAgreed;
   };
   const options = { token, device: (attribute('device') ?? 'auto') as Device };
@@ -73,19 +81,21 @@ export function joining(host: Host<ClientState>, onVisitors: () => void): void {
       if (!gateway) throw new FedbusError('options', 'the element does not know what to train', hint);
       client.start();
     } catch (error) {
-      mistake = asProblem(error);
+      setupError = asProblem(error);
     }
   };
+  /** Handle the main button, which agrees to the offer, pauses, or starts, depending on the state. */
   const proceed = (): void => {
-    if (answer) return answer(true);
+    if (resolveConsent) return resolveConsent(true);
     isPausing = keysFor(client.state.phase) === TAKING_PART;
     if (isPausing) client.pause();
     else start();
     render();
   };
+  /** Handle the second button, which declines the offer or stops the client. */
   const refuse = (): void => {
     isPausing = false;
-    if (answer) answer(false);
+    if (resolveConsent) resolveConsent(false);
     else client.stop();
   };
 
@@ -97,37 +107,41 @@ export function joining(host: Host<ClientState>, onVisitors: () => void): void {
   const stop = button('', refuse);
   const [problem, showProblem] = problemView(host);
   const title = h('strong', 'title', {}, text('title'));
+  // The slot shows the element's own children, which the website provides for the case of a failure.
   const fallback = h('slot', '');
   box.part.remove('visitor');
   box.hidden = false;
   box.replaceChildren(title, offer, status, progress, figures, problem, fallback, h('div', 'buttons', {}, main, stop));
 
   function keysFor(phase: Phase): Keys {
-    if (mistake) return {};
-    if (answer) return { main: 'takePart', stop: 'decline' };
+    if (setupError) return {};
+    if (resolveConsent) return { main: 'takePart', stop: 'decline' };
     if (phase === 'waiting' && !hasAgreed) return { status: 'notBegun' };
     if (phase === 'training' && isPausing) return KEYS.paused;
     return KEYS[phase];
   }
 
   function render(): void {
+    // The client has a `visitor` state only in a run that learns from the visitors' own examples.
     if (client.state.visitor !== null) {
       unsubscribe();
       client.stop();
       return onVisitors();
     }
-    const state: ClientState = mistake ? { ...client.state, phase: 'failed', error: mistake } : client.state;
+    const state: ClientState = setupError ? { ...client.state, phase: 'failed', error: setupError } : client.state;
     const { phase, error } = state;
     const keys = keysFor(phase);
     say(status, keys.status && text(keys.status));
     say(main, keys.main && text(keys.main));
     say(stop, keys.stop && text(keys.stop));
     fallback.hidden = phase !== 'failed';
-    offer.hidden = !answer;
-    const isTakingPart = hasAgreed && !answer && keys.stop !== undefined;
+    offer.hidden = !resolveConsent;
+    // After the consent, the phases with a stop button are those in which the client works or pauses.
+    const isTakingPart = hasAgreed && !resolveConsent && keys.stop !== undefined;
     progress.hidden = !isTakingPart;
     fill(progress, shareOf(state));
     say(figures, figuresOf(state, isTakingPart));
+    // An HTTPS page may not connect to an HTTP gateway, but it may link to the gateway's own page.
     if (error?.code === 'mixed_content') showProblem(error, linkTo(gateway!, token, text('ownPage')));
     else showProblem(error);
     report(state);

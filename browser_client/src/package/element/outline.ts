@@ -1,7 +1,12 @@
-/** Finds out which fields the view of teaching.ts needs for a model, if possible before the model is downloaded. */
+/**
+ * Finds out a model's type of input and its classes, if possible before the model is downloaded. teaching.ts needs them
+ * to draw the fields in which a visitor gives examples.
+ */
 import type { About, Model } from '../client';
 
-/** What a model takes, and the classes that it can be taught. A model that estimates a quantity has none. */
+/**
+ * What a model takes, and the classes that it can be taught. A regression model, which estimates a quantity, has none.
+ */
 export type Outline = Pick<About, 'input' | 'classes'>;
 
 /** Read the outline from the model's manifest. Return null if only `Model.load` can tell, as for a ZIP file. */
@@ -9,18 +14,21 @@ export async function fetchOutline(address: string, signal: AbortSignal): Promis
   try {
     const url = new URL(address, document.baseURI);
     if (/\.zip$/i.test(url.pathname)) return null;
+    // The address names either the model's folder or the manifest in it.
     url.pathname = url.pathname.replace(/(\/manifest\.json|\/*)$/, '/manifest.json');
     const response = await fetch(url, { signal });
     const { model, base } = await response.json();
     const input = inputOf(model);
     if (model.quantity) return { input, classes: [] };
+    // A model can have more outputs than it uses. `used_classes` then names the classes that count.
     return { input, classes: base?.used_classes ?? model.classes };
   } catch {
-    // `Model.load` says what is wrong.
+    // `Model.load` will meet the same failure later, and report it properly.
     return null;
   }
 }
 
+/** Tell the type of input from the field in which the manifest gives its length. */
 function inputOf(spec: object): About['input'] {
   if ('values' in spec) return 'vectors';
   if ('tokens' in spec) return 'texts';
@@ -31,7 +39,8 @@ function inputOf(spec: object): About['input'] {
 export async function outlineOf(model: Model): Promise<Outline> {
   const { input, classes, shape } = model.about;
   if (input !== 'vectors') return { input, classes };
-  // The classes of a model that estimates a quantity are its levels, and only a prediction shows that.
+  // A regression model also lists classes, which stand for levels of its quantity, so `about` cannot tell it from a
+  // classifier. Only its predictions have a `value`, so predict a vector of zeros.
   const [predictions] = await model.predict([new Float32Array(shape[0]!)]);
   const estimatesQuantity = predictions?.[0]?.value !== undefined;
   return { input, classes: estimatesQuantity ? [] : classes };

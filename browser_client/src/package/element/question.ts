@@ -1,6 +1,8 @@
 /**
  * One example in the view for a run with visitors (correcting.ts). It has three nodes: `subject` shows the example,
  * `result` what the model says, and `step` the controls with which the visitor confirms or corrects that.
+ *
+ * The visitor's answer is the label that they give the example. The run trains on it, and publishes new models.
  */
 import type { About, Example, Prediction } from '../api';
 import type { CORRECTING, FORMS } from '../words/english';
@@ -11,18 +13,22 @@ import { answerOf, verdict } from './verdict';
 /** Most classes that the visitor sees as buttons. With more, a field searches them. */
 export const MAX_CHOICES = 12;
 
+/** The name of a class, or a number for a regression model. */
 export type Label = string | number;
 
-/** What one version of the model says. */
+/** The predictions of one version of the model, the most probable first, and the description of that version. */
 interface Result {
   readonly predictions: readonly Prediction[];
   readonly about: About;
 }
 
+/** The connection to the run, which the surrounding view provides. */
 interface Teacher {
   /** Return whether the run takes answers. */
   isOpen(): boolean;
-  /** Give the answer to the run. Call `onKept` if the browser has kept it. */
+  /**
+   * Give the answer to the run, asking for consent if necessary. Call `onKept` if the browser has stored the answer.
+   */
   teach(example: Example, label: Label, onKept: () => void): Promise<void>;
 }
 
@@ -59,7 +65,8 @@ export class Question {
 
   #showVerdict(): void {
     const first = this.#first!;
-    // A new model waits for the visitor's answer, or "Right" could confirm a class that they have not read.
+    // Keep the first prediction until the visitor has answered. If a new model replaced it, a click on "Right" could
+    // confirm a class that they have not read.
     const { predictions, about } = this.isAnswered ? this.#latest! : first;
     const before = about.round === first.about.round ? undefined : answerOf(first.predictions[0]!, this.wording);
     const nodes = verdict(predictions, about, before, this.wording);
@@ -74,11 +81,13 @@ export class Question {
     this.step.focus();
   }
 
+  /** Return the content of `step` at rest: the given answer, or else the controls to give one, if the run takes any. */
   #firstStep(): Node[] {
     const { text } = this.wording;
     if (this.label !== undefined) return [this.#ownAnswer(this.label)];
     if (!this.teacher.isOpen()) return [];
     const best = this.#first!.predictions[0]!;
+    // Only a regression predicts a `value`. It is never exactly right, so the visitor is asked for the true number.
     if (best.value !== undefined) return [this.#numberField()];
     const right = button(text('right'), () => this.#teach(best.label), 'right');
     const wrong = button(text('wrong'), () => this.#go(this.#classField()), 'wrong');
@@ -89,13 +98,14 @@ export class Question {
     return h('p', 'text', {}, this.wording.text('yourAnswer', { answer: this.wording.name(label) }));
   }
 
+  /** Submit an answer. If it is not stored, for example without consent, the question appears again. */
   async #teach(label: Label): Promise<void> {
     const meter = h('progress', 'progress', { ariaLabel: this.wording.text('working') });
     this.#go([this.#ownAnswer(label), h('small', 'pending', {}, this.wording.text('notSent')), meter]);
     await this.teacher.teach(this.example, label, () => (this.label = label));
     this.#showVerdict();
     this.step.replaceChildren(...this.#firstStep());
-    // The consent had the focus. A visitor who is typing the next example keeps it.
+    // Take back the focus if it was lost when the consent form closed, but not from a visitor who is typing elsewhere.
     if (document.activeElement === document.body) this.step.focus({ preventScroll: true });
   }
 
@@ -139,8 +149,8 @@ export class Question {
   #search(word: string): string[] {
     const { language } = this.wording;
     const shown = (label: string): string => this.wording.name(label).toLocaleLowerCase(language);
-    const place = (label: string): number => shown(label).indexOf(word.toLocaleLowerCase(language));
-    const found = this.#first!.about.classes.filter((label) => place(label) >= 0);
-    return found.sort((a, b) => place(a) - place(b) || shown(a).length - shown(b).length);
+    const matchIndex = (label: string): number => shown(label).indexOf(word.toLocaleLowerCase(language));
+    const found = this.#first!.about.classes.filter((label) => matchIndex(label) >= 0);
+    return found.sort((a, b) => matchIndex(a) - matchIndex(b) || shown(a).length - shown(b).length);
   }
 }

@@ -4,9 +4,12 @@ import type { CORRECTING } from '../words/english';
 import type { Wording } from '../words/wording';
 import { h } from './dom';
 
-/** Below this probability, an answer is shown as a guess. It is above a half, which one of two classes always has. */
+/** Below this probability, a prediction is shown as a guess. The better of two classes always reaches 0.5. */
 const SURE_SCORE = 0.6;
-/** With fewer answers for each class, a model is new. Its probabilities rest on little, so it needs a higher one. */
+/**
+ * A model is new while it has learned from fewer answers (examples that visitors have labelled) per class than this.
+ * Its probabilities are then less reliable, so a prediction has to reach `SURE_SCORE_IF_NEW`.
+ */
 const FEW_ANSWERS = 5;
 const SURE_SCORE_IF_NEW = 0.8;
 const SHOWN_CLASSES = 3;
@@ -14,7 +17,7 @@ const SHOWN_DIGITS = 4;
 
 type Names = Pick<Wording<never>, 'name' | 'number'>;
 
-/** Return the name of the class, or the rounded quantity. */
+/** Return a prediction as text: the name of its class, or the rounded `value` of a regression. */
 export const answerOf = ({ label, value }: Prediction, wording: Names): string =>
   value === undefined ? wording.name(label) : wording.number(value, { maximumSignificantDigits: SHOWN_DIGITS });
 
@@ -26,19 +29,25 @@ export function bar({ label, score }: Prediction, isBest: boolean, wording: Name
   return h('div', `prediction ${isBest ? 'best' : ''}`, {}, name, meter, percent);
 }
 
-/** Return why the best prediction is only a guess, or null if it is more than that. */
+/**
+ * Return the key of the phrase that marks a prediction as doubtful, or null if it is not. `answers` counts the
+ * visitors' examples that the model has learned from, and is undefined for a model that does not learn from visitors.
+ */
 export function doubtAbout(
   { score, value }: Prediction,
   { classes, answers }: Pick<About, 'classes' | 'answers'>,
 ): 'guessing' | 'unsure' | null {
-  // An estimate has no probability.
+  // A regression has no probability, so its estimate is doubted only if the model has learned nothing yet.
   if (value !== undefined) return answers === 0 ? 'guessing' : null;
   const isNew = answers !== undefined && answers < FEW_ANSWERS * classes.length;
   if (isNew) return score < SURE_SCORE_IF_NEW ? 'guessing' : null;
   return score < SURE_SCORE ? 'unsure' : null;
 }
 
-/** Return the nodes of a verdict. `before` is what an earlier model said about the same example. */
+/**
+ * Return the nodes that show the predictions, of which the first is the best. `before` is what an earlier model said
+ * about the same example.
+ */
 export function verdict(
   predictions: readonly Prediction[],
   about: About,

@@ -3,6 +3,9 @@
  *
  * One record, the ledger, contains the consent and an entry for each example: its label, and the rounds that it was
  * sent in. The content of each example has a record of its own, under the key `[key of the ledger, id]`.
+ *
+ * A visitor of a website labels examples for a shared model. In a run with class sums, an update contains the sum of
+ * their features for each class, so an example must count only once. A round's receipt lists the updates that counted.
  */
 import { inStore, resultOf } from '../../objects/database';
 import type { Agreement } from '../offer';
@@ -11,15 +14,18 @@ import type { Keepable } from '../worker/messages';
 const DATABASE = 'fedbus-visitor';
 const STORE = 'kept';
 
-/** What the ledger notes about one example. */
+/** What the ledger notes about one example. `id` is the digest of its content, and `index` the number of its class. */
 export interface Entry extends Omit<Keepable, 'content'> {
-  /** The rounds for which an update with this example was sent. The gateway's acknowledgement can get lost. */
+  /** The rounds for which an update with this example was sent, even if the gateway never acknowledged it. */
   rounds: readonly number[];
   /** The first round that has accepted such an update. */
   countedIn: number | null;
   /** Whether the first model that predicted the example was wrong. */
   wasWrong: boolean | null;
-  /** Only with class sums, in place of `countedIn`: for each class, the round whose model has counted this answer. */
+  /**
+   * Replaces `countedIn` in a run with class sums. It maps a class index to the round whose model has counted the
+   * example with that class. There can be several, because the visitor can change the label.
+   */
   inModel?: Readonly<Record<number, number>>;
 }
 
@@ -29,20 +35,25 @@ export type Answer = Pick<Entry, 'id' | 'index'>;
 /** An update with class sums that may have left the browser, and whose round has no receipt yet. */
 export interface Unsettled {
   readonly round: number;
+  /** The name of the round's task that the visitor has filled. The receipt lists the update's digest under it. */
   readonly place: string;
   readonly sha256: string;
-  /** The page's public token, on which the visitor's alias depends. */
+  /** The page's public token at that time. With another token, the gateway takes this browser for another visitor. */
   readonly token: string;
   answers: readonly Answer[];
   isAccepted: boolean;
 }
 
-/** All that a browser knows about its visitor. It outlasts the examples, or deleting them would earn another place. */
+/**
+ * All that a browser stores about its visitor. It stays when the examples are deleted. Otherwise the visitor would get
+ * a new name, and with it a second task in the same round.
+ */
 export interface Ledger {
-  /** A later run with the same name has another start, and must not get the examples. */
+  /** The time at which the run started. It keeps a later run with the same name from getting the examples. */
   readonly runStart: string;
   /** The client's name at the gateway. */
   readonly name: string;
+  /** What the visitor has consented to. */
   agreement: Agreement;
   /** The only tab that trains: the one that the visitor has used last. */
   tab: string;
@@ -76,7 +87,7 @@ export class Kept {
   ledger: Ledger | null = null;
   /** The examples by their id. They have records of their own, because the ledger changes in every round. */
   contents: Contents = new Map();
-  /** False while the browser refuses storage. The examples then last until the page closes. */
+  /** False until the database has opened once. Without storage, the examples last until the page closes. */
   #hasStorage = false;
   readonly #otherTabs: BroadcastChannel | undefined;
 
@@ -107,6 +118,7 @@ export class Kept {
         return this.#apply(edit, inMemory, store);
       });
     } catch (error) {
+      // Fall back to memory only if storage has never worked. Any other failure, such as a full disk, is reported.
       if (this.#hasStorage) throw error;
       outcome = await this.#apply(edit, inMemory);
     }

@@ -1,6 +1,9 @@
 /**
  * The `Rule` of runs in which visitors train by gradient steps: a visitor sends one update in a round, and uses each
  * example in up to three rounds. A protected run also limits the rounds of one browser, to bound its loss of privacy.
+ *
+ * `Visitor` (visitor.ts) asks its rule what to send and when. The ledger is the browser's stored record, with an entry
+ * for each example that the website's visitor has labelled. An entry's `rounds` are those in which it was sent.
  */
 import { type Claim, decideClaim, usedRounds } from '../../privacy/own_rounds';
 import type { Terms } from '../../privacy/policy';
@@ -10,30 +13,39 @@ import type { Edit, Need, Round, Rule, Update } from './rule';
 
 export class TrainRepeatedly implements Rule {
   readonly sendsClassSums = false;
+  /** Engine and connection do not wait for further examples, because the round would take no second update. */
   readonly lingerMs = 0;
   /** The rounds of a protected run in which this browser has trained. */
   #claimed: readonly number[] = [];
 
-  /** `terms` are those of a protected run. Their limit also holds for a visitor who has deleted their examples. */
+  /**
+   * `terms` limit the rounds of a protected run, and are null in any other run. The used rounds are stored outside the
+   * ledger, so deleting the examples does not reset them.
+   */
   constructor(private terms: Terms | null) {}
 
+  /** Whether this browser has used all the rounds that a protected run allows. */
   get isSpent(): boolean {
-    // No round has the number 0, so this asks about a round that the browser has not used.
+    // `spent` depends only on how many rounds were used, so it does not matter which round is asked about.
     return this.#claim(0) === 'spent';
   }
 
+  /** Read the agreed terms and the used rounds again, since another tab may have changed them. */
   async refresh(ledger: Ledger | null): Promise<void> {
     this.terms = ledger?.agreement.own!.terms ?? this.terms;
     if (this.terms) this.#claimed = await usedRounds(this.terms);
   }
 
-  /** In a plain run, the gateway keeps a request waiting until the next round. */
+  /**
+   * Return when the visitor should ask for a task. Without protection, it is never `later`: if the visitor has already
+   * sent an update in this round, the gateway keeps the request waiting until the next one.
+   */
   need(ledger: Ledger, round: Round): Need {
     if (this.isSpent || this.batch(ledger, round).length === 0) return 'none';
     return this.#claim(round.round) === 'granted' ? 'now' : 'later';
   }
 
-  /** The least used examples come first. */
+  /** Return the examples for the next update, the least used ones first. */
   batch(ledger: Ledger, { max_examples }: Round): Entry[] {
     return ledger.entries
       .filter((entry) => this.maySend(ledger, entry))
@@ -45,18 +57,25 @@ export class TrainRepeatedly implements Rule {
     return !this.isFinished(ledger, entry);
   }
 
+  /** Return whether the visitor has already sent their one update of this round. */
   isFull({ entries }: Ledger, { round }: Round): boolean {
     return entries.some(({ rounds }) => rounds.includes(round));
   }
 
-  /** The rounds of each entry are all that this rule needs. */
+  /**
+   * Record nothing more when an update leaves. The caller adds the round to each entry, which is all this rule needs.
+   */
   noteSent(): void {}
 
+  /** Record the first round in which the gateway has accepted each example of the update. */
   noteAccepted(ledger: Ledger, { answers, round }: Update): void {
     for (const entry of entriesOf(ledger, answers)) entry.countedIn ??= round;
   }
 
-  /** A lost update costs only one of an example's rounds, so nothing is asked. */
+  /**
+   * Return no corrections to the ledger. A lost update costs only one of an example's rounds, so this rule does not ask
+   * the gateway which past updates have counted.
+   */
   async review(): Promise<Edit[]> {
     return [];
   }
@@ -69,10 +88,12 @@ export class TrainRepeatedly implements Rule {
     return entry.rounds.length >= VISITOR_ROUNDS;
   }
 
+  /** Return the examples that may be deleted to make room for new ones. This rule gives up none. */
   dispensable(): Entry[] {
     return [];
   }
 
+  /** Return whether the terms allow training in this round. This only asks, and records nothing. */
   #claim(round: number): Claim {
     return this.terms ? decideClaim(this.#claimed, round, this.terms) : 'granted';
   }

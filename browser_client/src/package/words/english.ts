@@ -1,6 +1,9 @@
 /**
- * The English words, in groups, so that each script contains only its own. The keys are public: the package's README
- * lists them. The build reads this file, so it imports nothing.
+ * The English texts of `<fedbus-client>`. They are in groups, so that each script bundles only those that it shows.
+ *
+ * A website can replace any phrase by its key, so the keys are public, and the package's README lists them. `{name}` is
+ * a placeholder, and `count` selects between the plural forms `one` and `other`. A visitor's answer is the label that
+ * they give an example. The build reads this file, so it imports nothing.
  */
 
 /** What the element shows before anybody uses it. */
@@ -49,7 +52,7 @@ export const CORRECTING = {
   policy: 'Privacy policy',
 };
 
-/** Rows of a form, and quantities. */
+/** For models that take the row of a table, or that estimate a number. */
 export const FORMS = {
   numbers: 'Numbers with commas',
   otherChoice: 'other',
@@ -75,7 +78,11 @@ export const STATUS = {
   spent: 'This browser has taken part as often as it may.',
 };
 
-/** The consent in a run with class sums. Change this and the next two groups only together with docs/privacy.md. */
+/**
+ * The consent in a run with class sums, where a device sends the sum of its examples' features for each class.
+ * `{owner}` is who runs the website, and `{examples}` is one of the first three words. Change this and the next two
+ * groups only together with docs/privacy.md.
+ */
 export const CONSENT = {
   texts: 'texts',
   photos: 'photos',
@@ -98,7 +105,7 @@ export const CONSENT = {
     'you clear this site’s data.',
 };
 
-/** What differs in a run without class sums. */
+/** The phrases of the consent that differ if a device trains, and sends a change of the weights. */
 export const CONSENT_TO_TRAIN = {
   consentPlain:
     'Your device sends {owner} what the model learns from your {examples} and answers, and technical data. ' +
@@ -108,7 +115,7 @@ export const CONSENT_TO_TRAIN = {
   riskChange: 'Whoever runs that server may be able to reconstruct your {examples} and answers from the change.',
 };
 
-/** What differs in a protected run. */
+/** The phrases of the consent that differ if updates are masked, so that the server opens only their totals. */
 export const CONSENT_WITH_MASKS = {
   consentMasked:
     'Your device sends {owner} technical data and, encrypted, your answers with numbers describing your {examples}. ' +
@@ -152,7 +159,7 @@ export const ERRORS = {
   errorOther: 'Something went wrong.',
 };
 
-/** Lending a device to a run without visitors. */
+/** Lending a device to a run that trains on the server's examples. `{text}` is a part of the offer from offer.ts. */
 export const JOINING = {
   title: 'Help to train a model',
   offer: '{text}',

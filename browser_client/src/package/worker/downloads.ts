@@ -18,22 +18,24 @@ const isWebPage = ({ headers }: Response): boolean => /^text\/html/i.test(header
 /** Download a file whose digest is not known. Throws InputError. */
 export async function download(url: string, onProgress: (bytes: Progress) => void = () => undefined): Promise<Blob> {
   const silent = new AbortController();
-  const within = <T>(answer: Promise<T>): Promise<T> => {
+  /** Wait for one step of the request, and abort the request if the server stays silent for too long. */
+  const withTimeout = <T>(answer: Promise<T>): Promise<T> => {
     const timer = setTimeout(() => silent.abort(), SILENCE_MS);
     return answer
       .catch(() => Promise.reject(new InputError('object_unreachable', `${url} did not load`)))
       .finally(() => clearTimeout(timer));
   };
-  const response = await within(fetch(url, { cache: 'no-cache', signal: silent.signal }));
+  const response = await withTimeout(fetch(url, { cache: 'no-cache', signal: silent.signal }));
   const { ok, status, headers, body } = response;
   if (status >= 500) throw new InputError('object_unreachable', `${url} did not load (status ${status})`, 'Try again.');
   if (!ok) throw new InputError('object_missing', `${url} is missing (status ${status})`);
+  // The size is 0 without the header, and too small for a compressed response. Progress is reported only below it.
   const size = Number(headers.get('content-length'));
   const parts: Bytes[] = [];
   const reader = body?.getReader();
   let loaded = 0;
   while (reader) {
-    const part = await within(reader.read());
+    const part = await withTimeout(reader.read());
     if (part.done) break;
     parts.push(part.value);
     loaded += part.value.length;
@@ -41,6 +43,7 @@ export async function download(url: string, onProgress: (bytes: Progress) => voi
     if (loaded < size) onProgress({ loaded, total: size });
   }
   const file = new Blob(parts);
+  // A server may also give a real file the type of a web page, so the content must begin like HTML, too.
   if (isWebPage(response) && /^\s*</.test(await file.slice(0, 100).text())) {
     throw new InputError('object_missing', `${url} is missing (the server sends a web page instead)`);
   }
@@ -49,23 +52,24 @@ export async function download(url: string, onProgress: (bytes: Progress) => voi
 }
 
 /**
- * Fetch a file of `size` bytes for an ObjectStore. The store takes a short answer for a lost connection and tries
- * again, which does not help if the server has another file. So the body of such an answer fails with ObjectError.
+ * Fetch a file of `size` bytes for an ObjectStore. The store treats a short response as a lost connection and tries
+ * again, which is futile if the server has a different file. So if a complete response (status 200) has another length,
+ * reading its body throws ObjectError, which the store does not retry.
  */
 export async function fetchWhole(url: string, init: RequestInit | undefined, size: number): Promise<Response> {
   const response = await fetch(url, init);
   if (response.status !== 200 || response.body === null) return response;
   let loaded = 0;
-  const check = (isWrong: boolean): void => {
+  const failIf = (isWrong: boolean): void => {
     if (isWrong) throw new ObjectError(isWebPage(response) ? 'object_missing' : 'object_corrupt', url);
   };
   const counted = new TransformStream<Bytes, Bytes>({
     transform(part, next) {
       loaded += part.length;
-      check(loaded > size);
+      failIf(loaded > size);
       next.enqueue(part);
     },
-    flush: () => check(loaded < size),
+    flush: () => failIf(loaded < size),
   });
   return new Response(response.body.pipeThrough(counted));
 }

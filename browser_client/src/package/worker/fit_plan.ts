@@ -7,6 +7,7 @@ import { InputError } from './problems';
 
 export interface FitRequest {
   readonly training: Labelled;
+  /** The share of the training examples to hold out, or separate examples to validate on. */
   readonly validation?: number | Labelled | undefined;
   readonly epochs?: number | undefined;
   readonly batchSize?: number | undefined;
@@ -34,8 +35,10 @@ export const isLabelled = (value: unknown): value is Labelled =>
   ['examples', 'labels'].every((name) => Array.isArray(Object(value)[name]));
 
 /**
- * Plan a call of `fit`. Without a seed, the orders continue after the `earlierEpochs` of other calls, so that calls with
- * one epoch each do not repeat one order. Throws InputError.
+ * Plan a call of `fit`. Throws InputError. `modelRate` is the model's default learning rate.
+ *
+ * `earlierEpochs` counts the epochs of earlier calls. Unless the page gives a seed, it advances the shuffling, so that
+ * repeated calls with one epoch each do not all train in the same order.
  */
 export function planFit(request: FitRequest, modelRate: number, earlierEpochs: number): FitPlan {
   const learningRate = request.learningRate ?? modelRate;
@@ -52,6 +55,7 @@ export function planFit(request: FitRequest, modelRate: number, earlierEpochs: n
   const batchSize = Math.min(wantedBatchSize, trained.length);
 
   const hasSeed = request.seed !== undefined && request.seed !== null;
+  // Each epoch shuffles with the next 32-bit seed. `mix` is a hash, so that neighbouring seeds do not share orders.
   const firstSeed = mix(seed) + 1 + (hasSeed ? 0 : earlierEpochs);
   return {
     epochs: integerOption('epochs', request.epochs ?? 1, 1, MAX_EPOCHS),
@@ -90,5 +94,6 @@ function holdOut(all: readonly number[], validation: FitRequest['validation'], s
       'Hold out less, or give more examples.',
     );
   }
+  // The first shuffled batch of this size is a random sample.
   return shuffledBatches(all, count, seed)[0]!;
 }

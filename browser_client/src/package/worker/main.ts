@@ -10,7 +10,7 @@ import type { Call, Reply, ToWorker } from './messages';
 import { checkOptionNames } from './options';
 import { problemOf } from './problems';
 
-// `ort-training` needs another 3 MB, and only artifacts of early versions need `ort-training`.
+// Bundle all engines but `ort-training`. It would add 3 MB, and only models built by early versions need it.
 const engines = byPreference(
   import.meta.glob<EngineMaker>(['../../training/engines/*.ts', '!**/ort_training.ts'], {
     eager: true,
@@ -19,6 +19,9 @@ const engines = byPreference(
 );
 const reply = (message: Reply): void => self.postMessage(message);
 
+/**
+ * Answer the calls of the page's `Model`. Each message names a method of `LocalModel`, and gets a result or an error.
+ */
 function serveModel(): void {
   const model = new LocalModel(engines, {
     watch: (urls) => watchPolicy(self, urls, (message) => reply({ type: 'blocked', message })),
@@ -27,12 +30,14 @@ function serveModel(): void {
   let isInterrupted = false;
   const call: Call = {
     emit: (name, value) => reply({ type: 'event', name, value }),
+    // Long methods await this between their steps, so that a message `interrupt` can arrive and end them.
     async proceed() {
       await yieldToEvents();
       if (isInterrupted) throw new Interrupted();
     },
   };
   self.onmessage = async ({ data }: MessageEvent<ToWorker>) => {
+    // A new call also clears the interruption of the one before it.
     isInterrupted = data.type === 'interrupt';
     if (data.type === 'interrupt') return;
     try {
@@ -47,7 +52,8 @@ function serveModel(): void {
 if (self.name === 'model') {
   serveModel();
 } else {
-  // The page does not see what the policy blocks inside a worker.
+  // The page gets no event if its Content-Security-Policy blocks something inside a worker. So the worker watches the
+  // URLs of the gateway's objects and of the package's files (`renamed`), and reports a violation itself.
   self.addEventListener('message', ({ data }: MessageEvent<TrainerCommand>) => {
     if (data.type !== 'settings') return;
     const urls = [data.settings.objectsFolder, ...Object.values(data.settings.renamed ?? {})];

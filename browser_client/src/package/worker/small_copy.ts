@@ -3,8 +3,9 @@ import { drawShrunk } from '../../training/shrink';
 import { typeOf } from './examples';
 import type { Keepable, SentExample } from './messages';
 
-/** Pixels of the longer side of a kept picture, and the size of a file that is kept as it is. */
+/** The most pixels on the longer side of a picture that is shrunk. */
 const KEPT_SIDE = 448;
+/** An image file up to this size is kept unchanged. A text is cut to the same number of characters. */
 const KEPT_BYTES = 30_000;
 
 /** Return the start of a text, a vector or row as it is, or the bytes of an image file. The example must be valid. */

@@ -13,7 +13,10 @@ import { TIMER_BYTES } from './product_timer';
 
 /** Largest number of tokens that a thread passes through a layer at a time. Their activations stay in its cache. */
 export const MAX_ROWS = 64;
-/** Bytes of a cache line. Rows are so much longer than their values, so that they use different parts of the cache. */
+/**
+ * Bytes of a cache line. Arrays are aligned to it. Rows are padded by one line, so that they map to different cache
+ * sets.
+ */
 const LINE = 64;
 
 const Config = record({
@@ -27,7 +30,10 @@ const Config = record({
 
 export const roundedUp = (count: number, unit: number): number => Math.ceil(count / unit) * unit;
 
-/** A quantized matrix, with the addresses of its panels and its bias. */
+/**
+ * A quantized matrix, with the addresses of its panels and its bias. Its inputs are divided into `blocks` blocks. One
+ * block takes `PANEL_BLOCK` bytes in a panel and `ROW_BLOCK` bytes in a row of activations, including its scales.
+ */
 export interface Linear {
   readonly outputs: number;
   readonly blocks: number;
@@ -43,12 +49,18 @@ export interface Rows {
 
 export type Layout = ReturnType<typeof planMemory>['layout'];
 
+/**
+ * Return the model's dimensions. `width` is the length of a token, `hidden` the padded width of the MLP, `patch` the
+ * side of a patch in pixels, and `columns` the number of patches across an image.
+ */
 function sizesOf(manifest: Manifest) {
   const config = Config(manifest.base?.config, 'manifest.base.config');
   const { hidden_size: width, num_attention_heads: heads, patch_size: patch } = config;
   const [channels = 0, imageHeight = 0, imageWidth = 0] = inputShape(manifest.model);
   const columns = Math.floor(imageWidth / patch);
+  // There is the class token, and one token for each patch.
   const tokens = 1 + Math.floor(imageHeight / patch) * columns;
+  // Each attention head must consist of whole panels.
   if (width % (PANEL * heads) !== 0) throw new CheckError('manifest: the kernels do not fit this ViT');
   const hidden = roundedUp(config.intermediate_size, BLOCK);
   const { num_hidden_layers: layers, layer_norm_eps: epsilon } = config;
@@ -62,9 +74,11 @@ function sizesOf(manifest: Manifest) {
 export function planMemory(manifest: Manifest, file: Uint8Array<ArrayBuffer>, threads: number) {
   const sizes = sizesOf(manifest);
   const { width, heads, hidden, tokens, patch, channels } = sizes;
+  // The most images in one forward pass.
   const images = forwardBatch(manifest);
   const patchValues = channels * patch ** 2;
   const headBytes = (4 * width) / heads;
+  // The start of the memory is reserved for timing the variants of the kernels.
   let end = TIMER_BYTES;
   /** Reserve the next bytes, and return their address. */
   const take = (bytes: number): number => {
@@ -81,6 +95,7 @@ export function planMemory(manifest: Manifest, file: Uint8Array<ArrayBuffer>, th
     const panels = address + offsetOf(name, 'U8', [outputs / PANEL, blocks, PANEL_BLOCK]);
     return { outputs, blocks, panels, bias: floats(`${name}.bias`, outputs) };
   };
+  // A layer norm has two rows, its scale and its bias. `up` and `down` are the two matrices of the MLP.
   const weights = {
     address,
     patches: floats('patches', width / PANEL, patchValues, PANEL),
@@ -96,7 +111,8 @@ export function planMemory(manifest: Manifest, file: Uint8Array<ArrayBuffer>, th
     norm: floats('norm', 2, width),
   };
 
-  // Kernels read whole blocks and write whole tiles. The values after the end of a row stay zero.
+  // Reserve a row for each token of each image. Kernels read whole blocks and write whole tiles, so rows are padded
+  // with zeros, and a spare tile follows the last one.
   const rows = (values: number): Rows => {
     const stride = 4 * roundedUp(values, BLOCK) + LINE;
     return { address: take((images * tokens + TILE) * stride), stride };
@@ -111,18 +127,24 @@ export function planMemory(manifest: Manifest, file: Uint8Array<ArrayBuffer>, th
   };
   // Each thread has its own room for intermediate results.
   const scratch = Array.from({ length: threads }, () => ({
+    // The last layer finishes only the class token, in a tile of its own.
     classToken: { address: take(4 * TILE * width), stride: 4 * width },
     patches: take(4 * MAX_ROWS * patchValues),
+    // The input of a linear layer: one row after the layer norm, and all rows after quantization.
     normalized: take(4 * roundedUp(width, BLOCK)),
     quantized: take(MAX_ROWS * Math.ceil(width / BLOCK) * ROW_BLOCK),
+    // The MLP's hidden layer: one block as float32, and all blocks quantized.
     hiddenBlock: take(4 * MAX_ROWS * BLOCK),
     hidden: take(MAX_ROWS * (hidden / BLOCK) * ROW_BLOCK),
+    // One attention head. `mixed` is `scores` times `values`, and `factors` normalise the softmax of each row
+    // afterwards.
     keys: take(roundedUp(tokens, PANEL) * headBytes),
     values: take(tokens * headBytes),
     scores: take(4 * MAX_ROWS * roundedUp(tokens, PANEL)),
     factors: take(4 * MAX_ROWS),
     mixed: take(MAX_ROWS * headBytes),
   }));
+  // Threads share out the work through atomic counters at this address (threads.ts).
   const counters = take(LINE);
   return { layout: { sizes, weights, shared, scratch, counters, bytes: end }, contents };
 }
