@@ -41,7 +41,7 @@ class VisitorRound(RoundState):
 
     def _find_rejection(self, update: UpdateSubmitted) -> tuple[RejectionCode | None, str]:
         code, reason = super()._find_rejection(update)
-        # Two gateways can pending give the same visitor a place. The second place is then lost.
+        # Two gateways can each give the same visitor a place. The second place is then lost.
         if code is None and any(pending.update.client == update.client for pending in self.counted.values()):
             self.excluded.add(update.user)
             return "duplicate", "this visitor has another place of the round"
