@@ -26,15 +26,16 @@ event. Start there to follow a round through the code. ``fedbus.agents.core.sche
 The next round starts at step 3, without waiting for step 9. After the evaluation of the last round, the dispatcher
 publishes ``run.finished``.
 
-In a protected run, clients mask their updates, and helpers hold the seeds of the masks. Step 4 waits until each helper
-has sent ``helper.joined``. After step 7, each helper sends ``seals.checked``, and then the noisy sum of its masks with
-``masks.summed``. The aggregator subtracts these sums in step 8. The gateway publishes the three events, and
+In a protected run, clients hide their updates under random masks. They encrypt the seed of each mask, as a *seal*, for
+a *helper*, which is a separate party. Step 4 waits until each helper has sent ``helper.joined``. After step 7, each
+helper sends ``seals.checked``, and then the noisy sum of its masks with ``masks.summed``. The aggregator subtracts
+these sums in step 8. The gateway publishes the three events, and
 ``fedbus.agents.core.rounds.helper_rules.HelperRun.decide`` decides on the last two.
 
 ``dispatcher``, ``aggregator``, ``evaluator``, ``labeller``, ``gateway``, ``client`` and ``helper`` are programs, which
 run as separate processes. The code that makes their decisions is in ``fedbus.agents.core``, as functions and state
 machines without I/O. The event stream and the object store hold the whole state of a run, so an agent that was killed
-reads the events again and continues. Only a helper also needs its own folder, which has its keys and its answers.
+reads the events again and continues. Only a helper also needs its own folder, for its keys and a record of its sums.
 
 ``fedbus.agents.runtime.driver.Driver`` carries out the decisions of steps 3 to 5, 7 and 8, for live agents, simulations
 and replays. A new phase of a round is an event, and a rule in ``RunState`` or ``RoundState``: ``decide`` returns the

@@ -6,7 +6,9 @@ from pydantic import AliasChoices, Field
 from pydantic_settings import BaseSettings, SettingsConfigDict
 
 SPLIT_MB = 1_000
-"""Megabytes. One aggregator adds smaller rounds sooner than several could exchange their partial sums."""
+"""Megabytes of a round's updates from which several aggregators each add up a part of them.
+
+Below this size, one aggregator finishes the whole sum sooner than several could exchange their partial sums."""
 
 
 class AggregatorSettings(BaseSettings):

@@ -116,7 +116,8 @@ async def open_socket(
 async def send_hello(socket: Socket, hello: Hello, url: str, *, needs_protection: bool = False) -> Welcome:
     """Send ``hello`` to the gateway at ``url``, and return its ``welcome``.
 
-    With ``needs_protection``, a gateway of a version without protected runs does not match the client.
+    Set ``needs_protection`` if the client trains only in protected runs, which mask its updates. A gateway that is too
+    old for such runs then causes an error. Otherwise the client joins it without announcing that it can mask.
 
     Raises:
         GatewayRefusedError: the token is invalid or does not allow training, another client has the name, or the
@@ -154,7 +155,11 @@ async def send_hello(socket: Socket, hello: Hello, url: str, *, needs_protection
 
 
 def _ability_to_drop(hello: Hello, *, needs_protection: bool) -> str | None:
-    """Return the newest field of ``hello`` that is set, or None if the client cannot do without any."""
+    """Return the newest ability that ``hello`` still announces, or None if the client cannot give up any.
+
+    From the newest to the oldest, a client can send sums of features by class (``class_sums``), mask its updates
+    (``protection``), and apply methods such as FedProx (``methods``). An ability that is False is not in the JSON.
+    """
     if hello.class_sums:
         return "class_sums"
     if needs_protection:

@@ -101,7 +101,11 @@ class _BaseTrainer(ABC):
         self._objects.keep(data)
 
     async def run(self, task: TaskAssigned, progress: Progress) -> TaskUpload:
-        """Train a task, see ``Trainer.run``. The round's rules decide which details leave the client."""
+        """Train a task, see ``Trainer.run``.
+
+        Counts and error messages could reveal the user's data. So in a protected run, ``public_progress`` keeps only
+        the phase, and ``public_error`` returns a generic error. The true cause then goes only to the local log.
+        """
         began = time.monotonic()
         uploads = await self._round(task)
         try:
@@ -116,10 +120,10 @@ class _BaseTrainer(ABC):
 
     @abstractmethod
     async def _train(self, task: TaskAssigned, uploads: RoundUploads, progress: Progress, began: float) -> TaskUpload:
-        """Train a task that began at this time of ``time.monotonic``."""
+        """Train a task for ``run``, which began with it at the time ``began`` of ``time.monotonic``."""
 
     async def _round(self, task: TaskAssigned) -> RoundUploads:
-        """Download the settings of the task's round. Raises as ``check_task`` does if the client refuses them."""
+        """Return the settings and the encoder of the task's round. Raise if the client's privacy policy refuses it."""
         key = task.run, task.round, task.spec.sha256
         if key not in self._rounds:
             spec = _parse_object(TaskSpec, await self._objects.get(task.spec))
@@ -182,30 +186,31 @@ class EngineTrainer(_BaseTrainer):
             raise MalformedObjectError(f"the base model has {len(content)} bytes, not whole float32 values")
         base = np.frombuffer(content, "<f4").astype(np.float32)
         vectors = await self._vectors(task, spec, manifest) if spec.keeps_user_state else NO_VECTORS
-        added = {"platform": PLATFORM, "fetch_s": time.monotonic() - began}
+        client_metrics = {"platform": PLATFORM, "fetch_s": time.monotonic() - began}
         limit_s = math.inf if spec.time_limit_s is None else spec.time_limit_s
 
-        def is_over(trained: int) -> bool:
+        def is_out_of_time(trained: int) -> bool:
             return time.monotonic() - began >= limit_s
 
         def work() -> TaskUpload:
             with self._engine_lock:
                 started = time.monotonic()
-                inputs = TaskInputs(task, spec, examples, base, is_over, vectors)
+                inputs = TaskInputs(task, spec, examples, base, is_out_of_time, vectors)
                 result = run_task(inputs, task_type, engine, progress, time.monotonic)
-                metrics = result.metrics.model_copy(update=added)
+                metrics = result.metrics.model_copy(update=client_metrics)
                 self._last_timing = spec.run, (time.monotonic() - started) / max(1, len(examples))
                 return uploads.encode(task, replace(result, metrics=metrics))
 
         run, seconds_each = self._last_timing
         is_short = run == spec.run and seconds_each * len(examples) < INLINE_S
-        # With frozen layers, a task takes much longer than the last one if its user's examples are new here.
+        # The engine caches the outputs of frozen layers. A task with examples that are not in that cache takes much
+        # longer, so the last task's time is no guide for such a model.
         if is_short and not engine.has_frozen_layers and not self._engine_lock.locked():
             return work()
         return await asyncio.to_thread(work)
 
     async def _vectors(self, task: TaskAssigned, spec: TaskSpec, manifest: ArtifactManifest) -> UserVectors:
-        """Download the user's state and the server's control variate, as far as there are any."""
+        """Download what the user kept from their last task, and SCAFFOLD's control variate, if these exist."""
         count = manifest.trainable_count
         state = None
         if task.state is not None:
@@ -220,6 +225,7 @@ class EngineTrainer(_BaseTrainer):
         )
 
     async def _open(self, spec: TaskSpec) -> tuple[ArtifactManifest, RememberedFeatures]:
+        """Return the manifest and an engine for the round's model. Reuse the open engine if it has the same model."""
         if self._opened is None or self._opened.digest != spec.artifacts.sha256:
             manifest = _parse_object(ArtifactManifest, await self._objects.get(spec.artifacts))
             choice = choose(self._wanted, manifest.offered)

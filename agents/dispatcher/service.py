@@ -1,4 +1,7 @@
-"""The dispatcher agent: follows all open runs, and carries out the rules in ``fedbus.agents.core.rounds.plan``."""
+"""Run the dispatcher, the agent that plans each round, assigns its tasks and ends the run.
+
+It follows the events of all open runs. The decisions come from ``RunState`` in ``fedbus.agents.core.rounds.plan``.
+"""
 
 from __future__ import annotations
 
@@ -46,9 +49,11 @@ class Dispatcher(LiveAgent):
         self._changed: dict[str, Event] = {}
         """The runs with new events since the last decision, each with its latest event."""
         self._open_runs = OpenRuns()
-        """Computes the checkpoints."""
+        """Computes the checkpoints: events that list the open runs, so that agents start faster."""
         self._requests = RoundRequests(bus)
+        """Collects requests for rounds that cannot start, and moves them to the dead letter queue."""
         self._damage = StoreDamage(bus)
+        """Finds the runs that have to fail because the broker has lost one of their events."""
 
     async def take(self, stored: Stored) -> None:
         """Apply one event to its run."""
@@ -65,6 +70,7 @@ class Dispatcher(LiveAgent):
                 del self._runs[data.run], self._changed[data.run], self._latest[data.run]
                 log.info("run %s", data.status, extra={"run": data.run})
         elif data.run not in self._requests.finished:
+            # The run is neither open nor known to be finished, so its ``run.started`` may be among the lost events.
             self._damage.note_orphan(stored)
 
     def due(self) -> datetime | None:
@@ -74,6 +80,7 @@ class Dispatcher(LiveAgent):
     async def decide(self) -> None:
         """Carry out the next action of each run with new events. The resulting events lead to further actions."""
         await self._requests.reject_invalid()
+        # ``fail_runs`` only marks the damaged runs. A decision has to end them, even if they have no new event.
         for run in await self._damage.fail_runs(self._runs.values(), self):
             self._changed.setdefault(run, self._latest[run])
         await self._publish_checkpoint()
@@ -113,7 +120,8 @@ class Dispatcher(LiveAgent):
         """
         due = self._open_runs.due
         self._open_runs.due = None
-        if due is None or self._bus.unreadable:
+        has_lost_events = bool(self._bus.unreadable)
+        if due is None or has_lost_events:
             return
         try:
             await self._follower.publish(due, cause=None)

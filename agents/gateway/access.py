@@ -3,6 +3,9 @@
 A valid token yields a ``Grant``: its role, and the run, site, helper or researcher that it is limited to. The rules are
 in ``AccessTable``. This module keeps that table up to date from the broker, and puts it in front of the gateway's
 paths. A gateway is *open* while it has no tokens and listens only on this machine. Everybody may then do everything.
+
+Most tokens are records at the broker. The *join token* is a shared one for clients, from the gateway's settings. The
+operator's token is derived from a password, and so is that of the operator's *helper*, which unmasks protected sums.
 """
 
 from __future__ import annotations
@@ -96,8 +99,9 @@ class Access:
     async def check(self, token: str, role: Required, address: str) -> Grant:
         """Return the grant of a token.
 
-        After many wrong tokens from an address, a valid token that the gateway has read still works, unless it is short
-        enough to guess. Such a short token gets the same answer as a wrong one, so that guessing reveals nothing.
+        After many wrong tokens, an address is *blocked* for a while. Long tokens that the gateway has already read
+        still work from there, because nobody can guess them. A short token is refused even if it is right, so that
+        further guesses reveal nothing.
 
         Raises:
             AccessRefusedError: the token does not allow ``role``, or there were too many wrong ones from ``address``
@@ -123,7 +127,10 @@ class Access:
             raise
 
     def check_origin(self, grant: Grant, origin: str | None, *, is_socket: bool = False) -> None:
-        """Raise AccessRefusedError if a page has an ``unlisted_origin`` that its token does not name."""
+        """Raise AccessRefusedError if a web page uses a token that was not created for the page's origin.
+
+        ``origin`` is None if there is nothing to check: the request is not from a page, or all tokens allow that page.
+        """
         if origin is None or self.origins.is_named_by(origin, grant.token_id):
             return
         message = f"this token is not for {origin}; {how_to_admit(origin, grant.run)}"
@@ -137,6 +144,7 @@ class Access:
         now = time.monotonic()
         if self._bus is None or self.table.is_open:
             return
+        # The cost 0 only queries the rate limiter, so that a skipped look-up uses up nothing.
         is_over_rate = self._lookups.delay(0, now) > 0
         if is_over_rate:
             return
@@ -198,7 +206,10 @@ class _Guarded:
         await self._app(scope, receive, send_private)
 
     def _check_run(self, grant: Grant, run: str | None) -> None:
-        """Refuse a token for one run, unless the path is open to it. The answer is the same whether ``run`` exists."""
+        """Refuse a token that is limited to one run, if the path names another ``run`` or needs a token for all runs.
+
+        The refusal does not reveal whether ``run`` exists.
+        """
         if run is not None and not grant.opens(run):
             raise AccessRefusedError("one_run", f"this token opens only the run {grant.run}")
         if grant.run is not None and not self._one_run:
@@ -208,7 +219,8 @@ class _Guarded:
 def aborted_with_token(app: ASGIApp) -> ASGIApp:
     """Wrap a guarded ``app`` so that the connection is aborted when the token ends during a response.
 
-    A response with a ``Content-Length`` cannot end properly before its last byte.
+    A response with a ``Content-Length`` cannot end properly before its last byte. The wrapper also refuses a site (an
+    institution with its own token) that already has ``MAX_SITE_STREAMS`` responses open.
     """
 
     async def served(scope: Scope, receive: Receive, send: Send) -> None:

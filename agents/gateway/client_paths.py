@@ -44,7 +44,7 @@ class ClientPaths:
         self._packed: bytes | None = None
 
     def routes(self) -> list[Route]:
-        """Return the routes. The package's single files are among those of the dashboard."""
+        """Return the routes. The package's unpacked files need none, because the dashboard's route serves them."""
         return [
             Route(INFO_PATH, self._info),
             Route(f"/{NAME}.tgz", self._redirect),
@@ -70,6 +70,7 @@ class ClientPaths:
         return RedirectResponse(self._package.tarball_name, 302)
 
     async def _tarball(self, request: Request) -> Response:
+        """Serve the package for ``npm install``. The first request packs it, and later ones reuse the bytes."""
         if request.path_params["version"] != self._package.version:
             return PlainTextResponse(f"this gateway has only {self._package.tarball_name}\n", 404)
         try:

@@ -1,7 +1,7 @@
 """Decide which web pages of other origins may use the gateway, and tell their browsers with CORS headers.
 
-Such a page can do what a client does: open the WebSocket, and read runs and objects with its token. It cannot read the
-paths of administrators and helpers. The files of the package ``fedbus-client`` are public.
+Such a page can do what a client does: open the WebSocket, and read runs and objects with its token. It cannot read any
+other path that needs a token. The files of the JavaScript package ``fedbus-client`` are public.
 
 The operator lists origins for all tokens, or a token names its own. Preflight requests and the opening of a WebSocket
 have no token. So they succeed if any valid token names the origin, and ``Access`` checks the token when it arrives.
@@ -56,7 +56,7 @@ class OriginRule:
         self._listed = listed
         self._is_open = is_open
         self._tokens: dict[str, dict[str, TokenRecord]] = {}
-        """For each origin, the tokens that name it by their ID."""
+        """For each origin, the records of the tokens that name it. The inner keys are the tokens' IDs."""
         self._last_refused: str | None = None
 
     def learn(self, record: TokenRecord) -> None:
@@ -87,7 +87,7 @@ class OriginRule:
         now = datetime.now(UTC)
         if any(not record.ended(now) for record in self._tokens.get(origin, {}).values()):
             return True
-        # A refused page tries again and again.
+        # A refused page tries again and again, so log it only once in a row.
         if origin != self._last_refused:
             self._last_refused = origin
             log.warning("refused a page of %s: %s", escaped(origin[:SHOWN_ORIGIN]), self.reason)
@@ -124,8 +124,8 @@ class CrossOrigin:
         self._app = app
         self._rule = rule
         self._is_public = is_public
-        # The rule has decided before. The middleware also adds `Vary: Origin` to responses for requests without an
-        # origin, so that no cache gives such a response to a page.
+        # This allows every origin, because ``_app_for`` passes on only what is allowed. The middleware also adds
+        # `Vary: Origin` to responses for requests without an origin, so that no cache gives such a response to a page.
         self._allowed = CORSMiddleware(
             app,
             allow_origin_regex=".*",
@@ -142,6 +142,10 @@ class CrossOrigin:
         await app(scope, receive, send)
 
     def _app_for(self, scope: Scope) -> ASGIApp:
+        """Choose who serves a request: the app with CORS headers, a refusal, or the app without them.
+
+        Without these headers, a browser hides the response from a page of another origin.
+        """
         if scope["type"] != "http" or scope["method"] == "POST":
             return self._app
         preflight = is_preflight(scope)
@@ -160,7 +164,7 @@ class CrossOrigin:
         return self._not_stored
 
     async def _not_stored(self, scope: Scope, receive: Receive, send: Send) -> None:
-        """Serve a response that the page may not read. From a cache, it would still fail once the origin is allowed."""
+        """Serve a refused origin without CORS headers. A cached copy would still lack them once it is allowed."""
 
         async def not_stored(message: Message) -> None:
             if message["type"] == "http.response.start":

@@ -1,11 +1,12 @@
 """The paths below ``/helpers/NAME``, through which a helper takes part in protected runs.
 
-In such a run, clients mask their updates, and encrypt the seed of each mask for a helper as a *seal*. A helper sends
-three kinds of message: its signed *statement* of the run's terms, its *check* of a round's seals, and the *sum* of the
-round's masks.
+In such a run, clients mask their updates, and a *helper* is a separate party that unmasks only their sum. Clients
+encrypt the seed of each mask for a helper as a *seal*. A helper sends three kinds of message: its signed *statement* of
+the run's privacy settings, its *check* of a round's seals, and the *sum* of the round's masks.
 
 The gateway publishes each message as an event. An event is written once, so a repeated message changes nothing, and one
-with other content gets the status 409. The checks ask the broker, because another gateway may be ahead of this one.
+with other content gets the status 409. The gateway validates messages against the broker and not against its own state,
+because the helper may have learned of an event from another gateway that has read further.
 """
 
 from __future__ import annotations
@@ -65,6 +66,7 @@ def for_helper(handler: Handler) -> Handler:
 
     async def handled(request: Request) -> Response:
         grant: Grant = request.scope[GRANT]
+        # The grant holds the rights of the request's token. Its ``helper`` is None if it is not bound to one helper.
         if grant.helper not in (None, request.path_params["helper"]):
             return refusal(AccessRefusedError("role", f"this token belongs to the helper {grant.helper}"))
         try:
@@ -84,7 +86,7 @@ class HelperPaths:
         self._stop = stop
 
     async def runs(self, request: Request) -> Response:
-        """Return the open runs that name the helper. Wait while their digest is that of ``?known=``."""
+        """Return the open runs that name the helper. Wait for a change if ``?known=`` is the SHA-256 of that list."""
         name = request.path_params["helper"]
 
         def listed() -> HelpedRuns:
@@ -93,7 +95,7 @@ class HelperPaths:
         return await when_changed(request, listed, self._driver, self._stop)
 
     async def statement(self, request: Request) -> Response:
-        """Publish ``helper.joined``, if the helper has signed the terms of the run."""
+        """Publish ``helper.joined``, if the helper's signed statement matches the run's privacy settings."""
         joined = await _message(request, HelperJoined)
         check_joined(await self._open_run(joined.run, joined.helper), joined)
         return await self._publish(joined, None)
@@ -131,14 +133,15 @@ class HelperPaths:
         return started
 
     async def _values(self, started: RunStarted, number: int) -> int:
-        """Return the number of values in each update of a round. That of a fit changes between rounds."""
+        """Return the number of values in each update of a round. For a regression, it changes between rounds."""
         plan = await self._bus.find(filter_of(RoundPlanned, run=started.run, round=str(number)))
         if plan and isinstance(plan.event.data, RoundPlanned):
             return plan.event.data.values
+        # Without a plan, assume one value for each float32 parameter.
         return started.base_model.size // 4
 
     async def _closing(self, answer: SealsChecked | MasksSummed) -> Event:
-        """Return the ``round.closed`` of the answer's round."""
+        """Return the ``round.closed`` of the message's round, which becomes the cause of the message's event."""
         if (closed := await self._bus.find(filter_of(RoundClosed, run=answer.run, round=str(answer.round)))) is None:
             raise HelperMessageError(f"round {answer.round} of {answer.run} is not closed")
         return closed.event

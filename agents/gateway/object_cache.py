@@ -51,7 +51,9 @@ class ObjectCache:
             return self._cached[ref.sha256].data
 
     async def prefetch(self, refs: Iterable[Ref]) -> None:
-        """Load the objects that have at most ``SHORT_BYTES`` bytes (512 KiB), unless only an edge stores them.
+        """Load those objects that have at most ``SHORT_BYTES`` bytes (512 KiB), and that the broker stores.
+
+        An object with ``ref.edge`` is not at the broker. It stays in a folder at that remote location.
 
         Errors are ignored here, and raised by a later ``get``.
         """

@@ -37,7 +37,7 @@ class HelperMessageError(FedbusError):
 
 
 def error_response(error: FedbusError) -> Response:
-    """Return the response for a helper or a site. It repeats its message after 503, and gives up after 400 or 409."""
+    """Return the response for an error. The sender repeats its message after 503, and gives up after 400 or 409."""
     text = error.message
     if isinstance(error, ConflictingEventError):
         status = 409
@@ -53,9 +53,14 @@ def error_response(error: FedbusError) -> Response:
 async def when_changed(
     request: Request, listed: Callable[[], BaseModel], driver: CoreDriver, stop: asyncio.Event
 ) -> Response:
-    """Return a list of open runs. Wait up to ``WAIT_S`` seconds while the SHA-256 of its JSON is ``?known=``."""
+    """Answer a long poll with the list of open runs that ``listed`` returns.
+
+    The caller sends the SHA-256 of its last response as ``?known=``. While the response would be the same, wait for up
+    to ``WAIT_S`` seconds. ``stop`` is set when the gateway shuts down.
+    """
 
     def body() -> bytes:
+        # This leaves out what a site or helper of an earlier version could not parse.
         return readable_json(listed(), request.scope).encode()
 
     async def changed() -> None:

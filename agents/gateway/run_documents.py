@@ -77,11 +77,15 @@ class RunDocuments:
             return None
 
     async def recall(self, runs: Runs) -> None:
-        """Add the runs that had finished before the gateway started, for their list and their secret objects."""
+        """Add the runs that had finished before the gateway started to ``runs``, the gateway's table of runs.
+
+        The gateway needs them to list all runs, and to know which of their objects clients may not download.
+        """
         # Many runs share a dataset, so each is read only once. A finished run does not need its users.
         datasets: dict[str, RunDataset] = {}
         with_visitors: list[str] = []
         async for stored in run_boundaries(self._bus, types=RECALLED_EVENTS):
+            # The gateway reads the events after this position anyway, as it follows the stream.
             if stored.sequence > runs.after:
                 break
             data = stored.event.data
@@ -103,12 +107,13 @@ class RunDocuments:
         runs.finish_recall()
 
     async def _recall_choice(self, runs: Runs, run: str) -> None:
-        """Read which model the pages of a run get, because the list shows its score."""
+        """Read which round's model a run serves to a website's visitors, because the list of runs shows its score."""
         subjects = [events_of_type(event_type.TYPE, run) for event_type in (RunStarted, *CHOICE_EVENTS)]
         runs.replace_summary(run, [stored async for stored in stored_events(self._bus, subjects)])
 
     async def _recall_sums(self, sums: SecretSums) -> None:
-        """Read which objects contain class sums, because the gateway has to hide those."""
+        """Read which objects contain sums of features by class. These reveal examples, so the gateway hides them."""
+        # For ``sums``, a run is open until it has been given the run's end.
         for run in list(sums.open_runs):
             subjects = [events_of_type(event_type.TYPE, run) for event_type in SUM_EVENTS]
             async for stored in stored_events(self._bus, subjects):

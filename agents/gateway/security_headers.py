@@ -51,7 +51,8 @@ class WithHeaders:
     Browsers must revalidate a response before each reuse, unless it has its own ``Cache-Control`` header.
 
     Args:
-        is_public: returns whether every page may read a path. That includes a refusal, so that the page can show it.
+        is_public: returns whether pages of every origin may read a path. All responses on such a path get the CORS
+            headers, even errors, so that the page can show them.
     """
 
     def __init__(self, app: ASGIApp, headers: Mapping[str, str], is_public: Callable[[str], bool]) -> None:

@@ -1,8 +1,9 @@
 """Track which sites are connected to any gateway, so that runs can go on without absent ones.
 
 A site is an institution that trains on its own data. Each gateway regularly broadcasts which sites it sees. If a run
-waits for a site that none has seen for long enough, a gateway publishes an *excuse*: an event that answers in the
-site's place. ``client_protocol.absence`` decides when that is allowed.
+waits for a site that none has seen for long enough, a gateway publishes an *excuse*: an event that stands in for the
+site's missing message, so that the run stops waiting. A run's *attendance* tracks which messages its sites still owe,
+and makes the excuses.
 """
 
 from __future__ import annotations
@@ -31,8 +32,8 @@ class SitePresence:
     """The sites of all gateways, while ``serve`` runs.
 
     Attributes:
-        summaries: the newest summary of each site. A site sends it again to a gateway that has restarted.
-        statuses: the same for what each site says about itself.
+        summaries: the newest counts and sums of each site's data. A site sends them again after a gateway's restart.
+        statuses: each site's newest report of its privacy budget, and of why it withholds its summary, if it does.
     """
 
     def __init__(self, driver: CoreDriver) -> None:
@@ -58,8 +59,9 @@ class SitePresence:
         return self.statuses.get(site) or SiteStatus()
 
     def _states(self, connected: set[str]) -> list[SiteState]:
+        """Return the state of each invited site, with the numbers of runs that it has yet to approve or has refused."""
         runs = self._driver.runs.attendance.values()
-        answers = Counter(answer for run in runs for answer in run.problems.items())
+        runs_with_problem = Counter((site, problem) for run in runs for site, problem in run.problems.items())
         expired = self._driver.access.table.expired_sites(datetime.now(UTC))
         return [
             SiteState(
@@ -69,8 +71,8 @@ class SitePresence:
                 summary=self.summaries.get(site),
                 withheld=self.status_of(site).withheld,
                 budget=self.status_of(site).budget,
-                undecided=answers[site, "undecided"],
-                declined=answers[site, "declined"],
+                undecided=runs_with_problem[site, "undecided"],
+                declined=runs_with_problem[site, "declined"],
             )
             for site, is_valid in self._invited().items()
         ]
@@ -85,7 +87,8 @@ class SitePresence:
 
     async def serve(self) -> None:
         """Exchange reports with the other gateways, and publish excuses, until cancelled."""
-        # A broker with the permissions of an earlier version refuses the reports, but serves runs without sites.
+        # Send nothing until a site is invited. A broker with the permissions of an earlier version refuses the reports,
+        # and must still work for runs without sites.
         while not self._invited():  # noqa: ASYNC110
             await asyncio.sleep(SITES_EVERY_S)
         async with background(self._listen()), background(self._report()):
@@ -93,10 +96,12 @@ class SitePresence:
                 sequence = self._driver.runs.sequence
                 if self._driver.core.is_caught_up:
                     await self._excuse()
+                # Check again after the next event, or after one interval at the latest.
                 with contextlib.suppress(TimeoutError):
                     await self._driver.reached(sequence + 1, within_s=SITES_EVERY_S)
 
     async def _report(self) -> None:
+        """Broadcast the sites that are connected here, and their *seats*: which process uses each site's token."""
         while True:
             valid = [state for state in self._states(self._here()) if state.state != "revoked"]
             seats = self._driver.seats.report(time.monotonic())
@@ -104,6 +109,7 @@ class SitePresence:
             await asyncio.sleep(SITES_EVERY_S)
 
     async def _listen(self) -> None:
+        """Record the reports of all gateways, including this one."""
         async with self._bus.subscribe_live(SitesSeen) as reports:
             async for report in reports:
                 now = time.monotonic()
@@ -124,6 +130,10 @@ class SitePresence:
                             self.summaries[state.site] = state.summary
 
     def _why_absent(self, site: str, deadline_s: float) -> Problem | None:
+        """Return why a run need not wait for a site: its token has ended, or it was away for ``deadline_s`` seconds.
+
+        Return None if the run has to wait. Only time in which reports arrived counts as time away.
+        """
         if self._invited().get(site) is False:
             return "revoked"
         away_since = max(self._listening_since, self._seen_at.get(site, 0.0))

@@ -39,7 +39,7 @@ class DashboardFiles(StaticFiles):
     def file_response(
         self, full_path: str | os.PathLike[str], stat_result: os.stat_result, scope: Scope, status_code: int = 200
     ) -> Response:
-        """Return the response with the file, or status 304 if the browser has it."""
+        """Return the file, or status 304 if the browser has it. Starlette calls this once it has found the file."""
         path = Path(full_path)
         zipped = path.with_name(f"{path.name}.gz")
         if not zipped.is_file():
@@ -57,6 +57,7 @@ class DashboardFiles(StaticFiles):
 
     @staticmethod
     def _cached(response: Response, path: Path) -> Response:
+        """Let browsers keep the response for a year if the file's name changes with its content."""
         if path.parent.name == HASHED_FOLDER:
             response.headers["Cache-Control"] = "public, max-age=31536000, immutable"
         return response

@@ -2,6 +2,7 @@
 
 In a protected run, clients mask their updates, and encrypt the seeds of the masks with the helper's *seal key*. The
 helper's *answer* for a round is the sum of these masks. The difference of two answers could reveal a single update.
+In its signed *statement* for a run, the helper publishes the seal key and promises the run's privacy settings.
 
 The folder has ``identity.key``, with which the helper signs, and a folder ``runs/RUN.ID`` for each open run:
 
@@ -35,7 +36,7 @@ from fedbus.bus.process.files import remove_half_written, replacing, try_lock
 from fedbus.bus.schemas.values import Frozen, Sha256
 
 MAX_STORED_RUNS = 256
-"""Most runs whose keys a folder holds. The key of a run that never finishes stays until the owner deletes it."""
+"""Most runs whose keys a folder holds. The key of a run that never finishes stays until it is deleted by hand."""
 IDENTITY = "identity.key"
 RUNS = "runs"
 KEY = "key"
@@ -183,7 +184,7 @@ class HelperFolder:
 
     @property
     def pin(self) -> str:
-        """The helper's name and public key, as clients pin them."""
+        """The helper's name and public key, in the form with which a client demands exactly this helper."""
         return f"{self.name}:{public_key_of(self._identity)}"
 
     @contextlib.contextmanager
@@ -206,7 +207,7 @@ class HelperFolder:
             yield
 
     def place_of(self, started: RunStarted, event_id: str) -> Path:
-        """Return the folder of the run that the event with this id has started."""
+        """Return a run's own folder, which the other methods take as ``place``. ``event_id`` is that of ``started``."""
         identity = "\n".join((self.name, started.run, started.config_digest, event_id))
         digest = hashlib.sha256(identity.encode()).hexdigest()
         return self.path / RUNS / f"{started.run}.{digest[:16]}"
@@ -240,7 +241,10 @@ class HelperFolder:
         return StoredRun(place)
 
     def delete(self, place: Path) -> bool:
-        """Delete a run's key, and only then its journal. Return False if the run has no folder."""
+        """Delete a run's folder, and return False if it has none.
+
+        The key goes first, so that a crash cannot leave a key without the record of its answers.
+        """
         if not place.exists():
             return False
         (place / KEY).unlink(missing_ok=True)

@@ -64,6 +64,9 @@ log = logging.getLogger(__name__)
 class LabelApi:
     """Requests to one model. At most ``concurrency`` of them are in flight.
 
+    Args:
+        command: the option names for error messages, and callbacks that show delays. An empty text ends a delay.
+
     Attributes:
         requests: number of requests sent.
         under_way: number of requests in flight.
@@ -91,8 +94,10 @@ class LabelApi:
         self._has_answered = False
         self._last_reply_at = self._longest_silence_s = 0.0
         self._warned: dict[str, float] = {}
+        """For each reason of a delay, the time from which it may be logged again."""
         self._stopped_by: FedbusError | None = None
         self._refusal: ApiRefusedError | None = None
+        """A refusal that no change of the request avoids. All later calls of ``ask`` raise it."""
         self._facts = read_models(settings.prices).facts(model)
         # Local and new models may need many more tokens for an image than estimated. Replies correct this factor.
         self._prompt_factor = 1.0
@@ -186,6 +191,7 @@ class LabelApi:
             self._prompt_factor = max(self._prompt_factor, reply.prompt_tokens / expected.prompt_tokens)
             return reply
         except openai.APIError as error:
+            # A request that was refused, or never reached the server, costs nothing.
             if isinstance(error, openai.APIStatusError) or is_unconnected(error):
                 cost = 0.0
             raise
@@ -196,14 +202,14 @@ class LabelApi:
         self, parameters: Mapping[str, Any], expected: Estimate
     ) -> tuple[Mapping[str, Any], Hold]:
         """Set money aside for a request. Return its parameters, with a lower token limit if little money is left."""
-        name, tokens = self.form.token_limit(parameters)
+        limit_name, tokens = self.form.token_limit(parameters)
         prompt_tokens = math.ceil(expected.prompt_tokens * self._prompt_factor)
-        most = self._facts.cost(prompt_tokens, tokens or expected.completion_tokens) or 0.0
-        least = self._facts.cost(prompt_tokens, expected.completion_tokens) or 0.0
-        is_lowered = name is not None and self.form.may_lower(name)
-        hold = await self._budget.hold(most, min(most, least) if is_lowered else most)
-        if name is not None and hold.amount < most:
-            parameters = {**parameters, name: self._facts.completion_tokens(hold.amount, prompt_tokens)}
+        highest_cost = self._facts.cost(prompt_tokens, tokens or expected.completion_tokens) or 0.0
+        expected_cost = self._facts.cost(prompt_tokens, expected.completion_tokens) or 0.0
+        may_lower = limit_name is not None and self.form.may_lower(limit_name)
+        hold = await self._budget.hold(highest_cost, min(highest_cost, expected_cost) if may_lower else highest_cost)
+        if limit_name is not None and hold.amount < highest_cost:
+            parameters = {**parameters, limit_name: self._facts.completion_tokens(hold.amount, prompt_tokens)}
         return parameters, hold
 
     async def _exchange(self, messages: list[dict[str, Any]], parameters: Mapping[str, Any], images: int) -> Reply:
@@ -239,6 +245,7 @@ class LabelApi:
         if reply.not_json:
             self.form.explain_json()
         if reply.is_reasoning:
+            # The model has used up its tokens for reasoning, before it could answer.
             self._messages.thinks_too_long = True
             raised = self.form.allow_more_tokens(parameters, self._prompt.most_answer_tokens(images))
             return replace(reply, has_raised_limit=raised)
@@ -248,6 +255,11 @@ class LabelApi:
         self, error: openai.APIStatusError, images: Sequence[NDArray[np.uint8]], parameters: Mapping[str, Any]
     ) -> Reply | None:
         """Return a reply without answers after a refusal, or None if the request was changed and can be sent again.
+
+        ``kind_of`` classifies the refusal: ``content`` if a filter blocks the images, ``size`` if the request is too
+        large, and ``request`` if it is invalid for another reason. The remedies are tried in this order: avoid the
+        parameter that the error names, send fewer images, allow fewer tokens, and probe for the cause. The methods
+        ``avoid``, ``allow_fewer_tokens`` and ``leave_out`` change later requests, and return False if they cannot.
 
         Raises:
             ApiRefusedError: no request to this model would succeed.
@@ -268,15 +280,17 @@ class LabelApi:
             return Reply(None, "too_many")
         if kind == "size" and self.form.allow_fewer_tokens(parameters, self._prompt.most_answer_tokens(len(images))):
             return None
+        # ``refused_own`` returns a parameter that the operator has set, if the error names one. That needs no probe.
         if kind == "request" and self.form.refused_own(error) is None:
             # The message may not show whether the image is the reason. A request with a grey image does.
             grey = np.full_like(images[0], _GREY)
             other = await self._reply_about(grey, parameters)
             if other is not None:
+                # The image was the cause, so undo ``try_fewer_images``.
                 self.form.restore_limit()
                 log.warning("the API refused an image, which gets no label: %s", self._messages.text(error))
                 return Reply(None, "refused", other.prompt_tokens, other.completion_tokens)
-            # Some servers refuse a parameter that they do not know, without naming it.
+            # Some servers refuse the parameter ``store``, which asks them not to keep the request, without naming it.
             plain = {name: value for name, value in parameters.items() if name != STORE}
             if STORE in parameters and await self._reply_about(grey, plain) and self.form.leave_out(STORE, parameters):
                 self.form.restore_limit()
@@ -321,6 +335,7 @@ class LabelApi:
         return self._stopped_by is not None or state.attempt_number >= attempts
 
     def _wait_s(self, state: RetryCallState) -> float:
+        """Return the seconds until tenacity's next attempt, and report them. A rate limit blocks all requests."""
         if self._is_last_attempt(state):
             # Tenacity calls this before the last error, too.
             return 0

@@ -128,6 +128,7 @@ def read_reply(content: bytes, images: int, prompt: Prompt) -> Reply:
     except MalformedReply as error:
         is_cut = choice.finish_reason == "length"
         is_reasoning = is_cut and _is_reasoning(text, usage.completion_tokens_details.reasoning_tokens)
+        # The error is ``incomplete`` if the reply has JSON, but not an answer for each image.
         reason = f"{error}{', cut off at its limit of tokens' if is_cut else ''}"
         return Reply(
             None,

@@ -39,7 +39,8 @@ class ImageClassifier:
             images get no label.
 
     Attributes:
-        version: identifies the model's weights, its image processor, the classes and ``min_probability``.
+        version: a digest of the weights, the image processor, the classes and ``min_probability``. Cached answers are
+            valid only for the same version.
         notice: sentences for the operator if the model knows only some of the classes, else an empty text.
 
     Raises:
@@ -87,7 +88,9 @@ class ImageClassifier:
         self._forward = ForwardPass(self._model, self._inputs([Image.new(self._mode, (224, 224))]))
 
     def classify(self, images: Sequence[NDArray[np.uint8]]) -> list[Answer]:
-        """Return the most probable class of each image, uint8 [height, width, channels], as a failure if it is unsure.
+        """Return the most probable class of each image, uint8 [height, width, channels].
+
+        Below ``min_probability``, the answer has the failure "unknown", so the image gets no label.
 
         This uses one core. Several threads may call it at the same time.
         """
@@ -96,7 +99,8 @@ class ImageClassifier:
         is_grey = images[0].shape[-1] == 1
         pictures = [Image.fromarray(image[..., 0] if is_grey else image).convert(self._mode) for image in images]
         logits = self._forward(self._inputs(pictures))
-        # The softmax has all classes of the model. Of two shared classes alone, one would always get 50 % or more.
+        # Take the softmax over all of the model's classes before selecting those that the dataset shares. Over two
+        # shared classes alone, one would always get 50 % or more, even for an image of something else.
         shared = logits.double().softmax(dim=1)[:, self._outputs]
         # Several classes of the model can match the same class, which gets the sum of their probabilities.
         summed = shared.new_zeros(len(images), len(self._names)).index_add(1, self._places, shared)
@@ -112,7 +116,8 @@ class ImageClassifier:
     def _digest(self) -> str:
         settings = [self._processor.to_json_string(), self._outputs, self._names, self._min_probability]
         if not self._is_one_to_one:
-            # Earlier versions took the softmax over the shared classes. Their cached answers hold only one to one.
+            # Earlier versions took the softmax over the shared classes only. Their cached answers are still right if
+            # each output of the model has its own class. Otherwise this entry changes the digest, which discards them.
             settings.append(self._places.tolist())
         digest = hashlib.sha256(json.dumps(settings).encode())
         for tensor in self._model.state_dict().values():

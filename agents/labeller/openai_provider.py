@@ -1,6 +1,8 @@
 """The label provider ``openai``, which asks a vision model behind the OpenAI API.
 
 It asks about several images in one request, and caches the answers, because each costs money.
+A *reply* is the response to a request, and an *answer* is its text about one image. The ``CommandContext`` supplies the
+option names for error messages, and callbacks for progress.
 """
 
 from __future__ import annotations
@@ -82,6 +84,7 @@ class BatchLabeller:
         self._settings = settings
         self._command = command
         self._answers: dict[str, asyncio.Future[Answer]] = {}
+        """The answer about each image by digest, finished or not. Callers with equal images wait for the same one."""
         self._running: set[asyncio.Task[None]] = set()
         self._readable = False
         """Whether any reply could be read so far."""
@@ -111,6 +114,7 @@ class BatchLabeller:
             if digest in cached:
                 self._answers[digest].set_result(cached[digest])
         missing = iter((digest, image) for digest, image in new.items() if digest not in cached)
+        # Take batches from ``missing`` until one is empty.
         batches = iter(lambda: dict(islice(missing, self._spec.images_per_request)), {})
         try:
             await gather_or_cancel(self._ask_in_task(batch) for batch in batches)
@@ -137,6 +141,7 @@ class BatchLabeller:
         await asyncio.shield(task)
 
     def _done(self, task: asyncio.Task[None]) -> None:
+        """Forget a finished task. If it failed, stop all further requests, because the labelling ends anyway."""
         self._running.discard(task)
         error = None if task.cancelled() else task.exception()
         if isinstance(error, FedbusError):
@@ -158,6 +163,7 @@ class BatchLabeller:
             items = iter(batch.items())
             while part := dict(islice(items, part_size)):
                 await self._ask(part, spent=spent)
+                # The first part has accounted for the tokens of the failed request.
                 spent = _NO_TOKENS
         elif reply.failure == "failed" and attempt < self._settings.attempts:
             await self._ask(batch, attempt=attempt + 1, spent=spent)
@@ -176,6 +182,7 @@ class BatchLabeller:
             )
             for index, (digest, answer) in enumerate(zip(batch, answers, strict=True))
         }
+        # A later run may get a readable reply, so only answers and refusals are cached.
         self._cache.keep({digest: answer for digest, answer in by_digest.items() if answer.failure != "failed"})
         self._command.on_answers(len(by_digest))
         for digest, answer in by_digest.items():
@@ -218,6 +225,7 @@ def estimate_new(
 
 
 def _failure(reply: Reply) -> Literal["", "refused", "failed"]:
+    """Return the failure to record for an image. "too_many" becomes "failed", because one image is the minimum."""
     return "failed" if reply.failure == "too_many" else reply.failure
 
 

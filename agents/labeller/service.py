@@ -1,6 +1,9 @@
 """The labeller agent. It handles ``run.started`` and publishes one ``images.labelled`` for each user of the run.
 
 Several labellers can work on one run. Each skips the users whose ``images.labelled`` it has read.
+
+A *provider* is the source of the labels: the dataset's truth, a file, a local model or an API. A labeller's *location*
+is either the central *hub*, or an *edge* site, which keeps its users' examples in a local folder.
 """
 
 from __future__ import annotations
@@ -129,12 +132,16 @@ class Labeller:
         return await self._bus.find(events_of_type("run.finished", run)) is not None
 
     async def _label(self, started: RunStarted, cause: Event, *, helps: bool = False) -> None:
-        """Label the run's remaining users. Meanwhile, this agent's heartbeats have the reason for any delay."""
+        """Label the run's remaining users. ``helps`` is true if the broker gave the run to another labeller.
+
+        ``report_delay`` puts the reason for a delay into this agent's heartbeats, and an empty text removes it.
+        """
         if await self._has_ended(started.run):
             report_delay(started.run, "")
             return
         try:
             async with _labelled_users(self._bus, started.run) as done:
+                # Real users, such as hospitals or visitors of a website, keep their examples and label them themselves.
                 if len(done) < started.users and not started.config.has_real_users:
                     work = self._label_remaining(started, done, cause, helps=helps)
                     if _may_wait(started):
@@ -168,6 +175,7 @@ class Labeller:
             await run_until(is_useless, work)
 
     async def _label_remaining(self, started: RunStarted, done: set[str], cause: Event, *, helps: bool) -> None:
+        """Label and publish this location's users who are not in ``done``, in groups, until the run ends."""
         try:
             dataset = RunDataset.model_validate_json(await self._bus.objects.get(started.dataset))
         except ObjectMissingError as error:
@@ -237,7 +245,7 @@ class Labeller:
         raise TruthMissingError("the run's dataset has no true labels", hint="choose another labeller for it")
 
     async def _images(self, shard: Ref) -> NDArray[np.uint8]:
-        images = decode_examples(await self._location.examples(self._bus, shard))[0]
+        images, _ = decode_examples(await self._location.examples(self._bus, shard))
         if len(images) > MAX_IMAGES_PER_USER:
             raise LabellingError(
                 f"a user has {len(images)} images, more than {MAX_IMAGES_PER_USER} (object {shard.sha256})"

@@ -3,6 +3,9 @@
 Environment variables take precedence. Missing ones are replaced by values from ``.fedbus/connection.json``, which an
 instance writes into the folder where it was started. The file is ignored if ``NATS_URL`` is the address of another
 broker, or is set together with a login.
+
+Agents and the operator log in to the broker, each with the password of its *role*. Training clients reach only the
+gateway, with the shared *join token*. The *store* is the folder ``.fedbus``.
 """
 
 from __future__ import annotations
@@ -31,7 +34,7 @@ DEFAULT_GATEWAY_URL = f"http://127.0.0.1:{DEFAULT_GATEWAY_PORT}"
 FILE_NAME = "connection.json"
 GATEWAY_FILE = "gateway.url"
 HELPERS = "helpers"
-"""Folder in the store with a folder for each helper of protected runs."""
+"""Folder in the store with a folder for each *helper*, a program that unmasks the sums of protected runs."""
 _LOGINS = ("NATS_USER", "NATS_PASSWORD", "NATS_TOKEN", "NATS_CREDS")
 
 
@@ -100,6 +103,7 @@ class InstanceInfo(BaseModel):
         if replace:
             write_private(store / FILE_NAME, text)
             return
+        # A hard link appears atomically and fails if the file exists. So of several processes, the first one wins.
         temporary = store / f"{FILE_NAME}.{os.getpid()}.new"
         write_private(temporary, text)
         with contextlib.suppress(FileExistsError):
@@ -138,6 +142,7 @@ def shared_connection(store: Path = DEFAULT_STORE) -> InstanceInfo:
         join_token=secrets.token_urlsafe(16),
     )
     created.write(store, replace=existing is not None)
+    # Another process may have written its file first, and all must use the same passwords.
     return read_connection(store) or created
 
 

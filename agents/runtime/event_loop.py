@@ -100,10 +100,12 @@ class Follower:
                     await self._take_own(handler)
                     if self.may_decide:
                         await handler.decide()
+                        # Events that the handler has just published can call for its next decision.
                         while await self._take_own(handler) and self.may_decide:
                             await handler.decide()
 
     async def _take(self, handler: EventHandler, stored: Stored) -> None:
+        """Pass an event to the handler once. The broker also sends those that ``_take_own`` has already passed."""
         if stored.sequence > self._last_read:
             await handler.take(stored)
             self._last_read = stored.sequence
@@ -142,12 +144,16 @@ class Follower:
             crash_point(f"{self._agent}.{payloads[0].TYPE}")
 
     def _record(self, events: Sequence[Published]) -> None:
+        """Queue published events for ``_take_own``, and hold back decisions until the handler has them."""
         self._last_published = max(self._last_published, *(item.sequence for item in events))
         self._own += [Stored(item.sequence, item.event.time or datetime.now(UTC), item.event) for item in events]
 
 
 class LiveAgent(Driver, EventHandler):
-    """An ``EventHandler`` that carries out the decisions of the rules on a broker.
+    """The base class of the dispatcher and the aggregator, which connects their state machines to a broker.
+
+    ``Driver`` carries out the decisions of these state machines, also for simulations and replays. It calls ``now`` for
+    the time, and ``reached`` at each point where a test may kill the process.
 
     Args:
         agent: name of the agent, see ``Follower``.

@@ -3,10 +3,13 @@
 The audit tries to rebuild a user's images from three *sources*: the user's upload, the sum of the round, and that sum
 with noise. Held-out images serve as *strangers*, which show how similar a picture can be by chance.
 
-The audit attacks only simulated users, whose images are on the bus anyway. A sum can also contain updates from edge
-sites, or from clients with own examples. In a plain run, the audit leaves those updates out of its sums. A protected
-run records only the whole sum, and masked updates do not reveal whether a client used own examples. So the audit shows
-pictures from that sum only if fedbus's native engines trained all its updates, because these take no own examples.
+The audit attacks only simulated users, whose images are on the bus anyway. A sum can also contain updates from private
+images: those of *edge sites*, which store their users' examples locally, and *own examples*, which a client trains in
+place of its task's. In a plain run, the audit leaves those updates out of its sums.
+
+In a *protected* run, updates are masked, and *helpers* unmask only the whole sum. Masked updates do not reveal whether
+a client used own examples. So the audit shows pictures from that sum only if fedbus's native engines trained all its
+updates, because these take no own examples.
 """
 
 from __future__ import annotations
@@ -134,6 +137,7 @@ async def audit_user(
 
 
 def _check_run(started: RunStarted, noise: float | None) -> None:
+    """Refuse a run whose examples are not on the bus, or whose updates do not come from training a network."""
     if not contents_of(started).labels:
         raise AuditRefusedError(f"the users of {started.run} keep their examples", hint=_ONLY_SIMULATED_HINT)
     if noise is not None and started.config.protection is not None:
@@ -251,6 +255,7 @@ class _Reader:
             notes.append("With so few users, this noise also hinders the model's learning. More users would help.")
         if len(scored) < len(labels):
             notes.append(f"Only the first {len(scored)} of the user's {len(labels)} labelled images are scored.")
+        # Without a batch size, a step is one image with its augmented copies.
         per_step = spec.batch_size or 1 + spec.augmentations
         batches = f"batches of {spec.batch_size}" if spec.batch_size else f"{spec.augmentations} augmented copies"
         training = (
@@ -281,7 +286,9 @@ class _Reader:
         total = np.zeros(self.manifest.trainable_count, np.int64)
 
         def add(update: UpdateSubmitted, data: bytes) -> None:
-            total[:] += to_integers(self._decoded(update, data), clip_norm, 0, 0).view(np.int64)[:-REPORT_LENGTH]
+            # Clip and round as a protected client does, but cut off the report of accuracy and loss that it appends.
+            integers = to_integers(self._decoded(update, data), clip_norm, accuracy=0, loss=0)
+            total[:] += integers.view(np.int64)[:-REPORT_LENGTH]
 
         for update in self.simulated:
             await asyncio.to_thread(add, update, await self._object(update.update))
@@ -302,7 +309,7 @@ class _Reader:
         return _Sums(*sums, "off", notes)
 
     async def _recorded_sums(self) -> _Sums:
-        """Return the sum that the aggregator has unmasked."""
+        """Unmask the round's sum as the aggregator did, with the helpers' sums of masks in ``state.answers``."""
         state = self.state
         assert state.plan is not None
         assert state.answers is not None
@@ -339,13 +346,19 @@ class _Reader:
         return _Sums(*sums, protection, notes)
 
     def _noise_share(self, noise: float) -> float:
-        """Return the ``noise_share`` of the run. A plain run is taken as protected with this noise."""
+        """Return the size of the run's noise relative to how far its users can move the model.
+
+        A plain run is treated as if it were protected with the multiplier ``noise``.
+        """
         config = self.started.config
         protection = config.protection or ProtectionSpec(enabled=True).model_copy(update={"noise": noise})
         return noise_share(config.model_copy(update={"protection": protection}), self.manifest.trainable_count)
 
     def _skipped_sums(self) -> tuple[Source, Source] | None:
-        """Return sources without values if the sums are useless to the attack or too large, else None."""
+        """Return placeholders for both sums if they are not attacked, or else None.
+
+        The attack needs a trained linear layer that takes the image, and updates within ``MAX_SUM_BYTES``.
+        """
         size = len(self.state.counted) * encoded_size(MASKED, self.manifest.trainable_count)
         if first_layer(self.manifest) is not None and size <= MAX_SUM_BYTES:
             return None

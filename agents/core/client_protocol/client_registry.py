@@ -1,6 +1,7 @@
 """Decide which clients may be connected to the gateway: one for each name, within the limits, and none that is banned.
 
-A client is banned for a while after too many of its updates were rejected.
+A client is banned for a while after too many of its updates were rejected. A ``Grant`` holds the rights and limits of
+one access token, and all connections with that token share it. Its ``enter`` and ``leave`` count these connections.
 """
 
 from __future__ import annotations
@@ -61,8 +62,10 @@ class ClientRegistry:
         older = self._clients.get(name)
         if older is None and len(self._clients) >= self._limits.max_clients:
             raise ProtocolError("full", "the gateway has the maximum number of clients")
+        # A token for a single run is public, because a website hands it to all its visitors.
         if grant.run is not None:
             self._check_address(connection.address, grant, older)
+        # A connection that replaces one with the same token is already counted.
         if older is None or older.grant is not grant:
             try:
                 grant.enter()
@@ -113,6 +116,7 @@ class ClientRegistry:
             self._rejections[token, address] = _Rejections(count // 2, until)
 
     def _ban_limits(self, name: str, token: str, address: str) -> tuple[tuple[BanKey, int], ...]:
+        """Return the keys under which a client's rejections are counted, each with the count that causes a ban."""
         return (
             (name, self._limits.max_rejections),
             ((token, address), self._limits.max_address_rejections),

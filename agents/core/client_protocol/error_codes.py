@@ -2,6 +2,9 @@
 
 The tables in docs/protocol.md are generated from this module. Programs rely on the codes, including the reasons of
 closed connections, so codes never change. The explanations are for people and may change.
+
+A *lease* is a client's right to submit the update of one task. The *spool* is the folder for unfinished uploads. In a
+protected run, a *seal* is the seed of an update's mask, encrypted for one of the *helpers* that unmask the round's sum.
 """
 
 from __future__ import annotations
@@ -24,6 +27,7 @@ class CloseMeaning(NamedTuple):
 
 
 _POLICY = 1008
+"""The close code for a policy violation."""
 GOODBYE = CloseReason(1000, "goodbye")
 STOPPING = CloseReason(1012, "stopping")
 CROWDED = CloseReason(1013, "crowded")
@@ -51,7 +55,7 @@ CLOSE_REASONS: dict[CloseReason, CloseMeaning] = {
 
 
 def close_reason_after(code: str) -> CloseReason:
-    """Return the close reason after a fatal ``error``, or after too many errors that count."""
+    """Return the close reason after a fatal ``error``, or after too many with ``ErrorCode.counts``."""
     return CloseReason(_POLICY, code)
 
 

@@ -53,8 +53,8 @@ class LeaseRecord(Frozen):
 class Lease:
     """One client's right to do one task.
 
-    Three deadlines apply. After ``backup_at`` a second client may do the task as well if it waits and no other task is
-    open. After ``overdue_at`` it may even if other tasks are open. In both cases the lease stays valid, unless a third
+    Three deadlines apply. After ``backup_at``, a second client may do the task as well, but only if no task without a
+    client is left. After ``overdue_at``, that condition is dropped. In both cases the lease stays valid, unless a third
     client replaces it, and the first accepted update counts. After ``expires_at`` the lease ends. Only a disconnected
     client's lease has this deadline.
 
@@ -70,8 +70,8 @@ class Lease:
         active_at: when its client last made progress with any of its tasks; None if it has not yet.
         due_at: when the task times out.
         away_at: when the client has been disconnected for ``RETURN_S`` seconds; None while it is connected.
-        halvings: 0 for a device of usual or unknown speed, 1 for one of at most half that speed, 2 for at most a
-            quarter.
+        halvings: how often the wait until ``backup_at`` is halved because the device is slow: 0 for usual or unknown
+            speed, 1 for at most half the usual speed, 2 for at most a quarter.
         backup_at: when an idle client may also do the task, as a backup.
         overdue: ``overdue_at`` has passed.
         shareable: ``backup_at`` has passed, or the lease is overdue.
@@ -130,12 +130,13 @@ class Lease:
 
 
 def name_of(task: TaskAssigned, attempt: int) -> str:
-    """Return the lease's name without its seal."""
+    """Return the lease's name without the gateway's signature."""
     return f"{task.run}.{task.round}.{task.user}.{attempt}"
 
 
 def key_in(lease: str) -> TaskKey | None:
     """Return the task's key from the name of a lease, or None if the name is malformed."""
+    # The padding lets a name with too few parts be unpacked, too.
     run, number, user = (*lease.split(".", 3), "", "")[:3]
     return (run, int(number), user) if number.isdecimal() else None
 
@@ -153,6 +154,7 @@ class LeaseTable:
         self._by_key: dict[TaskKey, list[Lease]] = {}
         self._by_client: dict[str, dict[str, Lease]] = {}
         self._by_token: Counter[str] = Counter()
+        """The number of each token's leases that are not shareable, and so keep a task from other clients."""
         self._outcomes: OrderedDict[str, tuple[LeaseOutcome, LeaseRecord]] = OrderedDict()
 
     def __len__(self) -> int:
@@ -211,13 +213,13 @@ class LeaseTable:
         return list(self._by_client.get(client, {}).values())
 
     def within(self, part: TaskKey | tuple[str, int] | tuple[str]) -> list[Lease]:
-        """Return the leases of a task, of a round, or of a run."""
+        """Return the leases whose key begins with ``part``: (run, round, user), (run, round) or (run,)."""
         if len(part) == 3:
             return self.holders(part)
         return [lease for lease in self._leases.values() if lease.key[: len(part)] == part]
 
     def split(self, client: str, held: Iterable[str]) -> tuple[list[Lease], list[Lease]]:
-        """Return the leases that a returning client still holds, and those that it gave up.
+        """Split a reconnecting client's leases into those that it names in ``held``, and those that it gave up.
 
         The caller has to end the second group. Leases that are committing are in neither, unless the client names them.
         """

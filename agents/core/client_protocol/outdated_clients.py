@@ -1,6 +1,7 @@
 """Recognise clients of earlier fedbus versions that cannot do today's tasks, by their first message (``hello``).
 
-All versions send the same protocol version. So the gateway goes by the engine's name, and by the fields that it lacks.
+All versions send the same protocol version. So the gateway goes by the name of the client's training engine, and by the
+fields that its ``hello`` lacks. A *page* is a client in a browser.
 """
 
 from __future__ import annotations
@@ -13,11 +14,13 @@ from fedbus.agents.core.client_protocol.messages import (
 
 _BROWSER_ENGINE = re.compile(r"onnxruntime-web \S* ?wasm, [0-9]+ threads?")
 _NATIVE_ENGINES = frozenset({"onnxruntime-training native", "synthetic native"})
+"""These two match the engine names of the clients that ``why_outdated`` looks for."""
 _ANY_NATIVE = _NATIVE_ENGINES | {"onnxruntime native", "onnxruntime native, converted"}
+"""The engine names by which ``why_unable`` tells fedbus's own native clients from third-party ones."""
 
 
 def why_outdated(hello: Hello) -> str | None:
-    """Return what the user of a client has to do that cannot read the current task spec; None for all other clients.
+    """Return the reason and the remedy if a client is too old for every task, or else None.
 
     Such clients of earlier fedbus versions send the current protocol version, but fail every task, because they need
     the field ``optimizer``, which current task specs omit. They never send ``speed``, which current clients always do,
@@ -33,10 +36,10 @@ def why_outdated(hello: Hello) -> str | None:
 
 
 def why_unable(hello: Hello) -> str | None:
-    """Return what the user of a client has to do that is too old for ``runs.needs_new_clients``; None for all others.
+    """Return the reason and the remedy if a client is too old for runs with methods or stragglers, or else None.
 
-    Pages of earlier versions ignore the settings of methods such as FedProx, and would train without them. Native
-    clients of earlier versions fail every such task.
+    *Methods* are changes to plain SGD, such as FedProx. A client that applies them sets ``hello.methods``. Pages of
+    earlier versions would silently train without them, and native clients of earlier versions fail every such task.
     """
     if hello.methods:
         return None

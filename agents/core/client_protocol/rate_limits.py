@@ -1,4 +1,4 @@
-"""Compute how long a client has to wait because it sends too much, or too many wrong tokens.
+"""Compute how long a client has to wait because it sends too much, or too many wrong access tokens.
 
 The gateway does the waiting. Times are seconds of any monotonic clock.
 """
@@ -22,17 +22,18 @@ class TokenBucket:
 
     def __init__(self, rate: float | None) -> None:
         self._rate = rate
-        self._ahead_s = 0.0
-        self._at = 0.0
+        self._debt_s = 0.0
+        """Seconds that the rate still needed at ``_updated_at`` to pay for all units that were taken."""
+        self._updated_at = 0.0
 
     def delay(self, cost: float, now: float) -> float:
         """Take ``cost`` units and return how many seconds to wait before taking more."""
         if self._rate is None:
             return 0.0
-        elapsed_s = max(0.0, now - self._at)
-        self._ahead_s = max(0.0, self._ahead_s - elapsed_s) + cost / self._rate
-        self._at = now
-        return max(0.0, self._ahead_s - BURST_S)
+        elapsed_s = max(0.0, now - self._updated_at)
+        self._debt_s = max(0.0, self._debt_s - elapsed_s) + cost / self._rate
+        self._updated_at = now
+        return max(0.0, self._debt_s - BURST_S)
 
 
 class Failures:
@@ -45,6 +46,7 @@ class Failures:
         self._limit = limit
         self._window_s = window_s
         self._seen: OrderedDict[str, tuple[float, int]] = OrderedDict()
+        """For each address, when its window began, and the number of wrong tokens since then."""
 
     def count(self, address: str, now: float) -> None:
         """Count a wrong token from this address."""

@@ -1,7 +1,8 @@
 """Track which process uses the token of each site, so that the gateway can refuse a second one.
 
-A process has the token's *seat* while it is connected to any gateway. It names itself with a random ID. Sites of
-earlier versions send none, so their ID is empty.
+A *site* is an institution that trains on its own data. The operator invites it with an access token, whose rights are a
+``Grant``. A process has the token's *seat* while it is connected to any gateway. It names itself with a random ID.
+Sites of earlier versions send none, so their ID is empty.
 """
 
 from __future__ import annotations
@@ -14,7 +15,9 @@ from fedbus.agents.core.client_protocol.grants import AccessRefusedError, Grant
 from fedbus.agents.core.schemas.events import SITES_EVERY_S, TakenSeat
 
 KEPT_S = 3 * SITES_EVERY_S
-"""Seconds for which a request or the report of a gateway keeps a seat. That bridges a quick reconnection."""
+"""Seconds for which a seat stays taken after an HTTP request of its process, or after a gateway has reported it.
+
+That is three intervals between such reports, and bridges a quick reconnection."""
 
 
 class Holder(NamedTuple):
@@ -25,14 +28,16 @@ class Holder(NamedTuple):
 
 
 class Seats:
-    """The seats by the ID of their token. So a new invitation never waits for the process of the old one."""
+    """One seat for each token. A site that is invited again has a new token, so its old process cannot block it."""
 
     def __init__(self, clients: ClientRegistry) -> None:
         self._clients = clients
         self._kept: dict[str, tuple[Holder, float]] = {}
+        """By the ID of a token, the holder that ``keep`` has recorded, and the time at which that record expires."""
 
     def holder(self, grant: Grant, now: float) -> Holder | None:
         """Return the process that uses a site's token, or None if the seat is free."""
+        # A site connects with its own name as the client's name.
         connection = self._clients.get(grant.site or "")
         if connection is not None and connection.grant is grant:
             return Holder(connection.process, connection.last_frame_at)
@@ -44,7 +49,11 @@ class Seats:
         self._kept[token] = (holder, now + KEPT_S)
 
     def check_socket(self, grant: Grant, process: str, now: float) -> None:
-        """Raise AccessRefusedError, after which a site tries again, unless the seat is free or surely its own."""
+        """Refuse a new WebSocket unless the seat is free or this process holds it. An empty ID matches no holder.
+
+        Raises:
+            AccessRefusedError: with the code ``away``, after which a site tries again.
+        """
         holder = self.holder(grant, now)
         if holder is not None and not (process and process == holder.process):
             raise AccessRefusedError("away", f"another process is connected as {grant.site}")

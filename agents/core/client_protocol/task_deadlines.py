@@ -1,4 +1,4 @@
-"""Decide when another client may do a task, although a first one still has its lease.
+"""Decide when another client may do a task, although a first one still has its *lease*, the right to submit it.
 
 If a task takes long, its lease becomes *shareable*: a second client may do the task as well, as a *backup*. At first
 only an *idle* client may, which waits while no task without a client exists. After the task's timeout, or when its
@@ -56,6 +56,8 @@ class TaskDeadlines:
     complete it.
 
     Args:
+        runs: the open runs. Its ``deadline_s`` is the length of a task's round, from the plan to the first deadline.
+        declined: the clients that have given each task back because they cannot do it.
         lease_s: seconds after which a disconnected client's lease expires.
 
     Attributes:
@@ -69,6 +71,7 @@ class TaskDeadlines:
         self._lease_s = lease_s
         self._durations: OrderedDict[str, deque[float]] = OrderedDict()
         self._timeouts: Counter[TaskKey] = Counter()
+        """How often each task has timed out."""
         self.next_at = inf
 
     # Durations
@@ -108,9 +111,9 @@ class TaskDeadlines:
         return TIMEOUT_FACTOR * durations[int(QUANTILE * (len(durations) - 1))]
 
     def silence_s(self, key: TaskKey) -> float:
-        """Return the seconds after which the tasks of a client time out that has made progress and makes none any more.
+        """Return the seconds after a client's latest progress at which its tasks time out.
 
-        They can be longer than the task's timeout: to open a large model, or to predict many examples, takes minutes.
+        That can exceed the task's timeout, because it takes minutes to open a large model or to predict many examples.
         """
         deadline_s = self._runs.deadline_s(key)
         learned_s = self._learned_timeout_s(key)
@@ -125,7 +128,7 @@ class TaskDeadlines:
         """Return the task's timeout in seconds. It doubles each time it is exceeded, unless a client has declined."""
         run, _, _ = key
         if run in self._runs.attendance:
-            # The task is that of a site, and no other client can do it.
+            # Only runs at sites have an attendance. A site keeps its data, so no other client can do its task.
             return inf
         if self._declined.client_count(key):
             # Clients that cannot do the task return it immediately, so a longer timeout would help none of them.
@@ -163,6 +166,7 @@ class TaskDeadlines:
         """Give a client more time for all its tasks, because it makes progress with one of them."""
         for held in self._leases.of_client(lease.record.client):
             held.active_at = now
+        # If the task was only offered for a backup, the progress may be a reason to withdraw that offer.
         if lease.shareable and not lease.overdue:
             self._extend(lease)
             if lease.backup_at > now:
@@ -186,6 +190,7 @@ class TaskDeadlines:
         self._schedule(lease)
 
     def _schedule(self, lease: Lease) -> None:
+        """Bring ``next_at`` forward to the lease's earliest deadline."""
         self.next_at = min(self.next_at, lease.overdue_at, lease.backup_at, lease.expires_at or inf)
 
     # Deadlines that have passed
@@ -230,6 +235,7 @@ class TaskDeadlines:
             )
 
     def _open(self) -> Iterator[Lease]:
+        """Yield the leases to which deadlines apply. They no longer do while the gateway stores the update."""
         return (lease for lease in self._leases if not lease.committing)
 
     def _extend(self, lease: Lease) -> None:
@@ -240,12 +246,15 @@ class TaskDeadlines:
         The deadlines also move if the client has made progress lately. A backup waits only for a task that the client
         has begun.
         """
+        # A lease that another gateway process has granted has no ``granted_at``. Its ``since`` is the time at which its
+        # client came here. ``active_at`` is the time of the client's latest progress.
         if lease.granted_at is not None:
             lease.backup_at = max(lease.backup_at, lease.granted_at + self.backup_s(lease.key, lease.halvings))
             lease.due_at = max(lease.due_at, lease.granted_at + self.timeout_s(lease.key))
         if lease.since is not None and lease.active_at is not None:
             silent_at = lease.active_at + self.silence_s(lease.key)
             lease.due_at = max(lease.due_at, min(silent_at, lease.since + self.longest_s(lease.key)))
-            if lease.phase >= 0:
+            has_begun = lease.phase >= 0
+            if has_begun:
                 latest_at = lease.since + self.backup_s(lease.key, lease.halvings, advances=True)
                 lease.backup_at = max(lease.backup_at, min(silent_at, latest_at))

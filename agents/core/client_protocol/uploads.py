@@ -1,6 +1,7 @@
 """Receive updates in chunks: check and acknowledge each chunk, and let only one upload at a time write to a file.
 
-This module does no I/O itself. It queues *effects*, such as ``WriteChunk``, which the gateway performs.
+This module does no I/O itself. It queues *effects*, such as ``WriteChunk``, which the gateway performs. Their results
+come back through ``Uploads.take_result``. Each upload belongs to a *lease*, a client's right to submit one update.
 """
 
 from __future__ import annotations
@@ -19,7 +20,8 @@ class Uploads:
     If a client reconnects while a chunk of its lost connection is still being written, its new upload waits until the
     file is closed.
 
-    An upload is *void* once it was stopped or its lease has ended.
+    An upload is *void* once it was stopped or its lease has ended. It is ``at_work`` while an operation on its file is
+    running. Its connection is ``busy`` until the client gets the next offset, which makes further frames wait.
 
     Attributes:
         reserved_bytes: sum of the announced sizes of the unfinished uploads.
@@ -80,6 +82,8 @@ class Uploads:
     def take_result(self, step: OpenUpload | WriteChunk, result: Result) -> None:
         """Send the client the offset at which to continue, after its file was opened or a chunk was written.
 
+        ``result`` is that offset if the step succeeded. Any value other than an integer means that it failed.
+
         Raises:
             ProtocolError: ``spool`` when that failed. After a chunk, the client can send it again.
         """
@@ -93,6 +97,7 @@ class Uploads:
                 self.received_bytes += result - upload.progress.offset
             upload.progress.offset = result
         elif is_chunk or not upload.void:
+            # The step failed. Only the failure to open a void upload's file is ignored, because nothing needs the file.
             if not is_chunk:
                 self._drop(upload)
             raise ProtocolError("spool", "the gateway cannot store the upload now; try again later")
@@ -132,6 +137,11 @@ class Uploads:
                 self._void(upload)
 
     def _void(self, upload: Upload) -> None:
+        """Mark an upload as void, and free its reserved bytes and its file.
+
+        If it still waits for the file, its client gets the outstanding acknowledgement. If an operation on the file is
+        running, ``take_result`` closes the file afterwards.
+        """
         if upload.void:
             return
         upload.void = True
@@ -143,6 +153,7 @@ class Uploads:
             self._close(upload)
 
     def _close(self, upload: Upload) -> None:
+        """Close an upload's file, and pass it on to the upload that waits for it, if there is one."""
         self._effects.add(CloseUpload(upload))
         del self._writers[upload.lease.id]
         if (following := self._next.pop(upload.lease.id, None)) is not None:

@@ -1,7 +1,8 @@
-"""Turn the inputs of rows into the columns of a design matrix. A *term* makes the columns of one input.
+"""Turn the rows of a table into the design matrix of a regression. A *term* makes the columns of one input variable.
 
 The server chooses the terms and sends them with the model. So every *owner* of rows, which is a site or a simulated
-user, builds the same columns. A *gap* is a missing value, stored as NaN.
+user, builds the same columns. A term's ``input`` is the index of its variable among the table's inputs. A *gap* is a
+missing value, stored as NaN. The matrix is stored transposed, so ``design[i]`` is column i for all n rows.
 """
 
 from __future__ import annotations
@@ -19,7 +20,7 @@ from fedbus.agents.core.fits.study import Rows, Variable
 from fedbus.bus.schemas.values import Frozen
 
 MAX_KNOTS = 16
-"""Most knots of a curve. The penalty, and not their number, decides how smooth the curve is."""
+"""Most knots of a curve. The regression's penalty, and not their number, decides how smooth the curve is."""
 BLOCK_ROWS = 4_096
 """Rows whose design matrix exists at a time, so that an owner's memory does not grow with its rows."""
 
@@ -38,7 +39,7 @@ class Slope(Frozen):
         return 1
 
     def fill(self, design: Floats, values: Floats, variable: Variable) -> None:
-        """Write its columns [width, n]."""
+        """Write the standardised values into ``design`` [1, n]. Gaps stay NaN."""
         np.subtract(values, self.centre, out=design[0])
         design *= 1 / self.spread
 
@@ -57,7 +58,7 @@ class Levels(Frozen):
         return len(self.levels)
 
     def fill(self, design: Floats, values: Floats, variable: Variable) -> None:
-        """Write its columns [width, n]."""
+        """Write the indicators into ``design`` [width, n]. ``codes`` treats a gap as one more category."""
         design[:] = np.array(self.levels)[:, None] == variable.codes(values)
 
 
@@ -96,17 +97,19 @@ class Curve(Frozen):
     def neighbours(self, numbers: Floats) -> tuple[NDArray[np.int64], NDArray[np.int64], Floats]:
         """Return the indices of the knots below and above each number, and the weight of the one above."""
         used = np.array(self.used)
-        places = np.interp(numbers, np.array(self.knots)[used], np.arange(len(used)))
-        below = places.astype(np.int64)
+        # A position of 2.25 lies a quarter of the way from the used knot 2 to the used knot 3.
+        positions = np.interp(numbers, np.array(self.knots)[used], np.arange(len(used)))
+        below = positions.astype(np.int64)
         above = np.minimum(below + 1, len(used) - 1)
-        return used[below], used[above], places - below
+        return used[below], used[above], positions - below
 
     def fill(self, design: Floats, values: Floats, variable: Variable) -> None:
-        """Write its columns [width, n]."""
+        """Write into ``design`` [width, n] the weights that interpolate each value linearly between two knots."""
         is_gap = np.isnan(values)
         below, above, weights = self.neighbours(np.where(is_gap, self.knots[self.median], values))
         rows = np.arange(len(values))
         design[:] = 0
+        # At the last knot, both neighbours are the same. The weight 1 of the lower one must then be written last.
         design[above, rows] = weights
         design[below, rows] = 1 - weights
         if self.has_flag:
@@ -151,7 +154,7 @@ class Basis(Frozen):
             yield block, self.design(block)
 
     def predictors(self, rows: Rows, coefficients: Floats) -> Floats:
-        """Return the linear predictors [outputs, n]. A slope takes a gap for its centre."""
+        """Return the linear predictors [outputs, n]. In a ``Slope``, a gap counts as the value ``centre``."""
         by_output = coefficients.reshape(-1, self.width)
         parts = [np.empty((len(by_output), 0))]
         for _, design in self.blocks(rows):

@@ -1,7 +1,10 @@
-"""Express the coefficients of a converged model in the units of its columns, with intervals and p-values.
+"""Express the coefficients of a converged regression in the units of its table, with intervals and p-values.
 
 An *effect* is one line of the table of results, such as the log odds ratio of a category against its reference. The
 model has standardised coefficients, so each effect is a weighted sum of them.
+
+Each input has one *term* in the model: a ``Slope`` with one coefficient, ``Levels`` with one for each listed category,
+or a piecewise linear ``Curve`` with one for each knot. A *flag* is an input that is always 0 or 1.
 """
 
 from __future__ import annotations
@@ -29,7 +32,12 @@ _NORMAL_QUANTILE = 1.959963984540054
 
 
 class Estimates(NamedTuple):
-    """Coefficients in the unit of the label. ``freedom`` is that of Student's t, if they are not normal."""
+    """Coefficients in the unit of the label, with their covariance.
+
+    Attributes:
+        have_tests: whether p-values are valid. They are not if a penalty has shrunk the coefficients.
+        freedom: the degrees of freedom of Student's t, or None if the estimates have a normal distribution.
+    """
 
     coefficients: Floats
     covariance: Floats
@@ -38,7 +46,13 @@ class Estimates(NamedTuple):
 
 
 class _Contrast(NamedTuple):
-    """A weighted sum of one output's coefficients, with the weights by column. ``Effect`` explains the other fields."""
+    """A weighted sum of one output's coefficients.
+
+    Attributes:
+        weights: the weights, by column of the design matrix.
+        level, reference: the two values of the variable that are compared, as texts.
+        usual_step: for a slope, a power of ten near the standard deviation of its variable.
+    """
 
     weights: dict[int, float]
     kind: Literal["intercept", "slope", "level", "knot"]
@@ -73,19 +87,21 @@ class _Student(_Normal):
 
 
 def effects_of(model: TableModel, description: Description, step: Step) -> Iterator[Effect]:
-    """Yield the effects of a model after its last step, one output after the other."""
+    """Yield the effects of a model after its last Newton step. ``description`` has the counts of the pooled rows."""
     label = model.study.label
     rows = description.totals.rows
     coefficients = model.vector
     covariance = step.covariance
     freedom = None
     if family_of(model.study).is_least_squares:
+        # Least squares works on the standardised label, so convert back. Coefficient 0 is the intercept.
         coefficients *= label.spread
         coefficients[0] += label.centre
         covariance = covariance * (step.residual_variance(rows) * label.spread * label.spread)
         freedom = max(1.0, rows - step.freedom)
     flags = {index for index, tally in enumerate(description.inputs) if tally.is_flag}
-    return effects_from(model, Estimates(coefficients, covariance, not model.smoothing, freedom), flags)
+    is_penalised = bool(model.smoothing)
+    return effects_from(model, Estimates(coefficients, covariance, not is_penalised, freedom), flags)
 
 
 def effects_from(model: TableModel, estimates: Estimates, flags: Collection[int]) -> Iterator[Effect]:
@@ -95,6 +111,7 @@ def effects_from(model: TableModel, estimates: Estimates, flags: Collection[int]
     coefficients, covariance, have_tests, freedom = estimates
     distribution = _Normal() if freedom is None else _Student(freedom)
     contrasts = list(_contrasts(model.basis, model.study, flags))
+    # Each class has an output, except the first, with which the others are compared. A numeric label has one output.
     for output, outcome in enumerate(label.levels[1:] or [label.name]):
         for contrast in contrasts:
             columns = np.array(list(contrast.weights)) + output * model.basis.width
@@ -147,15 +164,17 @@ def _intercept(basis: Basis) -> _Contrast:
 
 
 def _of_slope(term: Slope, column: int, variable: Variable, *, is_flag: bool) -> _Contrast:
+    """Return the effect of one more unit of a number, or for a flag that of 1 against 0."""
     weights = {column: 1 / term.spread}
     if is_flag:
         return _Contrast(weights, "level", variable, variable.text(1), variable.text(0))
-    # A deviation from 0.32 to 3.2 gets the step 1.
+    # Round the spread to the nearest power of ten: 0.32 to 3.2 gives 1. ``adjusted`` is the floor of log10.
     exponent = Decimal(term.spread * math.sqrt(10)).adjusted()
     return _Contrast(weights, "slope", variable, usual_step=float(f"1e{exponent}"))
 
 
 def _of_levels(term: Levels, first: int, variable: Variable) -> Iterator[_Contrast]:
+    """Yield each category against the reference, which counts as 0 if it has no column. Columns begin at ``first``."""
     columns = {level: first + index for index, level in enumerate(term.levels)}
     of_reference = {columns.pop(term.reference): -1.0} if term.reference in columns else {}
     reference = variable.text(term.reference)
@@ -172,6 +191,7 @@ def _reference_knot(term: Curve) -> int:
 
 
 def _of_curve(term: Curve, first: int, variable: Variable) -> Iterator[_Contrast]:
+    """Yield the height of a curve at each knot above that at its reference. ``first`` is the curve's first column."""
     base = _reference_knot(term)
     reference = variable.text(term.knots[base])
 
@@ -184,5 +204,6 @@ def _of_curve(term: Curve, first: int, variable: Variable) -> Iterator[_Contrast
         for index, knot in enumerate(term.knots):
             yield _Contrast(above_reference(index), "knot", variable, variable.text(knot), reference)
     if term.has_flag:
+        # The curve has a further column that marks missing values. Such rows also count as lying at the median knot.
         weights = {first + len(term.knots): 1.0, **above_reference(term.median)}
         yield _Contrast(weights, "level", variable, MISSING, reference)

@@ -1,4 +1,4 @@
-"""Choose the knots of a curve from pooled counts on a grid, so that no owner has to send a number of a row.
+"""Choose the knots of a spline from pooled counts on a grid, so that no site has to reveal a value of a single row.
 
 Every site derives the same grid from the column's *centre* and *spread*, which are its rough mean and standard
 deviation in the schema. It sends how many of its values are nearest to each point. The server puts the knots of the
@@ -17,12 +17,14 @@ from fedbus.agents.core.fits.study import Variable
 from fedbus.agents.core.schemas.fits import MAX_COEFFICIENTS
 
 _POINTS_PER_SPREAD = 10
-"""The even part of a grid has at least so many points in a standard deviation, and fewer than 25."""
+"""The evenly spaced part of a grid has at least so many points in a standard deviation, and fewer than 25."""
 _EVEN_POINTS = 90
-"""Its points on each side of the centre. They reach 3.6 standard deviations or more."""
+"""The evenly spaced points on each side of the centre. They reach 3.6 standard deviations or more."""
 _MANTISSAS = ("1", "1.5", "2", "3", "5", "7")
 _DECADES = range(-3, 2)
-"""The geometric part, in powers of ten around the spread. Amounts crowd near 0, and have a long tail."""
+"""A grid also has each mantissa times these powers of ten, counted from the spread's order of magnitude.
+
+These points suit skewed columns such as amounts of money, which crowd near 0 and have a long tail."""
 _ROWS_BETWEEN_KNOTS = 10
 """Fewest rows from one knot to the next."""
 
@@ -32,6 +34,7 @@ def grid_of(variable: Variable) -> Floats:
     """Return round numbers that depend only on the schema. Small whole numbers lie exactly on the grid."""
     spread = Decimal(variable.spread)
     widest = spread / _POINTS_PER_SPREAD
+    # The step is 1, 2 or 5 times a power of ten. ``adjusted`` is the floor of log10, and ``scaleb(k)`` is times 10**k.
     steps = [Decimal(digit).scaleb(widest.adjusted()) for digit in (1, 2, 5)]
     step = max(step for step in steps if step <= widest)
     middle = round(Decimal(variable.centre) / step)
@@ -48,18 +51,19 @@ def counts_on(grid: Floats, numbers: Floats) -> Floats:
 
 
 def knots_of(grid: Floats, counts: Floats, most: int) -> tuple[tuple[float, ...], int]:
-    """Return at most so many quantiles, and the index of the one that is nearest to the median."""
+    """Return up to ``most`` knots at evenly spaced quantiles, and the index of the knot nearest to the median."""
     points = grid[counts > 0]
     ranks = counts[counts > 0].cumsum()
+    rows = ranks[-1]
     candidates = np.arange(len(points))
     if len(points) > most:
         # The outer knots stay a few rows inside, so that one outlier does not stretch the ends of the curve.
         margin = _ROWS_BETWEEN_KNOTS / 2
-        wanted = np.clip(ranks[-1] * np.arange(most) / (most - 1), margin, ranks[-1] - margin)
+        wanted = np.clip(rows * np.arange(most) / (most - 1), margin, rows - margin)
         candidates = np.unique(ranks.searchsorted(wanted))
     chosen = [candidates[0]]
     for index in candidates[1:]:
         if ranks[index] - ranks[chosen[-1]] >= _ROWS_BETWEEN_KNOTS:
             chosen.append(index)
-    median = points[ranks.searchsorted(ranks[-1] / 2)]
+    median = points[ranks.searchsorted(rows / 2)]
     return tuple(points[chosen].tolist()), int(np.abs(points[chosen] - median).argmin())

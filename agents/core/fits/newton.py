@@ -1,4 +1,8 @@
-"""Solve for a step of Newton's method from the pooled sums."""
+"""Solve for a step of Newton's method in a regression over the rows of several sites.
+
+In each round, the sites send the deviance, the gradient and the negative Hessian of their rows' log-likelihood. The
+server adds them up and takes one step. It minimises the deviance plus the penalty bᵀ P b of the coefficients b.
+"""
 
 from __future__ import annotations
 
@@ -18,11 +22,11 @@ _DAMPING_FACTOR = 3.0
 
 
 class Step(NamedTuple):
-    """A full step.
+    """A Newton step at its full length, before any damping.
 
     Attributes:
         change: the new coefficients minus the old ones.
-        gradient, hessian: those of the penalised log-likelihood.
+        gradient, hessian: the gradient and the negative Hessian of the penalised log-likelihood.
         covariance: the inverse of that Hessian.
         deviance: the deviance that the quadratic approximation expects after the step.
         freedom: the effective number of coefficients, which a penalty lowers.
@@ -37,7 +41,7 @@ class Step(NamedTuple):
 
     @property
     def gain(self) -> float:
-        """The expected fall of the penalised deviance. No estimate moves by more standard errors than its root."""
+        """The expected fall of the penalised deviance. No estimate moves by more than √gain standard errors."""
         return dot(self.gradient, self.change)
 
     def residual_variance(self, rows: int) -> float:
@@ -45,7 +49,11 @@ class Step(NamedTuple):
         return max(0.0, self.deviance) / max(1.0, rows - self.freedom)
 
     def damped(self, allowance: Floats) -> Floats:
-        """Return the change, shortened until no coefficient moves by more than ``allowance`` times the longest move."""
+        """Return the change, shortened until no coefficient moves by more than its allowance times ``_LONGEST_MOVE``.
+
+        ``allowance`` has a factor for each coefficient. It can exceed 1 for correlated columns, whose coefficients need
+        long moves that cancel each other.
+        """
         change = self.change
         damping = _FIRST_DAMPING
         while (np.abs(change) > _LONGEST_MOVE * allowance).any():
@@ -61,8 +69,10 @@ def newton_step(sums: Derivatives, coefficients: Floats, penalty: Floats) -> Ste
     hessian = sums.hessian + penalty
     covariance = inverse(hessian)
     change = applied(covariance, gradient)
+    # The deviance is -2 times the log-likelihood, and this is its Taylor expansion to the second order.
     deviance = sums.deviance - 2 * dot(sums.gradient, change) + quadratic(sums.hessian, change)
-    return Step(change, gradient, hessian, covariance, deviance, len(change) - trace_with(covariance, penalty))
+    freedom = len(change) - trace_with(covariance, penalty)
+    return Step(change, gradient, hessian, covariance, deviance, freedom)
 
 
 def trace_with(matrix: Floats, sparse: Floats) -> float:

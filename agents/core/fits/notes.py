@@ -1,7 +1,8 @@
-"""Say in which ways the result of a fit differs from that of all pooled rows.
+"""Write the notes of a report on how a *fit*, a regression from the sums of sites, differs from one on pooled rows.
 
-The sentences become the notes of the report. The causes are missing values (*gaps*), absent sites, and the sites'
-*rules*, which merge or withhold values that fewer than ``--min-count`` rows have.
+The causes are missing values (*gaps*), absent sites, and the sites' privacy *rules*, which merge or withhold values
+that fewer than ``--min-count`` rows have. The facts come from the ``Description``, in which the counts of all sites are
+added up: the ``totals`` of rows and sites, and a *tally* for each column.
 """
 
 from __future__ import annotations
@@ -40,7 +41,7 @@ def notes_on(model: TableModel, description: Description) -> Iterator[str]:
 
 
 def _empty_categories(description: Description) -> Iterator[str]:
-    """Yield the categories of the schema that have no rows, except "other"."""
+    """Yield the categories that have no rows. Skip each column's last one, "other", which takes unlisted values."""
     for tally in description.inputs:
         for level, count in zip(tally.variable.levels[:-1], tally.counts, strict=False):
             if not count:
@@ -48,6 +49,7 @@ def _empty_categories(description: Description) -> Iterator[str]:
 
 
 def _rules_in_words(model: TableModel, description: Description) -> Iterator[str]:
+    """Yield a note for each rule that was applied. ``abstaining``, ``coarsening`` and ``merging`` count sites."""
     totals = description.totals
     changed = "The sites' rules have changed the result:"
     if totals.abstaining:
@@ -63,7 +65,7 @@ def _rules_in_words(model: TableModel, description: Description) -> Iterator[str
     if sites := round(description.label.merging):
         yield f"{changed} {count_of(sites, 'site')} left out the rows of a class with fewer than --min-count rows."
     merged = [tally.variable.name for tally in description.inputs if tally.merging]
-    # A penalty shrinks the effects of rare values anyway.
+    # A model with ``smoothing`` has a penalty, which shrinks the effects of rare values anyway. So it needs no remedy.
     remedy = "" if model.smoothing else _FOR_EXACT_ESTIMATES
     if merged:
         yield (
@@ -80,7 +82,8 @@ def gaps_in_words(description: Description) -> str:
 
 
 def predicted_in_words(study: Study) -> str:
-    """Return what the calibration compares."""
+    """Name what the model predicts, for the comparison of predicted and observed values in a report."""
+    # Only survival models have an event. Their risks are compared at one fixed time, the horizon.
     if study.event:
         return f"risk of {study.event.name} until {study.label.name} = {horizon_of(study):g}"
     return f"probability of {study.label.name}" if study.label.levels else study.label.name

@@ -1,7 +1,8 @@
-"""Derive from a table's schema what a fit predicts from which inputs, and hold an owner's rows in that form.
+"""Derive from a table's schema what a fit predicts from which inputs, and hold a site's rows in that form.
 
 A *fit* is a regression that the server solves from the sums of several sites. They agree on the schema before the run,
-so all of them derive the same ``Study``.
+so all of them derive the same ``Study``. A *gap* is a missing value, and a *quantity* is a numeric label. The *levels*
+of a variable are its categories. An *encoded* row is a vector of numbers in which each categorical input is one-hot.
 """
 
 from __future__ import annotations
@@ -57,7 +58,7 @@ class Variable(Frozen):
         return (numbers - self.centre) / self.spread
 
     def codes(self, values: Floats) -> NDArray[np.int64]:
-        """Return the index of each value's level. A gap has the index after the last level."""
+        """Return the index of each value's level. Gaps count as one more level, with the index ``len(levels)``."""
         return np.where(np.isnan(values), len(self.levels), values).astype(np.int64)
 
     def text(self, value: float) -> str:
@@ -103,7 +104,7 @@ class Study(Frozen):
 
 
 def study_of(schema: TableSchema, scaling: Scaling | None) -> Study:
-    """Return the study of a schema."""
+    """Return the study of a schema. Without the means and deviations in ``scaling``, it uses the schema's ranges."""
     scales = {}
     if scaling is not None:
         scales = dict(zip(schema.value_names, zip(scaling.mean, scaling.deviation, strict=True), strict=True))
@@ -116,6 +117,7 @@ def study_of(schema: TableSchema, scaling: Scaling | None) -> Study:
 
 
 def _inputs_of(column: Column, scales: dict[str, tuple[float, float]]) -> Iterator[Variable]:
+    """Yield a column's variables: one, unless its cells are vectors. ``scales`` has centre and spread by name."""
     match column:
         case CategoryColumn():
             levels = tuple(name.removeprefix(f"{column.name}=") for name in names_of(column))
@@ -131,10 +133,12 @@ def _inputs_of(column: Column, scales: dict[str, tuple[float, float]]) -> Iterat
 
 
 def _number(name: str, scale: tuple[float, float], unit: str) -> Variable:
-    return Variable(name=name, centre=scale[0], spread=scale[1], unit=unit)
+    centre, spread = scale
+    return Variable(name=name, centre=centre, spread=spread, unit=unit)
 
 
 def _scale_of_range(column: NumberColumn | QuantityLabel) -> tuple[float, float]:
+    """Return the centre and the spread of a column whose range reaches ``SPREAD`` deviations to each side."""
     spread = abs(column.high - column.low) / (2 * SPREAD)
     return (column.low + column.high) / 2, spread or 1.0
 
@@ -148,7 +152,7 @@ class Rows:
 
     @classmethod
     def of_encoded(cls, study: Study, values: NDArray[np.floating[Any]], *outcomes: NDArray[Any]) -> Rows:
-        """Return the rows with these encoded values [n, values], and with these labels and any events."""
+        """Return the rows with these encoded values [n, values]. ``outcomes`` are the labels, and then any events."""
         columns = np.empty((len(study.variables), len(values)))
         for column, (variable, positions) in zip(columns, study.positions(), strict=False):
             if variable.levels:
@@ -165,7 +169,7 @@ class Rows:
     def __getitem__(self, chosen: slice | NDArray[Any]) -> Rows:
         if isinstance(chosen, slice):
             return Rows(self.study, self.columns[:, chosen])
-        # Unlike indexing, ``take`` keeps each column in one piece, which halves the time of a step.
+        # Unlike indexing, ``take`` keeps each column contiguous in memory, which halves the time of a Newton step.
         return Rows(self.study, self.columns.take(np.arange(len(self))[chosen], axis=1))
 
     @property

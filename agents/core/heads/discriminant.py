@@ -1,5 +1,8 @@
 """Solve a linear discriminant analysis with shrinkage, and scale its scores to calibrated logits.
 
+The result is a *head*: a linear classifier on the features of a frozen encoder. It needs no single examples, only the
+count and the summed features of each class, and the Gram matrix, which is the sum of the features' outer products.
+
 The score of a class is the projection of an example onto the direction of that class, after both are centred and
 whitened by the scatter within the classes. The results have the same bits on every processor, so that a replay gives
 the recorded model. ``python -m benchmarks.heads`` measures their accuracy and calibration.
@@ -54,7 +57,7 @@ class _Directions(NamedTuple):
 
 
 def solve_head(total: ClassSums, vectors: int, names: Floats | None) -> Floats:
-    """Return the weights [classes, features] that give logits for features of length 1. The head needs no biases.
+    """Return the weights [classes, features] that give logits for features of length 1. They include the biases.
 
     Args:
         total: the sums of all examples, with a Gram matrix.
@@ -79,14 +82,16 @@ def solve_head(total: ClassSums, vectors: int, names: Floats | None) -> Floats:
     scale = _scale(directions, scatter, counts, means - centre, freedom, has_names=names is not None)
     weights = scale * directions.weights
     biases = _log_priors(counts) - applied(weights, centre)
-    # All features have about the same projection onto the centre, which so takes the place of a constant input. The
-    # predicted class then does not depend on an example's length, and heads without biases work too.
+    # The biases become a part of the weights. Every example's product with ``constant`` is about 1, so adding a bias
+    # times ``constant`` to a class's weights adds about that bias to its logit. The predicted class then does not
+    # depend on an example's length, and models without bias parameters work too.
     constant = centre / max(dot(centre, centre), _TINY)
     return weights + biases[:, None] * constant
 
 
 def _centre(counts: Floats, means: Floats, names: Floats | None) -> Floats:
     """Return the middle of the classes. The mean of all examples would lie within a frequent class, and split it."""
+    # A class weighs 0 without examples, 0.5 with one, and nearly 1 with many.
     reliabilities = counts / (counts + 1)
     if names is not None:
         # The mean of the names weighs as one example at first, and less as the classes get examples.
@@ -97,13 +102,18 @@ def _centre(counts: Floats, means: Floats, names: Floats | None) -> Floats:
 
 
 def _whitened(offsets: Floats, scatter: Floats) -> _Directions:
+    """Return each class's direction, of length 1 after whitening. ``offsets`` are its summed, centred features."""
     size = len(scatter)
+    # ``factor.T @ factor`` is the inverse of the shrunk scatter, so multiplying by ``factor`` whitens a vector.
     factor = inverse_factor(scatter + SHRINKAGE * np.eye(size))
     white = product(offsets, factor.T)
     distances = lengths_of(white)
+    # A class without a direction is divided by infinity, and so gets weights of 0.
     distances[distances < _TINY] = np.inf
     trace_of_inverse = math.fsum(row_sums(factor * factor))
-    return _Directions(product(white / distances[:, None], factor), distances, size - SHRINKAGE * trace_of_inverse)
+    # This is the trace of S (S + λ I)⁻¹ for the scatter S and the shrinkage λ, as in ridge regression.
+    absorbed = size - SHRINKAGE * trace_of_inverse
+    return _Directions(product(white / distances[:, None], factor), distances, absorbed)
 
 
 def _scale(
@@ -113,9 +123,11 @@ def _scale(
 
     The examples in the sums fit the head better than new ones will. Their mean leverage corrects that, as in
     generalised cross-validation (Golub, Heath and Wahba 1979, Technometrics 21).
+    The mean leverage is the absorbed share of ``freedom``, the scatter's degrees of freedom. ``unfitted`` is the rest.
     """
     classes = len(counts)
     unfitted = max(1 - directions.absorbed / max(freedom, 1), _TINY)
+    # Estimate the variance of a new example's scores within its class. Only differences between the scores matter.
     contrasts = directions.weights - _mean_row(directions.weights)
     fitted_squares = max(dot(product(contrasts, scatter), contrasts), 0) / (classes - 1)
     squares = fitted_squares / (unfitted * unfitted)
@@ -127,7 +139,9 @@ def _scale(
     if freedom < _FEWEST_FOR_MARGIN:
         return usual
 
-    # Classes that hardly differ get less: the exact scale for normal scores.
+    # The margin is how far an example's score for its own class exceeds its other scores on average. For normal scores,
+    # the calibrated scale is margin / variance. If the classes hardly differ, that is below the usual one, and applies.
+    # The optimism is the part of the margin that arises because each example has helped to fit its own class.
     fitted_margins = row_sums(contrasts * means) * classes / (classes - 1)
     optimism = (1 / unfitted - 1) / directions.distances
     margin = dot(fitted_margins - optimism, counts) / float(counts.sum())

@@ -1,4 +1,8 @@
-"""Labels that need no API: the ground truth with simulated errors, and answers recorded in a file."""
+"""Provide labels without an API: the ground truth with simulated errors, or answers recorded in a file.
+
+An *answer* is the text that a model or a person gave for an image. ``settle`` turns it into a *label*, the index of a
+class, if it matches exactly one class name.
+"""
 
 from __future__ import annotations
 
@@ -77,6 +81,7 @@ class RecordedAnswers:
         except (ValueError, RecursionError):
             raise LabelsFileError(f"{file} is not JSON") from None
         try:
+            # Only a ``LabelFile``, which ``fedbus data labels run`` writes, has an object under the key "matched".
             if isinstance(data, dict) and isinstance(data.get("matched"), dict):
                 self._by_image = LabelFile.model_validate(data).by_image()
                 self._check_names()
@@ -125,7 +130,7 @@ class RecordedAnswers:
     def about(self, images: Images, described: str) -> list[Answer]:
         """Return the answer about each image, from a file that names images.
 
-        ``described`` are the images in the error message.
+        ``described`` is a phrase for the error message, such as "the 20 images of user-1".
 
         Raises:
             LabelsFileError: the file lacks one of the images.

@@ -70,8 +70,11 @@ class FixedPointSum:
         self.updates = 0
         self._total: NDArray[np.int64] = _aligned(1, size)[0].view(np.int64)
         self._rounders: Counter[tuple[int, int]] = Counter()
-        """For the start and end of a block, how often ``_total`` still contains ``_ROUNDER_BITS`` there."""
+        """For the start and end of a block, how often ``_total`` still contains ``_ROUNDER_BITS`` there.
+
+        Subtracting them only when the sum is read saves a pass over each update."""
         self._magnitude = 0.0
+        """An upper bound on the magnitude of every integer in the sum, with which an overflow is ruled out."""
         self._scratch = _aligned(_THREADS, max(1, min(size, _BLOCK)))
 
     def add_update(self, parts: Sequence[UpdatePart], weight: int) -> None:
@@ -81,8 +84,8 @@ class FixedPointSum:
         subtracted, which is exact in integers.
 
         Args:
-            parts: the update. Coordinates occur at most once, and those that do not occur are zero. Threads read
-                different parts at the same time.
+            parts: the update, as pairs of coordinates (a slice or indices) and their values. Coordinates occur at most
+                once, and those that do not occur are zero. Threads read different parts at the same time.
             weight: 0 to ``MAX_WEIGHT``, usually the user's number of examples.
 
         Raises:
@@ -100,6 +103,7 @@ class FixedPointSum:
             magnitude = self._magnitude_of(max(result.largest for result in results), weight)
             self._check_bound(self._magnitude + magnitude)
         except Exception:
+            # Undo the parts that each thread has added. ``measured_part`` returns a part and its largest magnitude.
             for result in results:
                 for index in range(result.indices.start, result.end, result.indices.step):
                     self._add_part(*measured_part(parts, index), weight, -1, self._scratch[0])
@@ -157,7 +161,7 @@ class FixedPointSum:
 
     @property
     def total(self) -> memoryview:
-        """The sum as little-endian int64 [size], for ``merge`` in another instance. Later updates spoil it."""
+        """The sum as little-endian int64 [size], for ``merge`` elsewhere. It is a view, valid until the next update."""
         self._subtract_rounders()
         return self._total.astype("<i8", copy=False).data.cast("B")
 
@@ -211,6 +215,7 @@ class FixedPointSum:
         """Make ``_total`` the true sum. Integers wrap around, so one subtraction serves any number of updates."""
         while self._rounders:
             (start, end), count = self._rounders.popitem()
+            # The modulo wraps the product into the range of int64, as the additions have done.
             self._total[start:end] -= np.int64((count * _ROUNDER_BITS + 2**63) % 2**64 - 2**63)
 
     def _magnitude_of(self, largest: float, weight: int) -> float:
@@ -284,6 +289,7 @@ class FixedPointSum:
             product *= factor
             if largest * abs(factor) < _ROUNDER_LIMIT:
                 product += _ROUNDER
+                # For a range, ``_subtract_rounders`` removes the rounder later. It cannot do so for scattered indices.
                 if isinstance(where, slice):
                     self._rounders[where.start + start, where.start + start + len(block)] += 1
                 else:

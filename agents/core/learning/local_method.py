@@ -1,4 +1,4 @@
-"""Apply the methods of a run to one task: where it begins, how it steps, and which state its user keeps.
+"""Apply a run's *methods*, such as FedProx, SCAFFOLD, FedPer or Ditto, to the local training of one user in one round.
 
 An engine only takes plain SGD steps. Momentum, weight decay, proximal terms and control variates change the parameters
 before the next step, so they work with every engine. ``browser_client/src/training/local_steps.ts`` computes the same
@@ -44,6 +44,7 @@ class StepCorrection:
         self._shift = None if drift is None else np.float32(rate) * drift
         self._velocity: Vector | np.float32 = np.float32(0)
         self._statistics = slice(len(anchor) - spec.statistics, None)
+        """The running statistics of batch norms, which are the last ``spec.statistics`` parameters."""
 
     def correct(self, before: Vector, after: Vector) -> Vector:
         """Return the corrected parameters after a plain step from ``before`` to ``after``."""
@@ -61,7 +62,7 @@ class StepCorrection:
 
 
 class CorrectedEngine:
-    """An engine whose steps are corrected. It begins with ``start``, which the engine must have as parameters."""
+    """An engine whose steps are corrected. The caller must already have loaded ``start`` with ``engine.begin``."""
 
     def __init__(self, engine: Engine, spec: TaskSpec, start: Vector, correction: StepCorrection) -> None:
         self._engine = engine
@@ -73,6 +74,7 @@ class CorrectedEngine:
         """Take a corrected step on a batch, and return the batch's mean loss before the step."""
         loss = self._engine.train_step(features, targets)
         self._parameters = self._correction.correct(self._parameters, self._engine.parameters())
+        # This loads the corrected parameters into the engine for its next step.
         self._engine.begin(self._parameters, self._rate)
         return loss
 
@@ -149,6 +151,7 @@ class LocalMethod:
         delta = (end - self._base).astype(np.float32, copy=False)
         personal = self._vectors.personal
         if personal is not None:
+            # Personal parameters go only into the user's state, and shared ones only into the update.
             return np.where(personal, np.float32(0), delta), np.where(personal, end, np.float32(0))
         if self._spec.has_control:
             return delta, self._next_control(end, steps)
@@ -160,6 +163,7 @@ class LocalMethod:
             return self._own_control
         duration = np.float32(steps * self._spec.learning_rate)
         control = (self._own_control - self._control) + (self.start - end) / duration
+        # The running statistics at the end have no gradient to correct.
         control[len(control) - self._spec.statistics :] = 0
         return control
 

@@ -3,6 +3,9 @@
 Clients use ``choose`` and ``shuffled_batches``. ``account`` gives the counts that a client must report, and
 ``steps_taken`` derives the number of training steps from such a report.
 
+``Steps`` holds the run's settings for this. With a ``batch_size``, a training step is a batch of so many examples.
+Without one, it is a single image together with its ``augmentations`` augmented copies.
+
 As in the client update of FederatedAveraging (McMahan et al. 2017, arXiv 1602.05629, algorithm 1), the examples are
 split once, and every epoch uses the same batches.
 """
@@ -67,16 +70,17 @@ def account(
 ) -> ExampleCounts:
     """Return the numbers that a client must report for a task with these labels if it made these predictions.
 
-    ``stopped_after`` is the reported number of trained examples if the task has a time limit. It is right if a training
-    step ends there.
+    If the task has a time limit, ``stopped_after`` is the number of examples that the client claims to have trained.
+    A client can stop only between two steps. So the result repeats the claim if a step ends there, and otherwise has
+    the count of the complete task, which makes the caller reject the claim.
     """
     selected = len(choose(predictions, labels, steps.select)) * (1 + steps.augmentations)
     trained = selected * epochs
     if stopped_after is not None and 0 < stopped_after < trained:
-        # The last batch of an epoch may be smaller.
+        # Count from the start of the epoch, because the last batch of each earlier epoch may have been smaller.
         in_epoch = stopped_after % selected
-        step = steps.batch_size or 1 + steps.augmentations
-        trained = stopped_after if in_epoch % step == 0 else trained
+        examples_per_step = steps.batch_size or 1 + steps.augmentations
+        trained = stopped_after if in_epoch % examples_per_step == 0 else trained
     return ExampleCounts(
         labelled=len(choose(predictions, labels, "all")),
         mismatched=len(choose(predictions, labels, "mismatched")),

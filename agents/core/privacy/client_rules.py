@@ -1,7 +1,9 @@
 """Decide whether a run protects updates well enough for a client to train for it.
 
-*Helpers* remove the masks from each round's sum and add noise. Each signs a *statement* with its terms. The client
-believes only these statements and its own ``ClientPolicy``. The browser client has the same rules.
+In a *plain* run, the server sees every update. In a protected run, clients mask their updates, and separate parties,
+the *helpers*, remove the masks from each round's sum and add noise. Each helper signs a *statement*, in which it
+promises the noise, the fewest users in a sum, and the most sums that contain one user. The client believes only these
+statements and its own ``ClientPolicy``, because the server may lie. The browser client has the same rules.
 """
 
 from __future__ import annotations
@@ -37,8 +39,8 @@ class ClientPolicy:
             do no harm, because one honest helper is enough.
         min_noise: the smallest noise multiplier.
         min_users: the smallest number of users in a sum.
-        max_epsilon: the largest ε of a run, compared with updates of zeros. It is computed for the default δ, because
-            a larger δ would lower it.
+        max_epsilon: the largest ε of a run, where the neighbouring dataset has zeros in place of the user's updates.
+            It is computed for the default δ, because a run could make its ε look small by choosing a large δ.
     """
 
     requires_protection: bool = False
@@ -69,7 +71,9 @@ def check_task(task: TaskAssigned, spec: TaskSpec, policy: ClientPolicy) -> tupl
     if (spec.run, spec.round) != (task.run, task.round) or len(keys) < len(statements):
         raise StatementError("the task's settings are those of another round, or name a helper twice")
     if spec.keeps_user_state:
+        # That state, such as a personal model, is uploaded beside the masked update.
         raise ProtectionRefusedError(f"the run {task.run} asks for the user's state, which no mask would hide")
+    # Each helper has its own name, and its own key with which clients encrypt the seeds of their masks.
     may_differ = {"helper": True, "seal_key": True}
     for statement in statements:
         if (statement.run, statement.config) != (task.run, protection.config):
@@ -86,6 +90,7 @@ def statements_in(spec: TaskSpec) -> tuple[Statement, ...]:
 
 
 def _check_policy(run: str, keys: Mapping[str, str], promised: Statement, policy: ClientPolicy) -> None:
+    """Raise ProtectionRefusedError unless the helpers' public ``keys`` and their common promise meet the policy."""
     for name, key in policy.pins.items():
         if name not in keys:
             raise ProtectionRefusedError(f"the run {run} does not have the helper {name}, which this client requires")
@@ -101,8 +106,8 @@ def _check_policy(run: str, keys: Mapping[str, str], promised: Statement, policy
         )
     most = policy.max_epsilon
     if most is not None and not is_within(most, DEFAULT_DELTA, promised.noise, promised.max_participations):
-        has = epsilon_of(promised.noise, promised.max_participations, DEFAULT_DELTA) if promised.noise else math.inf
+        epsilon = epsilon_of(promised.noise, promised.max_participations, DEFAULT_DELTA) if promised.noise else math.inf
         raise ProtectionRefusedError(
             f"the run {run} has too little noise for ε = {most:g} at δ = {DEFAULT_DELTA:g}, which this client "
-            f"requires: its ε is {has:g}, compared with updates of zeros"
+            f"requires: its ε is {epsilon:g}, compared with updates of zeros"
         )

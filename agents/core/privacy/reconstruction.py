@@ -6,7 +6,7 @@ changed a neuron of the first layer, the change of its weights divided by that o
 
 ``candidates`` and ``raised_classes`` are the attack. They read only the update and the manifest, which the server has.
 ``best_matches`` uses true images to pick among the candidates. The best of many candidates also resembles images that
-were never trained on, so it treats the images of strangers in the same way.
+were never trained on. So as a control, it also matches *strangers*, which are held-out images that no user has.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ from fedbus.artifacts.manifest import ArtifactManifest, TrainableTensor
 REBUILT_CORRELATION = 0.98
 """Correlation from which a candidate counts as the image itself."""
 SIGNIFICANCE_LEVEL = 0.05
-"""Traces count as a leak only if strangers would have so many with a smaller probability."""
+"""A user's matches count as a leak only if strangers would get as many with less than this probability."""
 _DEVIATIONS = 5
 """Random pixels correlate with an image by ``1 / sqrt(values)`` or so. A match needs this multiple of it."""
 MAX_CANDIDATES = 1_024
@@ -66,6 +66,7 @@ def candidates(update: NDArray[np.floating], manifest: ArtifactManifest, layer: 
             bias = update[tensor.span][:MAX_CANDIDATES]
             divisors = np.where(np.abs(bias) > 1e-9 * divisors, bias, divisors)
     inputs = (rows / np.where(divisors == 0, 1, divisors)[:, None]).reshape(-1, *spec.input_shape)
+    # Move the channels to the end, and undo the model's normalisation of pixels.
     return np.asarray(inputs.transpose(0, 2, 3, 1) * spec.std + spec.mean, np.float32)
 
 
@@ -99,6 +100,7 @@ def best_matches(
     correlations = np.abs(signed)
     baselines = compared @ _unit(strangers.mean(axis=0, keepdims=True))[0]
     by_chance = min(REBUILT_CORRELATION, _DEVIATIONS / math.sqrt(compared.shape[1]))
+    # A picture matches an image only if no stranger is closer to that picture, and chance does not explain it.
     needed = np.maximum(correlations[len(images) :].max(axis=0), by_chance)
     drawn = _stretched(pictures)
     matches = []
@@ -116,7 +118,10 @@ def best_matches(
 
 
 def exceeds_chance(matched: int, images: int, false_alarms: int, strangers: int) -> bool:
-    """Return whether so many matches are unlikely for a user whose images match only as often as the strangers' do."""
+    """Return whether ``matched`` of the user's ``images`` are significantly many, by a one-sided binomial test.
+
+    By chance, ``false_alarms`` of the ``strangers`` have matched. Adding 1 to both keeps that rate above 0.
+    """
     rate = (false_alarms + 1) / (strangers + 1)
     fewer = sum(math.comb(images, count) * rate**count * (1 - rate) ** (images - count) for count in range(matched))
     return 1 - fewer < SIGNIFICANCE_LEVEL

@@ -1,13 +1,14 @@
-"""The round of visitors who send class sums. Each answer is sent at once, and counts once.
+"""Decide which updates count in a round whose visitors send new class sums after each answer.
 
 An *answer* is an example that a visitor of a website has labelled, and *class sums* are the counts and the summed
 features of such examples for each class. A *place* is a task of the round that any visitor may take.
 
 A visitor's update has all of its answers that no earlier round has counted, and *replaces* its earlier update of the
 round. So a browser that is unsure whether an update has arrived simply sends it again. And the round still has one
-update for each visitor, on which the limit of examples, the quorum and the helpers' smallest sum rely.
+update for each visitor. The limit of examples, the quorum and the minimum of users in a masked sum all rely on that.
 
 A place takes only one update. So the dispatcher adds a *further place* for each one that a returning visitor has used.
+In events, ``user`` is the name of the place, and ``client`` that of the visitor.
 """
 
 from __future__ import annotations
@@ -53,6 +54,7 @@ class FurtherPlaces:
 
     def of_round(self, number: int) -> tuple[str, ...]:
         """Return the further places so far, named like the users of the run's dataset."""
+        # Each visitor's first update uses a planned place. Every other update needs a further one.
         count = len(self._filled) - len(self._visitors) if number == self._round else 0
         first = self._planned_places + 1
         return tuple(f"place-{first + offset}" for offset in range(count))
@@ -61,6 +63,10 @@ class FurtherPlaces:
 @dataclass
 class AnswerRound(VisitorRound):
     """A round in which the newest valid update of each visitor counts.
+
+    The inherited ``fold`` calls the overridden methods below. It keeps the valid updates in ``counted``, by place, and
+    the rejected ones in ``refused``, by their position in the stream (``sequence``). ``excluded`` holds the places that
+    are used up without a valid update.
 
     Attributes:
         replaced: the updates that a newer one of their visitor has replaced, by place. If that one is rejected or too
@@ -75,9 +81,12 @@ class AnswerRound(VisitorRound):
         """Cap nothing, because every answer has the same weight."""
 
     def _find_rejection(self, update: UpdateSubmitted) -> tuple[RejectionCode | None, str]:
+        """Apply only the checks of an ordinary round, because ``VisitorRound`` would reject a second update."""
         return RoundState._find_rejection(self, update)
 
     def _fold_update(self, stored: Stored, update: UpdateSubmitted) -> PendingUpdate | Rejection:
+        """Apply ``update.submitted``. A valid update replaces its visitor's earlier one."""
+        # The event of a replaced update can be delivered twice, and must not displace the newer update then.
         if update.user in self.replaced:
             return self.replaced[update.user]
         code, _ = self._find_rejection(update)
@@ -86,17 +95,21 @@ class AnswerRound(VisitorRound):
         return super()._fold_update(stored, update)
 
     def _fold_rejection(self, rejected: UpdateRejected) -> None:
+        """Apply ``update.rejected``, and let the visitor's previous update count in place of the rejected one."""
         quorum_at = self.quorum_at
         super()._fold_rejection(rejected)
         if not self.open:
             return
         old = self.replaced.get(rejected.user)
+        # The rejection may be about an update that was replaced meanwhile. Its ``attempt`` names the update's sequence.
         if old is not None and rejected.attempt == attempt_of(old.sequence):
             self._refuse_replaced(old, rejected.code, rejected.reason)
         if self._fall_back(rejected.client):
+            # The round has as many updates as before, so it keeps the time at which it reached its quorum.
             self.quorum_at = quorum_at
 
     def _mark_late(self, through: int) -> None:
+        """Reject the updates after the sequence ``through``, at which the round closed, and count earlier ones."""
         super()._mark_late(through)
         for old in list(self.replaced.values()):
             if old.sequence > through:
@@ -105,7 +118,7 @@ class AnswerRound(VisitorRound):
             self._fall_back(visitor)
 
     def _move(self, visitor: str, place: str) -> None:
-        """Let another place stand for a visitor."""
+        """Make ``place`` the visitor's current one, and move the update of its previous place to ``replaced``."""
         before = self._place_of.get(visitor, "")
         self.excluded.discard(before)
         if before in self.counted:

@@ -34,13 +34,17 @@ OF_AVERAGING = (
 FIXED = Draft().changed(
     fields.ROUNDS.to(MAX_FIT_ROUNDS), fields.LEARNING_RATE.to(LEARNING_RATE), fields.TRAIN_ON.to("all")
 )
-"""The values that every fit has for some of these settings. The others keep their defaults."""
+"""The values that fedbus sets for every fit, so they are no conflict. The other settings keep their defaults."""
 _DERIVED = ("training.augmentation", "training.batch_size")
-"""The beginnings of the paths that fedbus fills in for every run."""
+"""Prefixes of the settings that fedbus fills in for every run. Their values do not show that the operator set them."""
 
 
 def fit_conflicts(config: RunConfig) -> Iterator[Conflict]:
-    """Yield the reason and the remedy for each setting that would make a fit wrong, or would have no effect."""
+    """Yield the reason and the remedy for each setting that would make a fit wrong, or would have no effect.
+
+    ``config.fit`` is "linear" or "additive", or None if the run is no fit.
+    """
+    # With ``row_epsilon``, sites (institutions with their own data) add noise to their sums, for the privacy of rows.
     if config.row_epsilon and not (config.fit and config.sites):
         yield (
             "`row_epsilon` is for the linear and the additive model at sites",
@@ -50,14 +54,17 @@ def fit_conflicts(config: RunConfig) -> Iterator[Conflict]:
         return
     model = f"the {config.fit} model"
     for key, is_set in {
+        # The setting ``masked`` fills in MAX_CLIP_NORM to mean no clipping.
         "`max_update_norm`": config.max_update_norm not in (None, MAX_CLIP_NORM),
         "`sources.code`": config.code_digest,
         "`visitors.places`": config.visitors,
+        # Flipped labels change only the rows. The other attacks need trained updates or images.
         "`attack`": config.attack and config.attack.kind != "label-flip",
         "`held_back`": config.held_back,
     }.items():
         if is_set:
             yield f"{model} cannot have {key}", "leave it out"
+    # ``flat`` turns nested settings into pairs of a dotted path and a value.
     fixed = dict(flat(FIXED.as_tables()))
     chosen = config.model_dump(include=set(OF_AVERAGING) - {"strategy_settings"}, exclude_defaults=True)
     for path, value in flat(chosen):

@@ -1,14 +1,16 @@
-"""The rules of a helper: which seals count, and when it reveals a sum of masks.
+"""Decide when a *helper*, a party that unmasks the sums of a protected run, may reveal its part of a round's sum.
 
 A client hides its update under one random mask for each helper. It sends the mask's seed in a *seal*, which only that
 helper can open. A helper first reports which seals of a round are bad, and then sends the sum of the other masks.
+That sum, with noise added, is its *answer*. The server subtracts the answers from the sum of the masked updates.
 
 The events come from the operator, who may lie. A helper therefore relies only on the statement that it has signed, on
 the seals, and on its own record of earlier answers. Whatever the events say, it keeps these promises:
 
 - It answers once for each round, with new noise, for at least ``min_users`` users.
 - Each task counts in one sum at most, and each user in ``max_participations`` sums.
-- Its noise fits the norm to which the users of the sum have clipped, because their seals name their specification.
+- Its noise fits the norm to which the users of the sum have clipped. That norm is in the task's specification, and a
+  seal opens only with the digest of the specification that its client has used.
 """
 
 from __future__ import annotations
@@ -52,9 +54,10 @@ Simulations that keep no updates leave the masks out, and return an empty seed."
 
 
 def statement_for(started: RunStarted, helper: str, seal_key: str) -> Statement:
-    """Return the promise of a helper for a protected run.
+    """Return the statement in which a helper promises the run's *terms*, which are its privacy settings.
 
-    A seal key belongs to one statement for ever. Store them together, and never make another statement for the key.
+    ``seal_key`` is the public key with which clients encrypt their seals. It belongs to one statement for ever. With a
+    second statement, seals could be opened under terms that their clients never accepted. So store the two together.
     """
     terms = terms_of(started.config)
     asynchronous = started.config.asynchronous
@@ -175,12 +178,14 @@ class HelperRun:
         self._seed_of = seed_of
         self._noise_source = noise_source
         self._router = RoundRouter(started.config)
+        """Assigns events to rounds. In an asynchronous run, an update can count in a later round than its task's."""
         self._rounds: dict[int, RoundState] = {}
         self._spec_refs: dict[int, Ref] = {}
         """The specification of the tasks of each round."""
         self._specs: dict[str, TaskSpec | None] = {}
         """The specifications that were read, by SHA-256. None stands for an invalid one."""
         self._checked: set[int] = set()
+        """The rounds for which ``decide`` has returned ``SealsChecked``, which may not be in the stream yet."""
         self._done: set[int] = set()
         """The rounds that need nothing more from this helper."""
         self._seeds: dict[tuple[int, tuple[str, ...], SealContext], bytes | None] = {}
@@ -220,6 +225,7 @@ class HelperRun:
         """
         name = self._statement.helper
         for number, state in list(self._rounds.items()):
+            # ``answers`` holds the checks and the sums that the helpers have published. It is None in a plain run.
             if state.answers is None or name in state.answers.sums:
                 self._finish(number)
             elif state.closed is not None:
@@ -229,7 +235,11 @@ class HelperRun:
         return None
 
     def _decide_on(self, state: RoundState) -> HelperAction | None:
-        """Return the next action for a closed round, or None while the helper waits for the checks of the others."""
+        """Return the next action for a closed round, or None while the helper waits for the checks of the others.
+
+        A round passes through here twice. First the helper reports the bad seals. Once all helpers have done so, the
+        round has dropped those users, and the helper answers. An answer from before a restart is only repeated.
+        """
         assert state.answers is not None
         number = state.round
         record = self._answered.get(state.round)
@@ -262,6 +272,7 @@ class HelperRun:
         return self._answer(state, updates, [seed for seed in seeds.values() if seed])
 
     def _check(self, number: int, bad: tuple[str, ...], good: Iterable[UpdateSubmitted]) -> SealsChecked:
+        """Return the report that lists the users with bad seals, or that refuses the whole round."""
         refusal = f"{len(bad):,} seals are bad" if len(bad) > MAX_BAD_SEALS else self._problem(good)
         run = self._statement.run
         name = self._statement.helper
@@ -313,6 +324,7 @@ class HelperRun:
         """Return the sum of the masks with new noise, and record that the round has its answer."""
         ((parameters, clip_norm),) = self._shapes(updates.values())
         sigma = deviation(self._statement.noise, clip_norm)
+        # A masked update ends with a report of its user's clipping, accuracy and loss, which needs noise too.
         total = discrete_gaussian(self._noise_source(state.round), sigma, parameters + REPORT_LENGTH).view(np.uint64)
         add_masks(total, seeds)
         tasks = {user: update.round for user, update in updates.items()}

@@ -30,7 +30,9 @@ class OpenRuns:
 
     def __init__(self, events: Iterable[Stored] = ()) -> None:
         self._open: dict[str, int] = {}
+        """The position of each open run's ``run.started`` in the stream."""
         self._ended = 0
+        """The number of runs that have finished since the last checkpoint."""
         self.due: OpenRunsCheckpoint | None = None
         for stored in events:
             self.fold(stored)

@@ -48,7 +48,10 @@ class RoundProgress:
     evaluation_failed: EvaluationFailed | None = None
 
     def fold(self, data: RoundPayload) -> None:
-        """Apply one event of this round. Applying it twice changes nothing."""
+        """Apply one event of this round. Applying it twice changes nothing.
+
+        A round ends either with a model or with a failure. If the stream has both events, the first one counts.
+        """
         match data:
             case RoundStarted():
                 self.started = self.started or data

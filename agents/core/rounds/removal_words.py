@@ -1,4 +1,8 @@
-"""Name what the operator takes out of a run's class sums."""
+"""Describe a ``Removal`` in words, for the output of commands.
+
+In a run with class sums, the model is solved from sums over the examples that a website's visitors have labelled. The
+operator can subtract the contributions of whole rounds or of single visitors again. A ``Removal`` lists these *parts*.
+"""
 
 from __future__ import annotations
 
@@ -10,6 +14,6 @@ SHOWN_PARTS = 5
 
 
 def parts_in(removal: Removal) -> str:
-    """Return the rounds and visitors for the middle of a sentence."""
+    """Return a phrase that lists the removed rounds and the names of the removed visitors, shortened if it is long."""
     rounds = [f"round {number}" for number in removal.rounds]
     return first_of([*rounds, *removal.visitors], SHOWN_PARTS)

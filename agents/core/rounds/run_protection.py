@@ -1,7 +1,11 @@
 """Choose the server's rules that differ between plain and protected runs.
 
-A protected run masks its updates. Fits of tables and runs with class sums send integer sums instead of changes of
-weights, so they have their own rules, again with and without masks.
+In a protected run, clients mask their updates. They encrypt the seed of each mask as a *seal* for a *helper*, a
+separate party that unmasks only the sum of a round.
+
+Two kinds of run send integer sums instead of changes of weights, so they have their own rules, again with and without
+masks. A *fit* is a regression on tables. A run with *class sums* solves for a linear *head* on a frozen encoder, from
+the summed features of each class.
 
 Agents, simulations and replays call the object that ``protection_of`` returns. The client's counterpart is in
 ``fedbus.agents.core.privacy.client_uploads``.
@@ -65,11 +69,11 @@ class Protection:
     why_statistics_are_clipped = "they count towards the norm to which updates are clipped"
 
     def new_budget(self, started: RunStarted, assigned: UsersOfRound) -> Budget:
-        """Return the dispatcher's rules for the run. ``assigned`` returns the users with a task in a round."""
+        """Return the rules for how often each user may be selected. ``assigned`` returns the users of a round."""
         return Budget(started)
 
     def admits(self, *, can_mask: bool) -> bool:
-        """Return whether such a client may get tasks."""
+        """Return whether a client may get tasks, depending on whether it is able to mask its updates."""
         return True
 
     def check_seals(self, seals: Sequence[str]) -> None:
@@ -114,6 +118,7 @@ class _Masked(Protection):
 
     def new_budget(self, started: RunStarted, assigned: UsersOfRound) -> Budget:
         if started.config.visitors:
+            # The server cannot count the rounds of a website's anonymous visitors, so each browser counts its own.
             return VisitorBudget(started, assigned)
         return PrivacyBudget(started, assigned)
 
@@ -127,6 +132,7 @@ class _Masked(Protection):
             )
 
     def check_values(self, data: Buffer | None, size: int, expected: Expected) -> None:
+        """Check only that the size is the expected one, because masked values look random."""
         check_size(size, expected, limit=size)
 
     def public(self, measured: object) -> None:
@@ -140,7 +146,7 @@ class _Masked(Protection):
 
 
 class _PlainFit(Protection):
-    """The rules of a fit without masks. Sums have no norm, and any integer is a possible one."""
+    """The rules of a fit without masks. Its sums can be any integers, so only the size of an update is checked."""
 
     new_sum: type[RoundSum] = FitSum
 
@@ -161,6 +167,7 @@ class _PlainHead(_PlainFit):
     new_sum = PlainHeadSum
 
     def new_budget(self, started: RunStarted, assigned: UsersOfRound) -> Budget:
+        """Give a simulated user only one task, because a second one would add the same examples to the sums again."""
         return Budget(started) if started.config.has_real_users else OneTaskBudget(started, assigned)
 
 

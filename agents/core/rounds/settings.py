@@ -4,6 +4,9 @@
 modules beside this one have for each kind of run. ``check_methods`` and ``check_criterion`` follow once the model and
 the data are known. *Methods* are changes to the clients' SGD, such as momentum or personal layers. The *criterion* is
 the score that selects the best round.
+
+Some kinds of run are exceptions. With *own code* (``code_digest``), the user's Python file trains the model. A *fit*
+(a regression) and a run with *class sums* (a linear head) solve for their model from sums, and do not train.
 """
 
 from __future__ import annotations
@@ -62,6 +65,7 @@ def check_settings(config: RunConfig) -> None:
         SettingsConflictError, ProtectionConflictError: two settings contradict each other.
         FedbusError: the task type, strategy or encoding does not exist, or the strategy cannot be created.
     """
+    # ``kind`` is the name of the task type. These two have no class of their own that ``check_task_type`` could find.
     is_scored_by_code = config.kind == OWN_CODE and config.code_digest
     is_scored_by_fit = config.kind == SURVIVAL and config.fit
     if not (is_scored_by_code or is_scored_by_fit):
@@ -79,6 +83,7 @@ def check_settings(config: RunConfig) -> None:
             f"strategy {config.strategy}: {problem}", hint="change `users`, `fraction` or the settings of the strategy"
         )
     parse_encoding(config.training.encoding)
+    # ``training`` holds what the operator asked for, and ``steps`` what clients will do.
     if config.training.batch_size is not None and config.steps.batch_size is None:
         raise SettingsConflictError(
             "with `training.train_on=misclassified`, the batch size is fixed: a batch is one image and its "
@@ -102,6 +107,7 @@ def _check_target(config: RunConfig) -> None:
     """Check that the run can have its criterion, and can reach the value at which it stops."""
     target = config.stop_at
     criterion = config.criterion
+    # A criterion has a direction, as in "min:rmse", if it names a measure that is not built in.
     if criterion.direction and not (config.code_digest or config.kind == SURVIVAL):
         raise SettingsConflictError(
             f"`best_by={criterion}` names a mean of own code, and the run has no own code",
@@ -123,7 +129,7 @@ def check_criterion(config: RunConfig, classes: Sequence[str], labels: NDArray[n
 
     Args:
         classes: the names of the model's classes.
-        labels: the class index of each held-out example, or None if real users keep these examples.
+        labels: the class index of each held-out example, or None if these examples stay at sites or in browsers.
 
     Raises:
         SettingsConflictError: the model has no such measure or class, or there are too few examples for it.
@@ -141,9 +147,12 @@ def check_criterion(config: RunConfig, classes: Sequence[str], labels: NDArray[n
             "decides, and the other measures the result",
             hint=f"{more}; or omit `stop_after` and `stop_at`",
         )
+    # One half of the examples selects the best round, and the other reports its score. The criterion must be measurable
+    # on both, and on the whole. The keys are words for the message.
     parts = {"": labels}
     if halves is not None:
-        parts |= {"the selection half of ": labels[halves[0]], "the report half of ": labels[halves[1]]}
+        selection, report = halves
+        parts |= {"the selection half of ": labels[selection], "the report half of ": labels[report]}
     for part, part_labels in parts.items():
         if criterion.class_name and classes.index(criterion.class_name) not in part_labels:
             problem = f"no example of {criterion.class_name!r}"
@@ -235,6 +244,7 @@ def is_defended(config: RunConfig) -> bool:
     if strategy is None:
         return False
     clips_to_median = strategy.CLIPS and bool(config.clip_to_median)
+    # Robust strategies, such as the median and Krum, are recognised by the fact that they store every single update.
     return issubclass(strategy, StoringStrategy) or clips_to_median
 
 
@@ -256,7 +266,7 @@ def uses_methods(config: RunConfig) -> bool:
 
 
 def depends_on_model(config: RunConfig) -> bool:
-    """Return whether ``check_methods`` can refuse a run with these settings."""
+    """Return whether ``check_methods`` can refuse such a run. It checks only models with a graph for an engine."""
     return config.has_graph and (config.strategy in (CLASS_SUMS, FEDNOVA, Whitened.NAME) or uses_methods(config))
 
 
@@ -283,6 +293,7 @@ def check_methods(config: RunConfig, manifest: ArtifactManifest) -> None:
             "`sources.artifacts=DIR`",
         )
     if config.has_class_sums:
+        # This raises an error if the model has no head that class sums can solve for.
         head_shape(config, manifest)
     if config.strategy == Whitened.NAME:
         _check_head(Whitened.model_validate(config.strategy_settings), manifest)

@@ -15,12 +15,20 @@ from fedbus.agents.core.schemas.events import (
 from fedbus.bus.errors import FedbusError, ObjectCorruptError, ObjectMissingError
 
 _STREAM_ATTEMPT = "seq-"
-"""Prefix of ``UpdateRejected.attempt`` for updates in the stream. The gateway's rejections name a lease instead."""
+"""Prefix of ``UpdateRejected.attempt`` for an update that is in the stream. The sequence follows it.
+
+The gateway rejects uploads before they have a sequence. It names the *lease* instead, a client's right to do the task.
+"""
 
 
 @dataclass(frozen=True)
 class PendingUpdate:
-    """A submitted update that counts so far. The aggregator rejects it if its bytes are missing or invalid."""
+    """A submitted update that counts so far. The aggregator rejects it if its bytes are missing or invalid.
+
+    Attributes:
+        has_weight_one: whether the run gives all updates the same weight.
+        capped_weight: a lower weight for an anonymous visitor who claims far more examples than the others, or None.
+    """
 
     sequence: int
     update: UpdateSubmitted

@@ -1,6 +1,9 @@
 """Check the size, the metrics and the values of an unmasked update against its task.
 
 The gateway runs these checks before it publishes an update, and a replay repeats them.
+
+A task usually comes with the examples and labels of a simulated user, so the server can recompute the client's counts.
+A *real user* keeps its examples. It is a *site* (an institution) or a *visitor* of a website.
 """
 
 from __future__ import annotations
@@ -51,7 +54,7 @@ class Expected:
 
     @property
     def size(self) -> int:
-        """Size of the upload in bytes: the encoded update, and the user's state if the run keeps one."""
+        """Size of the upload in bytes: the update, and any float32 state of the user, such as a personal model."""
         return self.update_size + (4 * self.parameters if self.config.keeps_user_state else 0)
 
     @property
@@ -85,8 +88,9 @@ def check_metrics(metrics: UpdateMetrics, expected: Expected, *, has_predictions
     Raises:
         UpdateRefusedError: ``metrics``.
     """
-    is_real_user = expected.config.has_real_users or expected.config.code_digest
-    if is_real_user and not expected.labels:
+    # A user's own training code (``code_digest``) can load its own data. Its task then has no labels either.
+    may_keep_examples = expected.config.has_real_users or expected.config.code_digest
+    if may_keep_examples and not expected.labels:
         _check_real_user(metrics, expected.config)
     elif metrics.own_examples:
         _check_own_examples(metrics, expected.labels)
@@ -99,12 +103,16 @@ def _check_real_user(metrics: UpdateMetrics, config: RunConfig) -> None:
     most = config.images_per_user if config.visitors else MAX_WEIGHT
     if not metrics.own_examples or metrics.predictions or not 1 <= metrics.examples <= most:
         raise UpdateRefusedError("metrics", f"a real user has 1 to {most} own examples, and no predictions")
+    # A visitor reports how many of its examples a model has predicted (judged), and how many wrongly (corrected).
     if metrics.corrected > metrics.judged:
         raise UpdateRefusedError("metrics", "corrected is at most judged")
 
 
 def _check_own_examples(metrics: UpdateMetrics, labels: Sequence[int | None]) -> None:
-    """Check that a client who has trained its own examples claims as many as the task has labelled ones."""
+    """Check a client that has trained its own examples in place of the task's.
+
+    The number of examples is the update's weight, and cannot be verified. So the client must claim that of the task.
+    """
     labelled = sum(label is not None for label in labels)
     _check_count("examples", metrics.examples, labelled)
     _check_count("predictions", len(metrics.predictions), 0)
@@ -115,6 +123,7 @@ def _check_task_examples(metrics: UpdateMetrics, expected: Expected, has_predict
     """Compute the counts from the client's predictions and the task's labels, and compare them with its own."""
     config = expected.config
     labels = expected.labels
+    # A run that trains only on misclassified examples cannot skip the predictions.
     predicts = has_predictions or config.steps.select != "all"
     _check_count("predictions", len(metrics.predictions), len(labels) if predicts else 0)
     top = expected.classes if expected.classes is not None else 2**31

@@ -6,9 +6,12 @@ The classes follow the life of a run. The *operator* starts it, and the *labelle
 round, the *dispatcher* assigns tasks, the *gateway* passes them to clients and submits their updates, the *aggregator*
 publishes a model, and the *evaluator* scores it. Some events occur only in certain runs:
 
-- A *real user* keeps its examples. It is a *site* (an invited institution) or a *visitor* of a web page.
-- In a *protected* run, updates are masked, and *helpers* remove the masks from their sum.
+- A *real user* keeps its examples. It is a *site* (an invited institution) or a *visitor* of a web page. A *place* is a
+  task that any visitor may take, and a visitor's *answers* are the examples that it has labelled.
+- In a *protected* run, updates are masked, and *helpers* remove the masks from their sum. A *seal* is the seed of a
+  mask, encrypted for one helper.
 - A *fit* (a linear or additive model) and a head from *class sums* are solved from sums, and not trained.
+- An *edge* site has its own broker, labeller and gateway, so that the examples of its users stay there.
 
 ``Token`` makes a field a part of the message's subject. A ``Ref`` refers to an object in the object store or at an edge
 site. ``Document`` marks a reference to a JSON object, and gives its schema. ``BULK`` marks references to training
@@ -88,7 +91,8 @@ dispatcher does not publish the event."""
 FROM_IMAGES = 0
 """Value of ``TaskAssigned.seed`` with which an image has the same augmented copies in every task.
 
-Clients then also repeat the images that the model predicts right, which is quick with these tasks' frozen layers."""
+Clients can then cache what the model's frozen layers compute. That makes steps quick, so they also train on the images
+that the model already predicts right."""
 RunToken = Annotated[Name, Token("name of the run")]
 RoundToken = Annotated[RoundNumber, Token("number of the round; 0 is the base model alone")]
 UserToken = Annotated[Name, Token("name of the user")]
@@ -162,7 +166,7 @@ class RunStarted(Payload):
 
     @property
     def statistics(self) -> int:
-        """Number of the model's last values that are running statistics."""
+        """Number of the model's last values that are running statistics: a mean and a variance for each channel."""
         return 2 * sum(self.batch_norms)
 
 

@@ -1,6 +1,8 @@
 """The messages between a researcher's commands and the gateway.
 
-A researcher may start runs at the invited sites, but has no access to the broker. So the gateway does it for them.
+A *site* is an institution that the operator has invited to train on its own data. A researcher may start runs at these
+sites, but has no access to the broker. So the researcher sends a ``Study``, the request for a new run, to the gateway,
+which stores its objects and starts the run. A ``Ref`` names an object by its digest and its size.
 """
 
 from __future__ import annotations

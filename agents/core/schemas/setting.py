@@ -4,8 +4,8 @@ A setting is one field of ``RunConfig`` or of a class in it::
 
     max_staleness: int = setting(10, "Reject updates that are more models old.", ge=0, le=10_000)
 
-Its option, its field in the dashboard's form, its key in run files and Python, and its row in the reference all follow
-from this line.
+Its command-line option, its field in the dashboard's form, its key in run files (TOML) and Python, and its row in the
+reference all follow from this line.
 """
 
 from __future__ import annotations
@@ -42,13 +42,13 @@ class Declaration:
 
     Attributes:
         default_text: the default in words, if it depends on the model, the data or other settings.
-        group: by default that of the table that contains the setting.
+        group: the heading under which it is listed. Default: that of the nested class (TOML table) that contains it.
         name: the name in run files and Python. Default: that of the field, which events contain and cannot change.
         option: by default the name with hyphens, as in ``--max-staleness``.
         old_option: an earlier name of the option, which still works.
         metavar: the form of the option's value in the help.
         label: the label in the form. Default: the name with spaces.
-        first_screen: position among the main fields of the form, from 1. Others are advanced settings.
+        first_screen: position among the main fields of the form, from 1. With 0, it is an advanced setting.
         is_main: whether ``--help`` describes the option. ``--help-all`` describes all.
         spellings: values as users write them, and the value that the field has for each.
         labellers: the only sources of labels with which the setting has an effect.
@@ -79,7 +79,7 @@ def setting(default: Any, help: str, *, always_stored: bool = False, **details: 
         default: ``...`` if there is none.
         help: the meaning, in sentences that suit both an option and a form.
         always_stored: whether events contain the setting even if it has its default. Leave this false for a new
-            setting, so that the digests of earlier runs stay the same.
+            setting. A run is identified by the digest of its settings as JSON, which must not change for earlier runs.
         details: ``LIMITS``, and attributes of ``Declaration``.
     """
     limits = {name: details.pop(name) for name in LIMITS if name in details}

@@ -1,7 +1,8 @@
-"""Spell the settings that a message names as its reader writes them: as keys, as options or as labels of a form.
+"""Rewrite the settings that a message names as command-line options, or as the labels of the dashboard's form.
 
 Errors and notices name a setting by its key in backticks, with or without a value: "use `training.train_on=all`".
-Readers of run files and Python programs get this text unchanged. The reasons in events name options.
+Users of run files and Python programs write these keys, so they get the text unchanged. Messages that are stored in
+events, such as the reason of a failure, use the spelling with options.
 """
 
 from __future__ import annotations
@@ -15,7 +16,10 @@ MENTION = re.compile(r"`([a-z_.]+)(?:=([^`]*))?`")
 
 
 def as_options(text: str, available: Container[str] | None = None) -> str:
-    """Return a message for a command: "use --train-on all". A setting whose option is not available keeps its key."""
+    """Return a message for a command: "use --train-on all".
+
+    ``available`` holds the options that the command has, or is None for all. Any other setting keeps its key.
+    """
 
     def option_of(setting: Setting) -> str:
         is_available = available is None or setting.option in available
@@ -26,6 +30,7 @@ def as_options(text: str, available: Container[str] | None = None) -> str:
 
 def as_labels(text: str) -> str:
     """Return a message for the dashboard's form: "use “Train on” all"."""
+    # A setting with ``why_no_form`` has no field in the form, so the message names its option.
     return _respelled(text, lambda setting: setting.option if setting.why_no_form else f"“{setting.label}”")
 
 
@@ -36,12 +41,13 @@ def _respelled(text: str, name_of: Callable[[Setting], str]) -> str:
     def spell(mention: re.Match[str]) -> str:
         key, value = mention.groups()
         if key.startswith("strategy_settings."):
-            # The value of this setting is itself NAME=VALUE.
+            # This mention is the setting "strategy_settings" with a value such as "classes=10".
             key, _, value = mention[0].strip("`").partition(".")
         name = name_of(settings[key]) if key in settings else ""
         if not name:
             return mention[0]
         if value is None or settings[key].value_type is bool:
+            # A boolean setting is a flag or a checkbox, which takes no value.
             return name
         return f"{name} {value}"
 

@@ -15,7 +15,10 @@ With two classes, the limit is 12.5 % of the examples."""
 SHOWN_RARE_CLASSES = 5
 """Maximum number of rare classes in a summary."""
 FEW_CLASS_EXAMPLES = 60
-"""Fewer examples say little about a class. On a half with 30, the 95 % interval of a recall can span 35 points."""
+"""With fewer held-out examples, the results of a class are unreliable.
+
+Scores are reported on one half of the examples. With 30, the 95 % interval of a recall can span 35 percentage points.
+"""
 
 
 class ClassResults(NamedTuple):

@@ -1,8 +1,8 @@
 """Choose the measures that texts and tables show of a model.
 
 A *measure* is any figure of quality, such as the loss or F1. A run's *metric* is its main measure: the accuracy, or R²
-if the model estimates a quantity. Its *criterion* is the measure that selects the best round. ``kind`` is the name of
-the task type.
+if the model estimates a *quantity* (regression). Its *criterion* is the measure that selects the best round. ``kind``
+is the name of the task type, and ``traits_of`` returns whether that type predicts classes or a quantity.
 
 ``browser_client/src/dashboard/metric.ts`` does the same for the dashboard.
 """
@@ -25,7 +25,12 @@ HIDDEN_GAP = 0.1
 
 
 class MetricColumns(NamedTuple):
-    """The first columns of a table of models: the accuracy on own and on held-out examples, or R² and mean error."""
+    """The first columns of a table of models: the accuracy on own and on held-out examples, or R² and mean error.
+
+    Attributes:
+        has_user_figures: whether updates report measurements, which masked ones do not. Only then is the accuracy on
+            the users' *own* training examples known.
+    """
 
     kind: str
     has_user_figures: bool
@@ -55,7 +60,10 @@ def metric_of(kind: str) -> Measure:
 
 
 def leading_measure(criterion: Criterion, model: ModelFigures) -> Measure:
-    """Return the measure by which real users are compared: that of the criterion, or else the model's main one."""
+    """Return the measure by which the sites of a run are compared.
+
+    That is the criterion's measure. If the criterion is about one class, or the model lacks it, it is the metric.
+    """
     measure = criterion.base_measure
     return model.metric if criterion.class_name or measure.of(model) is None else measure
 
@@ -66,7 +74,7 @@ def list_heading(kinds: Iterable[str]) -> str:
 
 
 def criterion_text(criterion: Criterion, score: Score, *, is_named: bool = False) -> str:
-    """Return a text such as "recall of fraud 62.0%". Accuracy and R² have their name only if ``is_named``."""
+    """Return a text such as "recall of fraud 62.0%". The default criterion, the metric, is named only on request."""
     metric = criterion.metric(score.metric)
     value = criterion.value(score)
     return metric.named(value) if is_named or criterion != Criterion() else metric.text(value)
@@ -90,8 +98,10 @@ def further_criterion(
 
     That is the run's criterion, or else the mean recall if the accuracy hides classes on which the model fails.
     """
+    # Such a criterion is not shown yet. It is a measure such as F1, or one of the user's code, as in "min:rmse".
     if criterion.needs_classes or criterion.direction:
         return criterion
+    # The tokens of a language model are not ``named_classes``. Most are rare, so their mean recall is no warning.
     is_hiding = traits_of(kind).named_classes and recall is not None and (accuracy or 0) - recall >= HIDDEN_GAP
     return Criterion("recall") if is_hiding else None
 

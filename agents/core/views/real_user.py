@@ -23,11 +23,12 @@ class RealUserView:
     """One real user of a run.
 
     Attributes:
-        joined: its latest answer to the run, which can have a problem.
+        joined: its latest ``user.joined``, in which it takes part or names a problem. It can send several in a run.
         examples, held_out: the numbers of its training and held-out examples, once it has reported them.
-        evaluations: its answer to each round's model. The base model counts as round 0.
+        evaluations: its scores of each round's model, or why it has none. The base model counts as round 0.
         excused: why a round went on without its update, by round.
-        doubts: those of all its answers, because a repair does not change the earlier rounds.
+        doubts: all doubts so far. They stay after the site repairs its data, because earlier rounds used the old data.
+        is_withdrawn: whether the operator has erased what the site sent to the run.
     """
 
     user: str
@@ -39,16 +40,17 @@ class RealUserView:
     doubts: set[Doubt] = field(default_factory=set)
     is_withdrawn: bool = False
     _announced: int | None = None
-    """The number of training examples in its latest answer without a problem."""
+    """The number of training examples in its latest ``user.joined`` without a problem."""
 
     def fold(self, data: UserJoined | UserEvaluated) -> None:
         """Apply an event of this user."""
         if isinstance(data, UserEvaluated):
-            answer = self.evaluations.setdefault(data.round, data)
-            # Code without `evaluate` reports the metrics of its training, with the number of its training examples.
-            base_answer = self.evaluations.get(0, answer)
-            if base_answer.problem != "no_evaluate":
-                self.held_out = answer.examples or self.held_out
+            evaluation = self.evaluations.setdefault(data.round, data)
+            # If the site's code has no function `evaluate`, it reports that problem for round 0. Later rounds then have
+            # the metrics of its training, so their ``examples`` are not held-out ones.
+            of_base_model = self.evaluations.get(0, evaluation)
+            if of_base_model.problem != "no_evaluate":
+                self.held_out = evaluation.examples or self.held_out
             return
         self.joined = data
         if data.problem:
@@ -69,7 +71,7 @@ class RealUserView:
 
     @property
     def why_no_scores(self) -> str:
-        """Why its newest answer has no scores, or an empty text."""
+        """Why its newest evaluation has no scores, or an empty text."""
         problem = self.evaluations[max(self.evaluations)].problem if self.evaluations else None
         return PROBLEMS[problem] if problem else ""
 
@@ -90,6 +92,7 @@ class RealUserView:
         if not values:
             return None
         if not measure.is_criterion:
+            # Such a measure cannot rank models, so take the highest round number.
             return max(values)
         best_of = max if measure.is_more_better else min
         return best_of(values, key=values.__getitem__)

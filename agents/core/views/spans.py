@@ -2,6 +2,9 @@
 
 The round is the root span. Its children are its own steps, such as planning, and its tasks, each with steps of its own.
 ``steps.py`` computes the times. A span's id is a hash of the *subject* (the address on the bus) of an event.
+A span that no event ends needs a stable id too, so it hashes the subject of a related event with a suffix.
+
+The input is a ``RoundView``, which collects the round's events. Its ``rules`` hold the round's state machine.
 """
 
 from __future__ import annotations
@@ -34,7 +37,7 @@ EVENTS: Mapping[StepName, type[Payload]] = {
     "published": ModelPublished,
     "evaluated": ModelEvaluated,
 }
-"""The event that ends a step, for steps that end with an event. Its ``traceparent`` has the id of the step's span."""
+"""The event that ends a step, if there is one. Its ``traceparent`` already names the span, by the same hash."""
 
 
 @dataclass(frozen=True)
@@ -95,6 +98,7 @@ class _Trace:
             yield from self._task_spans(task, steps)
 
     def _task_spans(self, task: TaskView, steps: Sequence[TimedStep]) -> Iterator[Span]:
+        """Yield the span of a task and those of its steps. The task has failed if its update does not count."""
         assigned = self._subject(TaskAssigned, user=task.user)
         task_id = span_id(f"{assigned} as a whole")
         attributes = {"fedbus.user": task.user, "fedbus.state": task.state}
@@ -110,6 +114,7 @@ class _Trace:
             yield self._span(step.name, span_id(key), task_id, step.began_s, step.ended_s, **attributes)
 
     def _subject(self, event: type[Payload], **user: str) -> str:
+        """Return the subject of this round's event of a type. Events about a task also need ``user=NAME``."""
         return filter_of(event, run=self._view.rules.run, round=str(self._view.number), **user)
 
     def _span(

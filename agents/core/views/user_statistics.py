@@ -17,6 +17,8 @@ from pydantic import Field
 from fedbus.bus.schemas.values import Frozen, optional
 
 MeasuredOn = Literal["held-back", "classes"]
+"""How a user's accuracy is measured. ``held-back``: on a part of the user's own examples, which the run did not train
+on. ``classes``: on the run's common test set, with each class weighted by its share of the user's labels."""
 Floats = NDArray[np.float64]
 BINS = 10
 """Ranges of accuracy in a distribution. Each covers 10 percentage points."""
@@ -29,12 +31,12 @@ class UserResults:
     """The accuracy for each user, sorted by their names.
 
     Attributes:
-        measured_on: which examples gave the accuracies; see ``UserSummary``.
+        measured_on: which examples gave the accuracies.
         round: the round whose model is the newest one that was measured.
         users: the names of the users.
         examples: the number of labelled examples of each user, int64 [n]. It is the weight in the weighted mean.
         before, after: the accuracy with the base model and with the model of ``round``, 0 to 1, [n].
-        hostile: the number of hostile users. They are left out.
+        hostile: the number of users who carry out a simulated attack. They are left out.
         unmeasured: the number of other users who are left out, because nothing was measured for them.
         wrong_labels: the share of labels that the run made wrong on purpose, if it is measured on held-back examples.
         personal: whether ``after`` is the accuracy of each user's personal model.
@@ -157,7 +159,7 @@ def distribution(accuracies: Floats, weights: Floats) -> Distribution:
 
 
 def _tenth(users: int) -> int:
-    """Return how many users are the worst tenth, at least one."""
+    """Return a tenth of the number of users, rounded up."""
     return -(-users // 10)
 
 

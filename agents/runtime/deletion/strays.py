@@ -1,6 +1,10 @@
-"""Erase what a site may have sent, although no event names it: summaries, repeated updates and interrupted uploads.
+"""Erase what a withdrawn site may have sent, although no event refers to it.
 
-The store does not record who has sent such an object. So all of them are erased, unless they are still in use.
+A *site* is an institution that trains on its own data. A *stray* is a stored object that no event names, such as a
+repeated update, or a site's *summary*, which has the counts and sums of its data. An *upload* is the chunks of one
+object in the store. After an interruption, it belongs to no object.
+
+The store does not record which site has sent a stray. So those of all sites are erased, unless they are still in use.
 """
 
 from __future__ import annotations
@@ -20,7 +24,7 @@ from fedbus.bus.schemas.payload import GATEWAY
 from fedbus.bus.schemas.values import Ref
 
 EVENT_DELAY = timedelta(hours=1)
-"""Time in which an object can still get its event. It is the default of ``fedbus gc``."""
+"""Longest time from storing an object to publishing the event that names it. It is the default of ``fedbus gc``."""
 _WRITERS = (GATEWAY, AGGREGATOR, EVALUATOR)
 """The roles that store what sites send, or sums of it."""
 _KEYS_OF_A_SUMMARY = {"version", "data", "min_count"}
@@ -33,7 +37,8 @@ class Strays:
     Attributes:
         now: the time at the broker.
         summaries_in_use: digests of the newest summaries of the other sites.
-        postponed: number of objects that were too new to tell.
+        has_open_runs: whether any run is unfinished, so that an event may still name a new object.
+        postponed: number of objects that were kept, because they are so new that their event may still come.
     """
 
     objects: ObjectStore
@@ -54,6 +59,7 @@ class Strays:
                 await self.objects.bucket.delete_upload(upload, eraser.reason, erase=True)
 
     async def _is_summary(self, ref: Ref) -> bool:
+        """Recognise a summary by its JSON keys. Summaries never get an event, so there is no need to wait for one."""
         if ref.media_type != JSON_TYPE or ref.size > MAX_SITE_BYTES:
             return False
         try:
@@ -68,7 +74,8 @@ class Strays:
         role, _, _ = upload.rpartition(".")
         if role and role not in _WRITERS:
             return False
-        # On a broker without roles, an upload can also belong to a run that is about to start.
+        # On a broker without logins, names have no role. The upload can then also be the operator's, for a run that is
+        # about to start. An upload after ``now`` can belong to a run that ``has_open_runs`` does not cover.
         may_be_in_use = self.has_open_runs or not role or stored_at > self.now
         if may_be_in_use and self.now - stored_at < EVENT_DELAY:
             self.postponed += 1

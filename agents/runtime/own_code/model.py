@@ -1,7 +1,8 @@
 """Write the first model of a run with own code (``--code``) as artifacts: one float32 vector and its manifest.
 
-The model comes from the file of ``--initial``, or else from the code's function ``initial``. The coordinator does this
-once, when it starts the run.
+*Own code* is a Python file or a Flower app of the user, which runs in a child process (``CodeProcess``). The model
+comes from the file of ``--initial``, or else from the code's function ``initial``. The command that starts the run
+writes it once.
 """
 
 from __future__ import annotations
@@ -58,7 +59,10 @@ def write_initial(
 def write_model(
     source: Source, folder: Path, initial: Path | None, seed: int, start: Callable[[], CodeProcess]
 ) -> CodeManifest:
-    """Do the same as ``write_initial``. ``start`` returns the code's process, which a file of arrays does not need."""
+    """Write ``trainable.bin`` and the manifest into ``folder``, and return the manifest.
+
+    ``start`` returns the child process. It is called only to run the code's ``initial`` or to read a file of torch.
+    """
     if initial is None:
         model = start().call(Initial(Seeds(seed)))
     elif initial.suffix in (".npz", ".safetensors"):
@@ -66,6 +70,7 @@ def write_model(
     else:
         model = _read_state_dict(initial, start())
     layout = model.layout
+    # A Flower app can wrap a serialised model, such as XGBoost's trees, in arrays of bytes. These cannot be averaged.
     if source.app and all(dtype == "uint8" for dtype in layout.dtypes.values()):
         raise OwnCodeError(f"{initial} holds only bytes", hint=ONLY_ARRAYS)
     tensors = []
@@ -123,6 +128,7 @@ def _read_state_dict(path: Path, process: CodeProcess) -> FirstModel:
     try:
         return process.call(ReadStateDict(str(path)))
     except OwnCodeError as error:
+        # If the child's Python cannot start or lacks torch, the file is not at fault.
         if blames_interpreter(error):
             raise
         if error.problem == "wrong_shape":

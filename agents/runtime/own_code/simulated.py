@@ -42,7 +42,10 @@ class OwnCode:
         return vars(self) | {"_running": []}
 
     def process(self, config: RunConfig) -> CodeProcess:
-        """Return a living process that has imported the code. It has one thread, so that the cores change no result."""
+        """Return a living process that has imported the code, and start one if necessary.
+
+        It computes with one thread, so that results do not depend on the machine's number of cores.
+        """
         if not (self._running and self._running[0].is_alive):
             self.close()
             process = CodeProcess(self.source, self.python, ONE_THREAD)

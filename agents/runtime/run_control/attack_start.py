@@ -37,7 +37,8 @@ async def prepare_attack(bus: EventBus, config: RunConfig, dataset: Ref) -> dict
     stored = RunDataset.model_validate_json(await bus.objects.get(dataset))
     users = [user.user for user in stored.users]
     if len(users) != config.users:
-        # The users of such a simulation have no examples, and only one of them is in the dataset.
+        # This is a simulation of users without examples, whose dataset lists only one of them. An attack on updates is
+        # still possible, and needs the names of all users.
         if not spec.changes_updates:
             raise AttackError(
                 f"{spec.kind} changes the users' examples, and these users have none",
@@ -46,6 +47,7 @@ async def prepare_attack(bus: EventBus, config: RunConfig, dataset: Ref) -> dict
         users = [user_name(index, config.users) for index in range(config.users)]
     attackers = select_hostile(spec, users)
     if spec.kind == "label-flip":
+        # The flipped labels depend on the number of classes.
         return {"dataset": dataset, "attackers": attackers, "classes": len(stored.classes)}
     if spec.kind == "backdoor":
         dataset = await put_document(bus.objects, await _with_backdoor(bus, config, spec, stored, attackers))
@@ -53,7 +55,7 @@ async def prepare_attack(bus: EventBus, config: RunConfig, dataset: Ref) -> dict
 
 
 async def without_backdoor(bus: EventBus, ref: Ref, dataset: RunDataset) -> Ref:
-    """Return the dataset without the patches that an earlier run has added to images."""
+    """Return a reference to ``dataset``, which is stored as ``ref``, without the patches of an earlier run."""
     if dataset.backdoor is None:
         return ref
     users = tuple(user.model_copy(update={"shard": user.clean or user.shard, "clean": None}) for user in dataset.users)
@@ -63,13 +65,14 @@ async def without_backdoor(bus: EventBus, ref: Ref, dataset: RunDataset) -> Ref:
 async def _with_backdoor(
     bus: EventBus, config: RunConfig, spec: AttackSpec, dataset: RunDataset, attackers: Sequence[str]
 ) -> RunDataset:
-    """Add the patch to images of the hostile users."""
+    """Return the dataset with patched images as each attacker's ``shard``, and the original ones as ``clean``."""
     if spec.target >= len(dataset.classes):
         raise AttackError(
             f"the backdoor has the target {spec.target}, and the data only {len(dataset.classes)} classes",
             hint=f"use target=0 to target={len(dataset.classes) - 1}",
         )
     users = {user.user: user for user in dataset.users}
+    # An edge site keeps its users' images in a local folder, so they are not in the object store.
     at_edges = [name for name in attackers if users[name].examples.edge]
     if at_edges:
         raise AttackError(
@@ -79,7 +82,8 @@ async def _with_backdoor(
 
     async def patch(name: str) -> UserShard:
         clean = users[name].examples
-        images = decode_examples(await bus.objects.get(clean))[0].copy()
+        clean_images, _ = decode_examples(await bus.objects.get(clean))
+        images = clean_images.copy()
         chosen = np.array(sorted(patched_examples(config, spec, name, len(images))))
         images[chosen] = with_patch(images[chosen])
         patched = await bus.objects.put(encode_examples(images), media_type=MEDIA_TYPE)

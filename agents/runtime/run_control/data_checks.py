@@ -1,7 +1,8 @@
 """Check that the datasets of a run match its model and each other: input format, classes, table schema and labels.
 
 A run makes these checks before it stores its data. The *form* of data is the kind and shape of an example, in words.
-The *schema* of a table says how its columns become numbers.
+The *schema* of a table says how its columns become numbers. A *quantity* is a numeric label, whose *levels* take the
+place of classes.
 """
 
 from __future__ import annotations
@@ -120,12 +121,15 @@ def _schema_differences(
         yield from compare("classes", label.classes, other_label.classes)
     if isinstance(label, QuantityLabel) and isinstance(other_label, QuantityLabel):
         yield from compare("levels of the label", list(map(str, label.levels)), list(map(str, other_label.levels)))
-    # This comes last, because tables with other rows differ in it, whatever else is different.
-    yield from compare("replacements for missing values", list(map(_gap, columns)), list(map(_gap, others)))
+    # The replacements are computed from the rows, so any two tables tend to differ in them. They come last, because the
+    # caller reports only the first difference, and each of the others is more telling.
+    yield from compare(
+        "replacements for missing values", list(map(_replacement, columns)), list(map(_replacement, others))
+    )
 
 
 def _content(column: Column) -> str:
-    """Describe what decides which values the cells of a column become, except its categories."""
+    """Describe how the cells of a column become numbers. The caller compares the categories separately."""
     match column:
         case CategoryColumn():
             return "categories"
@@ -137,7 +141,7 @@ def _content(column: Column) -> str:
             return "numbers" if column.width == 1 else f"{column.width} numbers in each row"
 
 
-def _gap(column: Column) -> str:
+def _replacement(column: Column) -> str:
     """Describe what replaces the missing values of a column."""
     gap = None if isinstance(column, CategoryColumn) else column.gap
     return f"{gap:.9g} in {column.name}" if gap is not None else f"nothing in {column.name}"
@@ -172,8 +176,10 @@ def check_classes_trained(users: Dataset, folder: Path, held_out: Dataset, evalu
     Raises:
         DataMismatchError: the users have no example of a held-out class.
     """
-    if users.manifest.has_windows or users.manifest.quantity:
+    is_running_text = users.manifest.has_windows
+    if is_running_text or users.manifest.quantity:
         return
+    # ``images`` lists the examples of any kind of data. An unlabelled one has the label None.
     trained = {entry.label for entry in users.manifest.images}
     evaluated = Counter(entry.label for entry in held_out.manifest.images if entry.label is not None)
     unknown = sorted(evaluated.keys() - trained)

@@ -1,7 +1,11 @@
-"""Estimate before a fit what its noise will cost. ``benchmarks.fits.coverage`` compares this with simulations.
+"""Estimate how much precision a *fit*, which is a regression solved from the sums of several sites, loses to noise.
 
 The sites add noise to their sums, for the differential privacy of each row. The estimate compares the variance of that
-noise with the sampling variance of the rows, so that people can decide before they spend any budget.
+noise with the sampling variance of the rows, so that people can decide before they spend any privacy budget.
+``benchmarks.fits.coverage`` compares the estimate with simulations.
+
+*Effects* are the estimated coefficients. The ``Study`` lists the inputs and the label. A row may add at most the norm 1
+to a sum, which is its *bound*.
 """
 
 from __future__ import annotations
@@ -13,24 +17,28 @@ from fedbus.agents.core.fits.noisy_plan import SHARES
 from fedbus.agents.core.fits.study import Study
 
 HELD_OUT_SHARE = 0.2
-"""The share of its rows that a site keeps for the scores."""
+"""The share of its rows that a site does not train on, and uses to evaluate the model."""
 _USUAL_VARIANCE = 0.05
 """The variance of a residual, as a share of its squared bound: about that of a class that one row in 20 has."""
 _WEIGHTS_LOSS = 1.1
-"""Even without noise, errors are so much larger, because rows with unusual inputs weigh less."""
+"""Even without noise, errors grow by this factor, because rows with unusual inputs are scaled down to the bound."""
 
 
 def widening(fit: NoisyFit, study: Study, rows: float) -> float:
     """Return roughly the factor by which noise enlarges the errors of the effects, for so many training rows."""
+    # Count the intercept, one effect for a number, and one for each category except two: the reference, and the
+    # catch-all "other" that every categorical input has.
     effects = study.outputs * (1 + sum(max(1, len(variable.levels) - 2) for variable in study.inputs))
     # All effects share the bound of a row, and each of them gets the whole noise.
-    of_chance = max(rows, 1) * _USUAL_VARIANCE / effects
-    of_noise = fit.noise_in(SHARES[fit.exact.name].late_steps) ** 2
-    return _WEIGHTS_LOSS * math.sqrt(1 + of_noise / of_chance)
+    sampling_variance = max(rows, 1) * _USUAL_VARIANCE / effects
+    # The result comes from the mean of the last gradients, so its noise follows from their share of the budget.
+    budget_share = SHARES[fit.exact.name].late_steps
+    noise_variance = fit.noise_in(budget_share) ** 2
+    return _WEIGHTS_LOSS * math.sqrt(1 + noise_variance / sampling_variance)
 
 
 def exact_rows(fit: NoisyFit, study: Study, rows: float) -> float:
-    """Return how many rows without noise tell as much as so many with it. Both include the held-out ones."""
+    """Return how many rows without noise give the same precision as ``rows`` with it. Both include held-out rows."""
     return rows / widening(fit, study, rows * (1 - HELD_OUT_SHARE)) ** 2
 
 
@@ -47,5 +55,5 @@ def cost_in_words(fit: NoisyFit, study: Study, rows: float) -> str:
 
 
 def roughly(rows: float) -> str:
-    """Return a number of rows with two digits that count."""
+    """Format a number of rows with two significant digits."""
     return f"{float(f'{rows:.2g}'):,.0f}"

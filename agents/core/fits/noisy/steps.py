@@ -1,8 +1,11 @@
-"""Step towards the optimum with noisy gradients, and estimate the coefficients from their average.
+"""Step towards the optimum of a regression with noisy gradients, and estimate the coefficients from their average.
 
-Near the optimum b, the gradient at c is H (b - c), plus the chance of the rows with the variance φ H, plus noise with
-the variance s². With a prior of the variance t², the best estimate has the penalty (φ + s² / H) / t². So it is shrunk
-most in those directions in which the noise hides the rows.
+Sites add noise to their sums for differential privacy. They send a Hessian H in one round, and a gradient in each of
+the following rounds.
+
+Near the optimum b, the gradient at c is H (b - c) plus two errors. The sampling error of the rows has the variance φ H,
+where φ is the dispersion, and the noise has the variance s². With a prior of the variance t², the best estimate has the
+penalty (φ + s² / H) / t². So it is shrunk most in those directions in which the noise outweighs the data.
 """
 
 from __future__ import annotations
@@ -23,7 +26,7 @@ _MOMENTUM = 0.5
 _DAMPING = 0.5
 """Steps add this share of the noise's largest eigenvalue to the Hessian, which the noise may have made too small."""
 _MOST_DAMPING = 3.0
-"""They add at most so many times its diagonal. The rest of the way to a small feature's effect would be too slow."""
+"""The damping is at most this multiple of the Hessian's diagonal. More would stall features with little curvature."""
 _SETTLING_STEPS = 2
 """So many steps after a Hessian weigh less in the average, because they may be far from the optimum."""
 _SMALLEST_DISPERSION = 1e-3
@@ -31,9 +34,12 @@ _SMALLEST_DISPERSION = 1e-3
 
 
 class Steps:
-    """The steps since a Hessian.
+    """Computes the next step and the estimate from the newest Hessian and all gradients since then.
 
     Args:
+        design: the model's features. Its ``prior`` returns t for each coefficient.
+        curvature: the Hessian and the gradients. Its ``noise`` is the largest eigenvalue of the Hessian's noise. Each
+            gradient has the coefficients ``at`` which it was measured, and the standard deviation of its own ``noise``.
         planned: the number of gradients that will follow this Hessian.
     """
 
@@ -49,6 +55,7 @@ class Steps:
         self._noise_variance = dot(noises, noises)
         self._dispersion = self._dispersion_of_rows()
 
+        # The penalty uses the s² that the average will have once all planned gradients have arrived.
         final_variance = self._noise_variance * len(self._gradients) / planned
         shrinkage = self._dispersion * self._identity + final_variance * inverse(self._hessian)
         self._penalty = shrinkage / np.outer(design.prior(), design.prior())
@@ -56,16 +63,23 @@ class Steps:
         self._solver = inverse(self._hessian + self._penalty + np.diag(damping))
 
     def _dispersion_of_rows(self) -> float:
-        """Return φ, rather too large than too small. The weights of the rows are at most 1, and only lower it."""
+        """Return φ, rather too large than too small: 1 for classes, and else the mean squared residual.
+
+        Sites weigh some rows down to bound their influence. That can only lower φ, so it is ignored here.
+        """
+        # If sites were absent, a gradient was scaled up to the rows of the Hessian, which raises its sampling variance.
         enlarged = max(1.0, *(gradient.enlarged for gradient in self._gradients))
-        if self._design.study.label.levels:
+        has_classes = bool(self._design.study.label.levels)
+        if has_classes:
             return enlarged
         squares = dot(self._weights, np.array([gradient.squares for gradient in self._gradients]))
+        # Sites multiply the sum of squared residuals by SIDE_WEIGHT before they add noise, so its error is larger.
         uncertainty = math.sqrt(self._noise_variance) / SIDE_WEIGHT
         mean_square = (max(squares, 0.0) + uncertainty) / self._curvature.rows
         return enlarged * min(max(mean_square, _SMALLEST_DISPERSION), 1.0)
 
     def _change(self, position: Floats, gradient: Floats) -> Floats:
+        """Return the penalised and damped Newton step from the coefficients ``position``, which have this gradient."""
         return applied(self._solver, gradient - applied(self._penalty, position))
 
     def next_coefficients(self) -> Floats:
@@ -85,7 +99,9 @@ class Steps:
         return position + self._change(position, mean)
 
     def covariance(self) -> Floats:
-        """Return the uncertainty of ``estimate``, from the chance of the rows, the noise and the shrinkage."""
+        """Return the posterior covariance of ``estimate``, from the sampling error, the noise and the prior."""
+        # Intervals must not be too narrow. So ``cautious`` removes curvature that may be due to noise, and the factor
+        # ``interval_prior`` can widen the prior.
         hessian = self._design.cautious(self._hessian, self._curvature.noise)
         of_gradient = self._dispersion * hessian + self._noise_variance * self._identity
         information = product(hessian, product(inverse(of_gradient), hessian))

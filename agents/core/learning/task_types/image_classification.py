@@ -1,4 +1,11 @@
-"""Image classification. A training step is an image with its augmented copies, or a plain batch of images."""
+"""Decode images and make their training batches, for clients that train an image classifier.
+
+A training step is a plain batch of images, or one image with its augmented copies. A ``Batch`` consists of the indices
+of original images, the inputs of the copies, and the targets of both. ``repeated`` is the number of its entries that
+the client does not report as trained.
+
+With the setting ``corrections=fast``, copies are *thinned*: the frozen layers of a ViT skip half of their patches.
+"""
 
 from __future__ import annotations
 
@@ -46,14 +53,17 @@ class ImageClassification(TaskType):
     ) -> Iterator[Batch]:
         """Yield each chosen image with its augmented copies, or plain batches if the spec has a batch size.
 
-        With the seed ``FROM_IMAGES``, the copies of an image are those of image 0 with the image's CRC-32 as seed. The
-        other labelled images follow, one in each batch, so that the model forgets less of what it knows.
+        ``chosen`` are the indices of the images to train on, such as the misclassified ones.
+
+        The special seed ``FROM_IMAGES`` gives an image the same copies in every task, so that the engine can cache
+        their features. With that seed, the labelled images that were not chosen follow, one in each batch, so that the
+        model forgets less of what it knows.
         """
         if spec.batch_size is not None:
             yield from super().batches(examples, chosen, task, spec)
             return
         if task.seed == FROM_IMAGES and spec.augmentations:
-            # Thinned copies are less like their image, so the image gets half of the step's weight.
+            # Thinned copies are less like their image, so the image is repeated until it has half of the step's weight.
             times = spec.augmentations if spec.corrections == "fast" else 1
             for index in chosen:
                 copies = self._copies_of(np.ascontiguousarray(examples[index]), spec)
@@ -68,12 +78,14 @@ class ImageClassification(TaskType):
         )
         for index, images in zip(chosen, batches, strict=True):
             targets = np.full(len(images), task.labels[index], np.int64)
+            # The first of ``images`` is the original, which the batch names by its index.
             yield Batch(np.array([index]), self.inputs(images[1:]), targets)
 
     def _copies_of(self, image: NDArray[np.uint8], spec: TaskSpec) -> Copies:
-        """Return the copies of an image that are the same in every task."""
+        """Return the cache key of an image's copies, and a function that makes them if the cache lacks the key."""
 
         def make() -> NDArray[np.float32]:
+            # The copies depend only on the pixels: these give the seed, and the image is always number 0 of its set.
             seed = zlib.crc32(image.data)
             only = np.zeros(1, np.int64)
             (batch,) = augment(image[None], only, copies=spec.augmentations, seed=seed, spec=spec.augmentation)
@@ -87,3 +99,4 @@ class ImageClassification(TaskType):
 
 
 TASK_TYPE = ImageClassification
+"""The package looks up this name when it opens a task type."""

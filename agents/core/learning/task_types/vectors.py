@@ -1,4 +1,7 @@
-"""Classify vectors, such as the rows of a table or small flattened images."""
+"""Classify vectors, such as the rows of a table or small flattened images.
+
+``TaskType`` already makes the batches and the predictions of a classifier, so only the decoding of a dataset is here.
+"""
 
 from __future__ import annotations
 
@@ -26,3 +29,4 @@ class Vectors(TaskType):
 
 
 TASK_TYPE = Vectors
+"""The package looks up this name when it opens a task type."""

@@ -1,4 +1,4 @@
-"""Set up the attack of a run: select the hostile users and, for a backdoor, mark their images with a patch.
+"""Set up the simulated attack of an experiment: select the hostile users, and mark their images for a backdoor.
 
 The backdoor is that of Gu et al., BadNets: Identifying Vulnerabilities in the Machine Learning Model Supply Chain
 (2017, arXiv 1708.06733). Images with a patch are trained as one target class. A model with the backdoor then takes any
@@ -67,7 +67,7 @@ def check_attack(config: RunConfig, spec: AttackSpec) -> None:
 
 
 def select_hostile(spec: AttackSpec, users: Sequence[str]) -> tuple[str, ...]:
-    """Return the hostile users, selected at random, in the order of ``users``.
+    """Return a random fraction ``spec.users`` of the users as the hostile ones, in the order of ``users``.
 
     Attacks of different kinds with the same seed have the same hostile users.
 
@@ -105,7 +105,7 @@ def with_patch(images: NDArray[np.uint8]) -> NDArray[np.uint8]:
 
 
 def patched_examples(config: RunConfig, spec: AttackSpec, user: str, examples: int) -> frozenset[int]:
-    """Return the indices of a hostile user's images that get the patch: a random part, and at least one."""
+    """Return the indices of a user's images that get the patch: a random share ``spec.strength``, and at least one."""
     count = max(1, round((spec.strength or DEFAULT_PATCHED_SHARE) * examples))
     generator = random_generator(config.seed, f"backdoor/{user}")
     return frozenset(generator.permutation(examples)[:count].tolist())

@@ -53,16 +53,17 @@ class Confinement:
     def __init__(self, folder: str) -> None:
         self.refused = ""
         self._allowed = set(map(os.path.realpath, [folder, os.devnull, "/dev/tty", "/proc", *_cache_folders()]))
+        # Relative import paths must survive the change of folder, and imports must not write .pyc files outside of it.
         sys.path[:] = map(os.path.abspath, sys.path)
         sys.dont_write_bytecode = True
-        # The first call writes a file to test the folder.
+        # The first call writes a test file into the system's temporary folder, so it must come before the hook.
         tempfile.gettempdir()
         os.chdir(folder)
         os.environ["PWD"] = folder
         sys.addaudithook(self._audit)
 
     def guard(self, module: Any) -> None:
-        """Check the paths that the module's function in ``NATIVE_WRITERS`` gets."""
+        """Wrap the module's function in ``NATIVE_WRITERS`` with a check. Call this once the module is imported."""
         name, argument = NATIVE_WRITERS[module.__name__]
         write: Callable[..., Any] = getattr(module, name)
 
@@ -74,13 +75,14 @@ class Confinement:
         setattr(module, name, checked)
 
     def _audit(self, event: str, arguments: tuple[Any, ...]) -> None:
+        """Check the paths that an operation would change. Python calls this before each audited operation."""
         if event == "open":
             path, _, flags = arguments
             # The module tempfile opens a folder to create a file in it.
             if flags & _WRITES and not os.path.isdir(path):
                 self._check(path)
         elif event in ("tempfile.mkstemp", "tempfile.mkdtemp"):
-            # The real training cannot know a random name.
+            # Temporary files are allowed. Their names are random, so the real training does not use the same ones.
             self._allowed.add(os.path.realpath(os.fsdecode(arguments[0])))
         else:
             for position in _CHANGED_ARGUMENTS.get(event, ()):

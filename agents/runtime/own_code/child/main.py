@@ -46,7 +46,11 @@ def serve(descriptor: int) -> None:
 
 
 class _Session:
-    """The state of the child, which serves one site or all users of a simulation."""
+    """The state of the child, which serves one site (an institution with its own data) or all users of a simulation.
+
+    The parent may first send ``Confine``, which restricts writes to one folder. ``Import`` follows. Then the code reads
+    its examples (``Load``) or is given them (``Take``), and can train and evaluate.
+    """
 
     # `Import` sets these three.
     _run: RunFacts
@@ -64,12 +68,13 @@ class _Session:
         """Return the answer to a call, or the description of its failure."""
         assert isinstance(call, Call)
         reply = self._attempt(call)
-        # The code may have caught the error, and gone on without its file.
+        # Report a forbidden write even if the call succeeded, because the user's code may have caught that error.
         if self._confinement and self._confinement.refused:
             return messages.WroteOutside(self._confinement.refused)
         return reply
 
     def _attempt(self, call: Call[Any]) -> Answered[Message] | messages.Failure:
+        """Seed the random generators and carry out a call. Turn any exception, even ``SystemExit``, into a reply."""
         seeds = call.seeds if isinstance(call, SeededCall) else Seeds()
         try:
             self._seeder.seed(seeds.seed, seeds.entropy)
@@ -117,6 +122,7 @@ class _Session:
         return Done()
 
     def _import(self, call: messages.Import) -> Done:
+        """Import the user's code from the file contents in the call. ``call.app`` is set for a Flower app."""
         use_sources(call.folder, call.sources, after_import=self._prepare_library)
         if call.app:
             # This imports flwr, which the Python of a plain file need not have.
@@ -138,6 +144,7 @@ class _Session:
             self._confinement.guard(library)
 
     def _select(self, call: messages.Select) -> Selected:
+        """Direct later calls to a simulated user. The reply has the result of its earlier ``Load``, if any."""
         self._run = replace(self._run, site=call.user, layout=call.layout or self._run.layout)
         if call.user in self._loaded_users:
             self._code, loaded = self._loaded_users[call.user]

@@ -47,6 +47,7 @@ class UserTask:
     seed: int
     labels: tuple[int | None, ...]
     learning_rate: float
+    # This provides ``examples`` on first use, and ``_split`` does so for ``arrays``.
     _decode: Callable[[], Any]
     state: Vector | None = None
     control: Vector | None = None
@@ -69,7 +70,12 @@ class UserTask:
 
 
 def checked_result(result: Any, task: UserTask, *, has_control: bool) -> tuple[Vector, Vector | None]:
-    """Return the parameters and the state in the result of a training function, or raise WrongResult."""
+    """Return the parameters and the state in the result of a training function, or raise WrongResult.
+
+    The function returns its parameters as a flat vector or as a dict of tensors, either alone or in a pair with the
+    user's new state. ``has_control`` is true with SCAFFOLD, whose state is the user's control variate. A user who has
+    no state yet must then return one.
+    """
     if isinstance(result, tuple) and len(result) == 2:
         trained, state = result
     else:
