@@ -13,7 +13,9 @@ from fedbus.artifacts.model_specs import TextClassifierSpec
 from fedbus.data.class_names import as_given
 
 DESCRIPTIONS_KEY = "descriptions"
-"""Key of `ArtifactManifest.base` with descriptions by class name. Earlier clients refuse new fields elsewhere."""
+"""Key of the descriptions by class name in `ArtifactManifest.base`, the manifest's free-form facts.
+
+They are no field of their own, because clients of earlier versions refuse a manifest with unknown fields."""
 
 
 def class_texts(manifest: ArtifactManifest) -> tuple[str, ...]:
@@ -27,6 +29,7 @@ def class_texts(manifest: ArtifactManifest) -> tuple[str, ...]:
 def texts_for(classes: Sequence[str], descriptions: Mapping[str, object]) -> tuple[str, ...]:
     """Return each name as words, followed by its description if it has one."""
     texts = []
+    # Classes of the same name were made unique by an index, as in "crane (134)". `as_given` removes it again.
     for name in as_given(classes):
         words = as_words(name)
         description = descriptions.get(name)
@@ -53,4 +56,6 @@ def _starts_word(name: str, index: int) -> bool:
         return False
     following = name[index + 1 : index + 3]
     has_small_letters = len(following) == 2 and all(map(str.islower, following))
+    # A word begins after a small letter. After an abbreviation or a digit, two small letters must follow, because a
+    # single one may be a plural.
     return name[index - 1].islower() or (name[index - 1].isalnum() and has_small_letters)

@@ -18,14 +18,15 @@ def quantity_of(dataset: DatasetManifest) -> QuantitySpec | None:
     if dataset.quantity is None:
         return None
     if not dataset.images:
-        # The examples stay at sites. Their schema has a range that reaches `SPREAD` deviations from the mean.
+        # The examples stay at sites, such as hospitals, which report only sums. So `low` and `high` are no extremes:
+        # they were set to the mean minus and plus `SPREAD` deviations, which is undone here.
         low = dataset.quantity.low
         high = dataset.quantity.high
         mean = (low + high) / 2
         deviation = abs(high - low) / (2 * SPREAD)
     else:
         labels = [float(entry.label) for entry in dataset.images if entry.label is not None]
-        # Without labels, the levels to which they would be rounded show the range of the quantity.
+        # The levels are the fixed values to which labels are rounded. They stand in if no example has a label.
         values = np.array(labels or dataset.quantity.levels, np.float64)
         mean = float(values.mean())
         deviation = float(values.std())

@@ -28,7 +28,9 @@ from fedbus.data.image_format import ImageFormat, Resizing, as_size
 from fedbus.data.image_processors import EXAMPLE_FILE, FILE_NAME, TIMM_PROCESSOR, ImageSteps, steps_of
 
 RESIZING_KEY = "resizing"
-"""Key in the manifest's `base` of how the images of the model are resized."""
+"""Key of the model's `Resizing` in `base`, the manifest's free-form facts about the original model.
+
+For a Hugging Face model, `base` also has the content of its two files, under "config" and "processor"."""
 SIZE_HINT = f"write the size into {FILE_NAME} in the model's folder, such as {EXAMPLE_FILE}"
 _HINT = "name a folder of training artifacts, or one that save_pretrained wrote"
 _RESIZING_ADAPTER = TypeAdapter(Resizing)
@@ -82,7 +84,7 @@ def image_steps(
     elif settings:
         steps = steps_of(settings, config.get("model_type", ""), channels=channels, model_size=model_size)
     else:
-        # Without a file, transformers has no processor for this model.
+        # The model has no image processor, so assume pixels from -1 to 1. `pixels_warning` reports this guess.
         half = [0.5] * channels
         steps = steps_of({"size": model_size, "image_mean": half, "image_std": half}, channels=channels)
         return steps, model_size
@@ -115,13 +117,17 @@ def input_of(manifest: ArtifactManifest) -> ModelInput:
 
 
 def describe_resizing(resizing: Resizing) -> dict[str, Any]:
-    """Return the value of `RESIZING_KEY` in a manifest, which always has the three main fields."""
+    """Return the value of `RESIZING_KEY` in a manifest. It always has `whole`, which `Resizing` omits if it is None."""
     described: dict[str, Any] = _RESIZING_ADAPTER.dump_python(resizing, mode="json")
     return {"whole": None, **described}
 
 
 def _resizing(manifest: ArtifactManifest, image: ImageFormat) -> Resizing:
-    """Return how the artifacts say that images are resized. Early ones have only the settings of their processor."""
+    """Return how images are resized for the model of these artifacts.
+
+    Artifacts of early versions do not record that. It then follows from their processor's settings, if these give the
+    model's image size. Otherwise, the whole image is resized to that size.
+    """
     recorded = manifest.base.get(RESIZING_KEY)
     processor = manifest.base.get("processor")
     if recorded is not None:

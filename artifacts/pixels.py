@@ -1,4 +1,4 @@
-"""Normalise uint8 pixels with a lookup table, so that every engine passes the same float32 bits to its model."""
+"""Normalise uint8 pixels with a lookup table, so that Python and browsers pass the same float32 bits to a model."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ def to_pixel_values(images: NDArray[np.uint8], table: NDArray[np.float32]) -> ND
     if len(table) == 1:
         grey: NDArray[np.float32] = table[0].take(planes, mode="clip")
         return grey
-    # One lookup for all channels is faster than one for each.
+    # One lookup for all channels is faster than one for each. In the flattened table, channel c begins at 256 * c.
     first_entries = np.arange(len(table), dtype=np.uint16)[:, None, None] * table.shape[1]
     values: NDArray[np.float32] = table.ravel().take(planes + first_entries, mode="clip")
     return values

@@ -1,7 +1,8 @@
 """Name the task types that both the manifests of artifacts and the settings of runs treat specially.
 
 A task type decides what a model's inputs and outputs mean. All of them are in ``agents/core/learning/task_types``.
-A fit is a run that solves a statistical model, such as a linear one, from sums over the sites' rows.
+A *fit* is a run that does not average updates. It solves a statistical model, such as a linear one, from sums that
+sites, such as hospitals, compute over the rows of their tables.
 """
 
 from __future__ import annotations
@@ -9,12 +10,12 @@ from __future__ import annotations
 DEFAULT_TASK_TYPE = "image-classification"
 """Task type of a manifest or a run that names none."""
 REGRESSION = "regression"
-"""Task type of models that estimate a quantity."""
+"""Task type of models that estimate a quantity, which is a number such as a price."""
 NEXT_TOKEN = "text"
 """Task type of models that predict the next token. Their classes are the tokens of a vocabulary."""
 OWN_CODE = "code"
-"""Task type of models that have no graph, because the users' own code trains and evaluates them."""
+"""Task type of models for which fedbus has no ONNX graph, because a user's Python code trains and evaluates them."""
 SURVIVAL = "survival"
 """Task type of fits that rank the times until an event."""
 TASK_TYPES_OF_FITS = {"classes": "vectors", "quantity": REGRESSION, "survival": SURVIVAL}
-"""The task type that scores each kind of a fit's label."""
+"""The task type with which a fit is evaluated, by the kind of its label. "vectors" classifies the rows of a table."""

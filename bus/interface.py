@@ -2,6 +2,10 @@
 
 ``fedbus.bus.client.Bus`` implements it with a broker, and ``fedbus.bus.memory.bus.MemoryBus`` in the memory of one
 process. A contract test runs against both. The functions here work with both.
+
+Each event has a NATS subject of its own, which follows from its data. Only the first event on a subject counts, so
+publishing is safe to repeat. A ``filter`` is a subject with wildcards, and a sequence is a position in the stream of
+all events. Large data, such as models, are stored as objects, to which events refer by a ``Ref``.
 """
 
 from __future__ import annotations
@@ -114,13 +118,13 @@ class EventBus(Protocol):
 
     @property
     def unreadable(self) -> tuple[int, ...]:
-        """Sequences of the events that readers found to be lost."""
+        """Sequences of the events that readers found to be lost, because the broker's store is damaged."""
 
     async def unreadable_subjects(self, filter: str) -> list[str]:
         """Return the subjects that match ``filter`` and whose event is lost."""
 
     async def publish(self, data: Payload, *, cause: Event | None = None) -> Published:
-        """Write an event, unless its subject has one already.
+        """Write an event, unless its subject has one already. ``cause`` is the event that led to it, for tracing.
 
         Raises:
             ConflictingEventError: the subject has an event with other data.
@@ -128,7 +132,7 @@ class EventBus(Protocol):
         """
 
     async def publish_many(self, payloads: Iterable[Payload], *, cause: Event | None = None) -> list[Published]:
-        """Publish several events. Raise the first conflict after writing all events without one."""
+        """Publish several events. If some conflict, write all the others, and then raise the first conflict."""
 
     async def publish_all(
         self, events: Sequence[tuple[Payload, Event | None]]
@@ -147,7 +151,10 @@ class EventBus(Protocol):
     def follow(
         self, filter: str | Sequence[str], *, after: int = 0, live: bool = True
     ) -> AbstractAsyncContextManager[AsyncIterator[Stored | CaughtUp]]:
-        """Iterate over the events that match ``filter``: first those that exist, then ``CaughtUp``, then new ones."""
+        """Iterate over the events that match ``filter`` and have a sequence above ``after``.
+
+        The existing events come first, then ``CaughtUp``, and with ``live`` also new events as they arrive.
+        """
 
 
 async def stored_events(

@@ -1,6 +1,7 @@
 """Read classes that may have descriptions: from a table with a column `description`, or from a JSON object.
 
-A line such as `billing: invoices` is a name, because names can contain any character.
+A description tells a model what a class means. Any other file is read as a plain list of names. There, a line such as
+`billing: invoices` is one name without a description, because names can contain any character.
 """
 
 from __future__ import annotations
@@ -49,9 +50,10 @@ def read_classes(path: Path) -> DescribedClasses:
 def classes_in_json(text: str, source: str) -> DescribedClasses | None:
     """Return the classes of a JSON object from name to description, or None for another text. Raise ClassNamesError."""
     try:
-        # A dict would hide a name that occurs twice.
+        # A JSON object becomes a tuple of its pairs, because a dict would hide a name that occurs twice.
         pairs = json.loads(text, object_pairs_hook=tuple)
     except (ValueError, RecursionError) as error:
+        # A text that begins like `{"name":` was meant as JSON, and must not be read as a list of names.
         if re.match(r'\s*\{\s*"[^"]*"\s*:', text):
             raise ClassNamesError(f"{source} is not valid JSON: {error}", hint=_HINT) from None
         return None
@@ -62,6 +64,7 @@ def classes_in_json(text: str, source: str) -> DescribedClasses | None:
 
 
 def _classes_in_table(text: str, source: str) -> DescribedClasses | None:
+    """Return the classes below the first line that is a header of names and descriptions, or None without one."""
     if text.lstrip().startswith("["):
         # This is a JSON list of names.
         return None
@@ -75,7 +78,10 @@ def _classes_in_table(text: str, source: str) -> DescribedClasses | None:
 
 
 def _rows_below(header: list[str], lines: list[str], separator: str, source: str) -> Iterator[tuple[str, str]]:
-    """Yield names and descriptions. People type commas without quotes, so a last description takes the rest."""
+    """Yield the name and the description in each row.
+
+    People type commas without quotes. So if the description is the last column, surplus cells are joined to it.
+    """
     try:
         rows = list(csv.reader(lines, delimiter=separator, skipinitialspace=True, strict=True))
     except csv.Error as error:
@@ -92,6 +98,7 @@ def _rows_below(header: list[str], lines: list[str], separator: str, source: str
 
 
 def _checked(rows: Sequence[tuple[str, object]], source: str) -> DescribedClasses:
+    """Return the classes for pairs of name and description. Raise ClassNamesError for invalid or repeated ones."""
     if not 2 <= len(rows) <= MAX_CLASSES:
         raise ClassNamesError(f"{source} must have 2 to {MAX_CLASSES:,} classes, not {len(rows):,}", hint=_HINT)
     names: dict[str, str] = {}

@@ -37,7 +37,10 @@ ENCODING_HINT = "name its encoding, such as --encoding cp1250, or save it as UTF
 
 
 class Decoded(NamedTuple):
-    """A decoded text with line feeds as line ends. If the encoding is a guess, `note` explains it."""
+    """A decoded text with line feeds as line ends.
+
+    If the encoding is a guess, `note` explains it to the user. Callers put the file's name in front of it.
+    """
 
     text: str
     note: str = ""
@@ -80,6 +83,7 @@ def parse_toml(text: str) -> dict[str, Any]:
     """Return the content of a TOML text. Raise ValueError if it is invalid, or too deeply nested for Python's stack."""
     with suppress(RecursionError):
         content = tomllib.loads(text)
+        # Descend one level at a time, until no table or list is left.
         level: list[Any] = [content]
         for _ in range(MAX_TOML_DEPTH):
             values: list[Any] = []
@@ -92,7 +96,7 @@ def parse_toml(text: str) -> dict[str, Any]:
 
 
 def read_short_text(path: Path, most_bytes: int) -> str:
-    """Return the text of a file that may describe another one. It is empty if the file is larger or unreadable."""
+    """Return the text of an optional file, such as a list of column names, or "" if it is too large or unreadable."""
     with suppress(OSError, ValueError):
         if path.is_file() and path.stat().st_size <= most_bytes:
             return read_text(path)
@@ -115,6 +119,7 @@ def _unicode_or_windows(content: bytes) -> Decoded:
     text = content.decode("cp1252")
     if _CONTROL_CHARACTER.search(text, 0, _PEEK_BYTES):
         raise UnicodeError("it has control characters, as binary files do")
+    # The note quotes words and signs beyond ASCII, so that the user can see whether they were decoded correctly.
     found = islice(re.finditer(r"\w*[^\W\x00-\x7f]\w*|[^\w\x00-\x7f]", text), _PEEKED_WORDS)
     # Letters show best whether the code page is right.
     words = sorted(dict.fromkeys(word[0] for word in found), key=lambda word: not word.isalnum())
@@ -125,11 +130,12 @@ def _unicode_or_windows(content: bytes) -> Decoded:
 
 
 def _utf_16(content: bytes) -> str | None:
-    """Return the byte order of UTF-16 without a mark. Every second byte of western text in UTF-16 is 0."""
+    """Return the name of the codec if the bytes look like UTF-16 without a mark, or else None."""
     start = content[:_PEEK_BYTES]
     even = start[::2].count(0)
     odd = start[1::2].count(0)
-    # At least half of the characters must be western, and binary files have their zeros at both positions.
+    # In UTF-16, one of the two bytes of a western character is 0. At least half of the characters must be western,
+    # which makes a quarter of the bytes 0. Binary files have many zeros too, but at both even and odd positions.
     has_many_zeros = max(even, odd) * 4 >= len(start)
     is_one_sided = min(even, odd) * 4 <= max(even, odd)
     if not (start and has_many_zeros and is_one_sided):

@@ -11,7 +11,7 @@ from fedbus.bus.schemas.values import Frozen
 
 _Side = Annotated[int, Field(ge=1)]
 MAX_SIDE = 1024
-"""Maximum height and width of images in pixels. Models take fewer."""
+"""Maximum height and width of prepared images in pixels. Usual models take much smaller ones."""
 
 
 def as_size(height: int, width: int) -> int | tuple[int, int]:
@@ -31,7 +31,7 @@ Size = Annotated[
 
 
 def is_none(value: object) -> bool:
-    """Return whether a field without a value can be left out of a manifest."""
+    """Return whether a value is None. As pydantic's `exclude_if`, this keeps unset fields out of the JSON."""
     return value is None
 
 
@@ -80,6 +80,8 @@ class Resizing:
             the edge to the cropped centre, as in torchvision. "edge" is the longer side, as in PaddlePaddle.
     """
 
+    # Without `shortest_edge` and `whole`, the image is resized straight to the model's size. `rounded` exists because
+    # libraries round differently, and a model should get exactly the pixels of its own library.
     resample: int = 2
     shortest_edge: int | None = None
     whole: Annotated[tuple[int, int] | None, Field(exclude_if=is_none)] = None

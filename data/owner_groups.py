@@ -1,7 +1,7 @@
 """Choose groups of owners whose examples have about the class mix of the whole dataset.
 
-An owner is a person or thing with several examples, which must stay together. `splits.py` holds out one such group, and
-cross-validation uses several as its folds.
+An owner is a person or thing whose examples must stay together: a user whom the data name, or else a single example.
+`splits.py` holds out one group of owners for evaluation, and cross-validation uses several groups as its folds.
 """
 
 from __future__ import annotations
@@ -13,7 +13,7 @@ from typing import NamedTuple
 import numpy as np
 
 TINY_CLASS_SIZE = 2
-"""Largest number of examples of a class that a split may hold out completely, so that no user has any."""
+"""Classes with up to this many examples are tiny. A split need not keep any of their examples for training."""
 _MAX_DRAWS = 20
 """Most random choices of users that are tried. The first one that has all classes and the right size is taken."""
 _SIZE_TOLERANCE = 0.2
@@ -31,7 +31,11 @@ def owners_of(users: Iterable[str | None]) -> list[Owner]:
 
 
 def counts_of(owners: Iterable[Owner], labels: Iterable[str | None]) -> dict[Owner, Counts]:
-    """Count the examples of each owner by class. A few classes that are too small to be in both parts count as None."""
+    """Count the examples of each owner by class.
+
+    Tiny classes count as None, so that they do not restrict the choice of owners. But if most examples are in tiny
+    classes, all keep their class.
+    """
     labels = list(labels)
     totals = Counter(labels)
     tiny = {label for label, count in totals.items() if count <= TINY_CLASS_SIZE}
@@ -65,6 +69,7 @@ def folds_of(counts: Mapping[Owner, Counts], folds: int, seed: int) -> list[set[
     for owner in sorted(_shuffled(counts, np.random.default_rng(seed)), key=lambda owner: -counts[owner].total()):
         columns = [column[label] for label in counts[owner]]
         examples = np.array(list(counts[owner].values()))
+        # For each fold: the share that it already has of each of the owner's classes, weighted by the owner's examples.
         overlaps = shares[:, columns] @ examples
         # The last key of lexsort comes first, so the size only breaks ties.
         fold = int(np.lexsort((sizes, overlaps))[0])
@@ -83,7 +88,10 @@ class _Attempt(NamedTuple):
 
 
 def choose_owners(counts: Mapping[Owner, Counts], share: float, seed: int) -> set[Owner]:
-    """Return random owners who have about `share` of each class, or none if each is the only one with some class."""
+    """Return random owners to hold out, who together have about `share` of each class.
+
+    Training must keep every class. So the result is empty if each owner is the only one with some class.
+    """
     totals = total_of(counts.values())
     generator = np.random.default_rng(seed)
     attempts = []
@@ -120,7 +128,8 @@ def _draw(
                 taken.update(added)
 
     def evens_classes(added: Counts) -> bool:
-        # The squared differences from the wanted counts become smaller, each divided by the size of its class.
+        # Return whether the error sum((taken - share * total)² / total) over the classes would fall. The sum below is
+        # half of its change when `count` is added to `taken`.
         return sum(count * ((taken[label] + count / 2) / totals[label] - share) for label, count in added.items()) < 0
 
     def adds_class(added: Counts) -> bool:
@@ -130,6 +139,7 @@ def _draw(
         return adds_class(added) and taken.total() + added.total() <= 2 * wanted
 
     def approaches_size(added: Counts) -> bool:
+        # The size comes closer to the wanted one if less than half of the added examples overshoot it.
         return taken.total() + added.total() / 2 < wanted
 
     def is_essential(added: Counts) -> bool:
@@ -138,6 +148,8 @@ def _draw(
             return True
         return adds_class(added) and len(taken.keys() & classes) < 2
 
+    # Each pass adds what the earlier ones have left missing. The last one leaves training as little as one example of
+    # a class.
     take(evens_classes)
     take(adds_class_within_twice_the_size)
     take(approaches_size)

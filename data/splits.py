@@ -2,6 +2,9 @@
 
 A model that has trained on a person recognises other examples of this person. An evaluation on these examples does not
 show how the model does for new persons.
+
+A *user* is the person to whom an example belongs. An `Owner` is the name of a user (a string), or the index of an
+example that has no user (an integer). The two *parts* are the examples for training and the held-out ones.
 """
 
 from __future__ import annotations
@@ -41,7 +44,7 @@ Split = Literal["by-user", "within-users"]
 
 @dataclass(frozen=True)
 class Splitter:
-    """Splits examples into those of the users and held-out ones. The same arguments give the same parts.
+    """Splits examples into those for training and held-out ones. The same arguments give the same parts.
 
     Attributes:
         share: fraction of the examples to hold out, or None to hold out nothing.
@@ -60,7 +63,9 @@ class Splitter:
     def indices(
         self, users: Sequence[str | None], labels: Sequence[str | None], origin: Origin | None = None
     ) -> tuple[list[int], ...]:
-        """Return the shuffled indices of the examples for training, followed by the held-out ones if there is a share.
+        """Return the shuffled indices of each part: (training, held out), or only (training,) if `share` is None.
+
+        `origin` is the table that the examples came from, in which the column `latest` is looked up.
 
         `users` and `labels` have the user and the class of each example. No part is empty. Raises PreparationError if
         there are fewer than two examples, or if `split` asks for whole users and none can be held out.
@@ -77,6 +82,7 @@ class Splitter:
         counts = counts_of(owners, labels) if owners else {}
         if held := self.held_out_users(counts):
             return _divided(order, [owner in held for owner in owners])
+        # Hold out random examples, at least one and not all, and then correct the classes that chance has skewed.
         drawn = min(max(round(len(order) * self.share), 1), len(order) - 1)
         training = order[drawn:]
         held_out = order[:drawn]
@@ -91,7 +97,7 @@ class Splitter:
         """Cut at the time that comes closest to the share. Examples without a time are for training."""
         assert self.latest is not None
         assert self.share is not None
-        times = _places(users, labels) if self.latest == ROW else _times(origin, self.latest)
+        times = _relative_positions(users, labels) if self.latest == ROW else _times(origin, self.latest)
         # Examples of one time stay together.
         steps, counts = np.unique(times[~np.isnan(times)], return_counts=True)
         if len(steps) < 2:
@@ -136,6 +142,7 @@ class Splitter:
         return set()
 
     def _describe(self, counts: Mapping[Owner, Counts], held: set[Owner], users: int) -> None:
+        """Report the held-out users to `note`, and the classes that they lack."""
         names = sorted(owner for owner in held if isinstance(owner, str))
         totals = total_of(counts.values())
         held_counts = total_of(counts[owner] for owner in held)
@@ -164,7 +171,9 @@ def _times(origin: Origin | None, column: str) -> NDArray[np.float64]:
         raise PreparationError(f"the source is no table, so it has no column {column!r}", hint=hint)
     column = next((name for name in origin.contents if folded(name) == folded(column)), column)
     if column not in origin.contents and folded(column).startswith(ROW):
+        # A name such as "rows" was probably meant as `ROW`.
         raise PreparationError(f"the source has no column {column!r}", hint=hint)
+    # For any other missing column, this raises an error that suggests a similar name.
     origin.contents.table.column(column, "--latest")
     content = origin.contents[column]
     if content.kind == "words" or content.numbers.ndim > 1:
@@ -172,10 +181,15 @@ def _times(origin: Origin | None, column: str) -> NDArray[np.float64]:
     return content.numbers[origin.rows].astype(np.float64)
 
 
-def _places(users: Sequence[str | None], labels: Sequence[str | None]) -> NDArray[np.float64]:
-    """Return the place of each example in its series, from 0 to 1. Sorted classes are separate series of a user."""
+def _relative_positions(users: Sequence[str | None], labels: Sequence[str | None]) -> NDArray[np.float64]:
+    """Return a time from 0 to 1 for each example, for `--latest row`: its position among the examples of its user.
+
+    If the source is sorted by class, its end would contain only the last class. Positions are then counted within each
+    class of a user.
+    """
     pairs = list(zip(users, labels, strict=True))
     runs = sum(1 for _ in groupby(pairs))
+    # The source counts as sorted if the examples of a user and class form fewer than two blocks on average.
     is_sorted = runs < 2 * len(set(pairs))
     series: defaultdict[Hashable, list[int]] = defaultdict(list)
     for index, key in enumerate(pairs if is_sorted else users):
@@ -187,9 +201,10 @@ def _places(users: Sequence[str | None], labels: Sequence[str | None]) -> NDArra
 
 
 def distinct_indices(keys: Sequence[Iterable[Hashable]], seed: int, note: Note) -> list[list[int]]:
-    """Return the indices that each part keeps if one of all examples with the same key remains.
+    """Remove repeated examples, for `--distinct`. Return the indices that each part keeps.
 
-    It is a random one, so that the parts keep their shares. Raises PreparationError if a part becomes empty.
+    `keys` has a key for each example of each part, which is equal for copies. A random copy remains, so that the parts
+    keep their shares. Raises PreparationError if a part becomes empty.
     """
     places = [(key, part, index) for part, part_keys in enumerate(keys) for index, key in enumerate(part_keys)]
     kept = {}
@@ -229,7 +244,8 @@ def _keep_small_classes_in_proportion(held_out: list[int], training: list[int], 
     small = [label for label, count in totals.items() if TINY_CLASS_SIZE < count < limit]
     held_counts = Counter(labels[index] for index in held_out)
     surplus = {label: int(held_counts[label] - share * totals[label]) for label in small if label is not None}
-    # A surplus leaves the held-out part, and then a deficit leaves the training part, in exchange for frequent classes.
+    # `surplus` is how many examples of a class are held out too many, and is negative for too few. The first pass moves
+    # the excess to training, and the second fetches what is lacking. Each swaps with an example of a frequent class.
     for part, other, sign in ((held_out, training, 1), (training, held_out, -1)):
         frequent = (place for place, index in enumerate(other) if totals[labels[index]] >= limit)
         for place, index in enumerate(part):

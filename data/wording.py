@@ -63,7 +63,7 @@ def quoted(cell: Any) -> str:
 
 
 def summarised(notes: Sequence[str], summary: str) -> list[str]:
-    """Return a few notes of one kind as they are, and many as one. `summary` follows their number."""
+    """Return a few notes of one kind unchanged, and many as the single note "COUNT SUMMARY; for example, FIRST"."""
     return [*notes] if len(notes) <= _FEW_NOTES else [f"{len(notes):,} {summary}; for example, {notes[0]}"]
 
 
@@ -73,5 +73,5 @@ def count_of(number: int, thing: str) -> str:
 
 
 def listed(names: Iterable[str], shown: int = 5) -> str:
-    """Return the first names for a message. A column of whole texts may have been chosen as labels."""
+    """Return the first names as `some_of` does, but shorten each, because a name from a cell can be a whole text."""
     return some_of([short(name) for name in names], shown)

@@ -2,6 +2,9 @@
 
 Each plans many runs, simulates them, and returns an object with tables and a figure. The work is done in
 ``agents/tools/experiments``, which the commands of the same names use too.
+
+A *user* is a simulated participant with examples of their own. A *recording* is the saved events of one run. What the
+public functions call a ``metric`` is parsed into *measures*, each of which reduces a run to one number.
 """
 
 from __future__ import annotations
@@ -50,13 +53,16 @@ if TYPE_CHECKING:
     from fedbus.run_settings import Artifacts, Data
 
 Watch = Callable[[str], object]
+"""Receives lines about the progress of an experiment."""
 Method = str | Mapping[str, Any] | type
+"""One side of a comparison: a text as for ``fedbus compare``, changes to the settings, or a strategy's class."""
 
 
 class _Experiment:
     """Results that can be drawn."""
 
     _plotted: Plotted
+    """The curves of each panel, by its title, which is "" for a single panel. Subclasses set it in ``__init__``."""
 
     def plot(
         self,
@@ -93,8 +99,10 @@ class Sweep(_Experiment):
 
     def __init__(self, results: SweepResults, problems: Mapping[str, str], metric: Metrics = None) -> None:
         planned = results.sweep
+        # `_showing` reads `_results`, so that is set twice.
         self._results = results
         self._results = self._showing(metric)
+        # An entry is one combination of settings, with a run for each seed. A dimension is a setting that varies.
         scores = [results.finished(entry) for entry in planned.entries]
         self._plotted = of_sweep(
             [dimension.name for dimension in planned.dimensions], planned.columns, planned.entries, scores
@@ -111,7 +119,7 @@ class Sweep(_Experiment):
     def table(self, metric: Metrics = None) -> Any:
         """Return a data frame of pandas, with a row for each combination of settings.
 
-        Numbers of the grid are numbers.
+        Numeric settings of the grid keep their type, so that the frame can be sorted and filtered by them.
 
         Args:
             metric: One name or several, as for ``fedbus.compare``. The frame then has only their columns. Without it,
@@ -148,6 +156,7 @@ class Sweep(_Experiment):
         results = self._results
         if not (measures := measures_of(metric)):
             return results
+        # This call only checks that the runs have the metrics.
         choose_measure(measures, [[*results.scores.values()]], _ignore)
         return replace(results, sweep=replace(results.sweep, measures=measures))
 
@@ -157,7 +166,8 @@ class Comparison(_Experiment):
 
     Attributes:
         verdict: The result as a sentence.
-        mean: Mean difference B minus A. Accuracies are fractions of 1. It is NaN if a run missed its target.
+        mean: Mean difference B minus A. Accuracies are fractions of 1. For a metric such as ``megabytes-until-0.8``,
+            it is NaN if a run never reached the target.
         low, high: Ends of the 95% confidence interval of the mean, or None with fewer than three seeds.
         notes: What a reader of the result has to know, as sentences.
         problems: Why runs failed, by their names. Their seeds do not count.
@@ -331,6 +341,7 @@ def compare(
     )
     progress = simulate_all(planned.runs, out, workers, watch, planned.earlier_folders, cluster)
     result = replace(planned, scores=progress.scores, detect=detect)
+    # A pair is the two runs of one seed, if both have a result.
     if not result.pairs:
         raise _without_result(result.why_no_pairs, progress.problems.values())
     return Comparison(result, progress.problems_by_name)
@@ -374,9 +385,11 @@ def cross_validate(
         FedbusError: A setting is invalid, the data name no users or too few, or only one user has some class.
     """
     wanted = measures_of(metric)
+    # These arguments say how to simulate, such as on which device. They are no settings of a run.
     speed = Speed(**{name: settings.pop(name) for name in Speed._fields if name in settings})
     with prepared_run(config, settings, data, model) as file, temporary_folder("folds") as folder:
         planned = plan_folds(file, folds, folder, speed=speed, central=central)
+        # Refuse a metric that the runs will lack before any time is spent on them.
         choose_measure(wanted or [FINAL], [runs_of(planned)], watch or _ignore)
         progress = simulate_all(runs_of(planned), out, workers, watch, cluster=cluster)
     return CrossValidation(FoldResults(planned, progress.scores, wanted), progress.problems_by_name)
@@ -395,6 +408,7 @@ def simulate_all(
     Raises:
         RunFailedError: all of them failed.
     """
+    # Warn about the runs' privacy settings and data. The depth makes Python attribute the warning to the user's line.
     warn_of(notices_of(runs), depth=2)
     log_doubts(findings_of(runs))
     progress = ExperimentProgress(runs)
@@ -416,17 +430,17 @@ def _without_result(reason: str, problems: Iterable[str]) -> RunFailedError:
 
 
 def _shared(settings: Mapping[str, Any], data: Data, model: Artifacts) -> dict[str, Any]:
-    """Return the settings of all runs of an experiment, fitted to the argument ``data``."""
+    """Return the settings that all runs share, as a run file has them. With ``data``, adapt them to that dataset."""
     request = request_of(_with_names(settings), data, model)
     return request.draft.as_tables() if data is None else RunPreparer().fit_shared(request)
 
 
 def _ignore(line: str) -> None:
-    """Ignore a line without ``watch``."""
+    """Discard a line of progress. This stands in for ``watch`` if the caller has passed none."""
 
 
 def _changes(method: Method) -> str | Mapping[str, Any]:
-    """Return a text as it is, and a strategy's class as a change."""
+    """Return a method as a text or as changes to the settings. A strategy's class becomes ``{"strategy": NAME}``."""
     if isinstance(method, str):
         return method
     changes: Mapping[str, Any] = {"strategy": method} if isinstance(method, type) else method

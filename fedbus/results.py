@@ -58,16 +58,17 @@ class Report(report.RunReport):
     """The content of ``report.json`` as typed fields. Notebooks display it as a table."""
 
     def __repr__(self) -> str:
+        # `final` has the scores of the last model, from which the run's main metric, such as accuracy, takes its value.
         metric = self.metric
         value = self.metric.of(self.final)
-        doubts = "".join(f"warning: {escaped(line)}\n" for line in self.warnings)
-        return f"{doubts}<Report of {self.run}: {self.status}, {metric.name} {metric.text(value, NONE)}>"
+        warnings = "".join(f"warning: {escaped(line)}\n" for line in self.warnings)
+        return f"{warnings}<Report of {self.run}: {self.status}, {metric.name} {metric.text(value, NONE)}>"
 
     def _caption(self) -> str:
         """Return the line above the table: warnings, how the run has ended, its best round and its privacy."""
-        doubts = "".join(f"Warning: {line}. " for line in self.warnings)
+        warnings = "".join(f"Warning: {line}. " for line in self.warnings)
         reason = f" ({self.reason})" if self.reason else ""
-        parts = [f"{doubts}{self.run}: {self.status}{reason}, {self.wall_seconds:.1f} s in all"]
+        parts = [f"{warnings}{self.run}: {self.status}{reason}, {self.wall_seconds:.1f} s in all"]
         if best := best_in_words(self):
             parts.append(best)
         if self.privacy is not None:
@@ -75,11 +76,17 @@ class Report(report.RunReport):
         return "; ".join(parts)
 
     def _repr_html_(self) -> str:
+        """Return the tables that Jupyter displays, with a row for each round's model.
+
+        Visitors of a web page and sites, such as hospitals, keep their examples and score the models themselves. Their
+        runs show these scores pooled. Other runs show the scores on the server's held-out examples.
+        """
         caption = self._caption()
-        lines = [f"{label}: {line}" for label, line in visitor_lines(self.visitors).items()]
-        if lines:
-            return as_html(pooled_table(self)._replace(caption="; ".join([caption, *lines])))
+        about_visitors = [f"{label}: {line}" for label, line in visitor_lines(self.visitors).items()]
+        if about_visitors:
+            return as_html(pooled_table(self)._replace(caption="; ".join([caption, *about_visitors])))
         if self.real_users:
+            # These users are the sites, which also get a row each in a second table.
             return as_html(pooled_table(self)._replace(caption=caption)) + as_html(real_users_table(self))
         headings = ("model", *model_headings(self), "seconds")
         return as_html(TextTable(caption, headings, model_rows(self, "{:.1f}".format)))
@@ -91,7 +98,11 @@ def public_event(stored: Stored) -> Event:
 
 
 def report_of(view: RunView, details: EvaluationDetails | None, events: Sequence[Stored] = ()) -> Report:
-    """Build the report of a run. ``details`` are those of its newest evaluation. ``events`` add the users' accuracy."""
+    """Build the report of a run from ``view``, the state that its events add up to.
+
+    ``details`` belong to the run's newest evaluation. If ``events`` contain results of single users, the report also
+    describes their accuracy.
+    """
     users = None
     with contextlib.suppress(NoUserResultsError):
         users = user_results(events, details)

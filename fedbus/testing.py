@@ -8,6 +8,9 @@ Test what becomes of a run when an update is lost::
         run = simulate(users=5, rounds=2, quorum={"fraction": 0.8}, faults=[lose_update("user-003", round=2)])
         assert run.one("round.closed", round=2).data.accepted == 4
 
+A user is a simulated participant, who trains on one device. A task is one user's work in one round. The agents are the
+server processes of fedbus.
+
 Equal arguments give equal events, with the same times and the same models.
 """
 
@@ -140,6 +143,7 @@ def simulate(
         ValueError: A fault has an unknown user or round, or it did not take effect in this run.
     """
     with prepared_run(config, settings, data, model) as file:
+        # Instead of files, a run file may name objects that are stored on a broker, and a simulation has no broker.
         if not isinstance(file.sources, RunSources):
             raise SimulationRefusedError("a simulation needs data and model from files", hint="replace [objects]")
         restarts: list[Restart] = []
@@ -181,7 +185,7 @@ def _check_names(fault: Fault, config: RunConfig) -> None:
         if fault.user not in users:
             raise ValueError(f"{name}: the run has no user {fault.user!r}, but {users[0]} to {users[-1]}")
     if isinstance(fault, Restart | LostUpdate) and fault.round is not None:
-        # The base model is evaluated in round 0.
+        # An agent can crash in round 0, in which the initial model is evaluated. Updates begin in round 1.
         first = 0 if isinstance(fault, Restart) else 1
         if not first <= fault.round <= config.rounds:
             raise ValueError(f"{name}: the run has no round {fault.round}, but 1 to {config.rounds}")
@@ -200,13 +204,13 @@ def _check_effects(faults: Iterable[Fault], simulated: SimulatedBus) -> None:
 
 def _why_no_effect(fault: Fault, events: Sequence[Stored], seconds: float) -> str:
     """Return why a fault had no effect on a run that took so many seconds, or an empty string."""
-    number = fault.round if isinstance(fault, Restart | LostUpdate) else None
-    where = "" if number is None else f" in round {number}"
+    round_number = fault.round if isinstance(fault, Restart | LostUpdate) else None
+    where = "" if round_number is None else f" in round {round_number}"
     if isinstance(fault, Restart):
-        # After the last event, no agent has anything left to do.
+        # `is_due` says whether an event triggers the crash. A crash after the run's last event would test nothing.
         return "" if any(map(fault.is_due, events[:-1])) else f"{fault.after} did not occur{where}"
     tasks = (stored.event.data for stored in events if isinstance(stored.event.data, TaskAssigned))
-    if not any(task.user == fault.user and number in (None, task.round) for task in tasks):
+    if not any(task.user == fault.user and round_number in (None, task.round) for task in tasks):
         return f"{fault.user} had no task{where}"
     if isinstance(fault, Offline) and fault.from_s >= seconds:
         return "the run had ended before"

@@ -1,8 +1,14 @@
 """Build training artifacts from a torch model: a folder of ONNX graphs, with which clients train without torch.
 
-`_build` lists the steps. An engine is a way to run the artifacts, such as `step` or its float16 version `step-half`.
+`_build` lists the steps. An engine is a way to run the artifacts:
+
+- `step` runs a graph that computes a whole training step with standard operators.
+- `step-half` is its float16 version for GPUs, and `STEP_VIT` its version for a vision transformer with int8 weights.
+- `ort-training` uses the training API of onnxruntime's training build.
+
 Each engine opens some of the files, which the manifest lists by their role, such as `predict` or `weights`. The prefix,
-or backbone, is the frozen layers before the first trained one.
+or backbone, is the frozen layers before the first trained one. `options.reduced` is the smaller type in which the
+backbone is stored, "float16" or "int8", if any.
 """
 
 from __future__ import annotations
@@ -125,11 +131,13 @@ def build_artifacts(
         try:
             return _build(base, options, directory, command, progress)
         except MaskedGradientError:
-            # The fast gradient of a ReLU turns an infinity into NaN. Few models need the exact one, which is slower.
+            # By default, the gradient of a ReLU multiplies by a mask of 0 and 1, which turns an infinity into NaN. The
+            # comparison with torch has found such a case, so build again with the slower, exact gradient.
             return _build(base, replace(options, exact_masks=True), directory, command, progress)
 
 
 def _build(base: Buildable, options: BuildOptions, directory: Path, command: str, stage: Stage) -> ArtifactManifest:
+    """Make one attempt at `build_artifacts`."""
     # 1. Copy the model, select its trained parameters, and check what it returns.
     mode = parse_mode(options.mode)
     check_options(options)
@@ -141,12 +149,16 @@ def _build(base: Buildable, options: BuildOptions, directory: Path, command: str
     takes_tokens = isinstance(declared, TextSpec | TextClassifierSpec)
     model = TrainableModel(base.module, mode, seed=options.seed, tokens=takes_tokens, example=example).eval()
     spec = base.describe(sum(parameter.numel() for _, parameter in model.plain_parameters()))
+    # A regression model estimates a quantity, such as a price. For a classifier, this is None.
     quantity = quantity_in(spec)
     if quantity is None:
+        # Make the model return logits, even if it ends with a softmax or a sigmoid.
         model.read_form(example, len(spec.classes))
     check_outputs(model, example, spec)
     options = options_for(spec, options)
     if quantity is not None:
+        # Engines expect one output for each class. The "classes" of a quantity are fixed values, its levels, so make
+        # the model return the negative squared distance of its estimate from each level.
         model.compare_with(torch.from_numpy(standardised_levels(spec.classes, quantity)))
 
     with staging(directory) as folder:
@@ -163,7 +175,8 @@ def _build(base: Buildable, options: BuildOptions, directory: Path, command: str
         stage("exporting the model's graph")
         parts = split_model(model, list(trained), example)
         if parts.statistics:
-            # Running statistics of new batch norms are averaged like weights, so they count as trained parameters.
+            # Batch norms that have never seen an example learn their running statistics during the run. These are
+            # averaged like weights, so they count as trained parameters.
             trained |= {name: value.numpy() for name, value in parts.statistics.items()}
             spec = base.describe(spec.parameters_total + sum(value.numel() for value in parts.statistics.values()))
         loss: Loss = cross_entropy
@@ -221,8 +234,9 @@ def _write_step_engines(
     """Write the files of the engine `step`, if the options ask for it, and of its variants that suit the model."""
     step = write_step(folder, parts, loss, options) if STEP in options.engines else None
     if options.reduced == "int8":
+        # This writes the backbone for `STEP_VIT` only if the model is a suitable vision transformer.
         write_vit(folder, base.about.get("config") or {}, parts.example, parts.features)
-    # Float16 is for GPUs, and onnxruntime-web runs loops on the CPU.
+    # Float16 only pays on GPUs. onnxruntime-web runs the loops of recurrent layers on the CPU.
     if step and STEP_HALF in options.engines and not parts.has_loops:
         roles = ["predict", "step"]
         # A backbone that is already stored as float16 or int8 is used as it is.
@@ -236,6 +250,7 @@ def _write_step_engines(
 def _origin(base: Buildable, parts: SplitModel) -> dict[str, Any]:
     """Return the manifest's field `base`, which has free-form facts about the model."""
     origin = {"name": base.name, **describe_norms(parts)}
+    # Record if the model ends with a softmax or a sigmoid, and whether its loss gets the values before that function.
     if activation := parts.model.form.activation:
         origin |= {"activation": activation, "loss_of_logits": takes_logits(base.loss)}
     return origin | {name: value for name, value in base.about.items() if value not in (None, {})}
@@ -258,6 +273,7 @@ def _build_info(base: Buildable, parts: SplitModel, options: BuildOptions, comma
 
 
 def _with_verification(draft: ArtifactManifest, verification: Verification) -> ArtifactManifest:
+    """Add the measured differences from torch, and `weak_spots`: warnings on unusual batches that break training."""
     origin: dict[str, Any] = dict(draft.base)
     if verification.weak_spots:
         origin["weak_spots"] = verification.weak_spots

@@ -16,7 +16,8 @@ from fedbus.artifacts.options import LORA_SCALE, TrainMode
 def add_lora(model: torch.nn.Module, mode: TrainMode, seed: int, head: Set[str]) -> torch.nn.Module:
     """Return the model with LoRA (Hu et al. 2021, arXiv 2106.09685).
 
-    The matrices are added outside the `head`, which is a set of parameter names.
+    `head` has the names of the parameters of the model's output layers. These are trained in full, so they get no LoRA
+    matrices. `seed` determines the initial matrices. Raises TrainModeError if the rank or the model is unsuitable.
     """
     # Imported here, because importing peft takes longer than building a small model, and only this mode needs it.
     from peft import LoraConfig, get_peft_model
@@ -25,14 +26,17 @@ def add_lora(model: torch.nn.Module, mode: TrainMode, seed: int, head: Set[str])
     if isinstance(width, int) and mode.size > width:
         raise TrainModeError(f"the rank of {mode} exceeds the model's hidden size of {width}")
     heads = sorted({name.rpartition(".")[0] for name in head})
+    # Only a Hugging Face model has parameters outside of a declared base model.
+    has_hugging_face_head = bool(outside_base(model))
     lora = LoraConfig(
         r=mode.size,
         lora_alpha=int(LORA_SCALE * mode.size),
         lora_dropout=0.0,
         target_modules=_lora_targets(model, heads, mode.size),
-        # peft replaces these modules by trainable copies, and so every module whose name ends with one of these names.
-        # The modules of other models often have short names, such as `out` or `2`. They are trained in place.
-        modules_to_save=heads if outside_base(model) else [],
+        # peft makes a trainable copy of every module whose name ends with one of these names. That is safe for the
+        # heads of Hugging Face. Other heads often have short names, such as `out` or `2`, which would match further
+        # modules too, so these heads are trained without a copy.
+        modules_to_save=heads if has_hugging_face_head else [],
     )
     with torch.random.fork_rng(devices=[]), warnings.catch_warnings():
         # peft reads a deprecated property of transformers, and warns about settings that it chooses itself.
@@ -42,7 +46,7 @@ def add_lora(model: torch.nn.Module, mode: TrainMode, seed: int, head: Set[str])
     for layer in adapted.modules():
         wrapped = getattr(layer, "base_layer", None)
         if isinstance(wrapped, torch.nn.Conv2d):
-            # MobileNet reads these attributes from its layers to compute TensorFlow's padding.
+            # MobileNet reads these attributes from its layers to compute its padding, and peft's wrapper lacks them.
             for name in ("kernel_size", "stride", "dilation"):
                 setattr(layer, name, getattr(wrapped, name))
     return adapted

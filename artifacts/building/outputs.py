@@ -40,7 +40,8 @@ class OutputForm:
 
     Attributes:
         activation: the function that turns logits into the outputs, if these are probabilities.
-        single: the shape of one example's output, () or (1,), if two classes share it. It belongs to the second class.
+        single: None if the model has an output for each class. A binary classifier may have only one output, which
+            scores the second class. `single` is then the shape of that output for one example, () or (1,).
     """
 
     activation: Activation | None = None
@@ -68,9 +69,10 @@ class OutputForm:
         return outputs.clamp(_PROBABILITY_MARGIN, 1 - _PROBABILITY_MARGIN).logit()
 
     def loss(self, loss: Callable[..., Any]) -> Callable[[Tensor, Tensor], Any]:
-        """Return a loss of logits and targets that passes the model's own outputs and their targets to `loss`.
+        """Wrap the user's `loss` in a function that takes logits and targets, as the training step passes them.
 
-        If a torch loss expects logits or log-probabilities, it gets them instead of probabilities.
+        The wrapper converts both back to the form of the model's own outputs, which `loss` was written for. But a torch
+        loss that expects logits or log-probabilities gets those, even if the model returns probabilities.
         """
 
         def compute(values: Tensor, targets: Tensor) -> Any:
@@ -121,6 +123,7 @@ def output_form(outputs: object, examples: int, classes: int) -> OutputForm:
         is_probability = last.startswith(("Sigmoid", "Softmax"))
         return OutputForm("sigmoid" if is_probability else None, single=tuple(outputs.shape[1:]))
     if outputs.ndim < 2 or outputs.shape[-1] != classes:
+        # The shape is wrong. The build reports that afterwards, in `check_outputs`.
         return OutputForm()
     are_logarithms = last.startswith("LogSoftmax")
     probabilities = outputs.exp() if are_logarithms else outputs
@@ -142,6 +145,7 @@ def _last_operator(outputs: Tensor) -> str:
     """Return the name of the last gradient function before any `_VIEWS`, such as "SoftmaxBackward0", or else ""."""
     step = outputs.grad_fn
     while step is not None and step.name().startswith(_VIEWS):
+        # Go to the gradient function of this operator's first input.
         step = step.next_functions[0][0]
     return "" if step is None else step.name()
 
@@ -153,11 +157,13 @@ class _LastActivation(TorchFunctionMode):
     result: Tensor | None = None
 
     def __torch_function__(self, func: Any, types: Any, args: Any = (), kwargs: Any = None) -> Any:
+        """Run `func` and record it. torch calls this hook for each of its functions within the `with` block."""
         result = func(*args, **(kwargs or {}))
         if func in _ACTIVATIONS and args:
             self.argument = args[0]
             self.result = result
         elif args and args[0] is self.result and _works_in_place(func):
+            # The probabilities were changed in place, so the recorded argument no longer gives them.
             self.result = None
         return result
 

@@ -1,5 +1,7 @@
 """Turn the training step of one user into a step for many users at once, as ``vmap`` does in JAX and torch.
 
+A user is a participant of federated learning, with a batch and a copy of the trained parameters of their own.
+
 A value that belongs to a user gets a further first axis, that of the users. Most types of ONNX operators have a rule
 for this, and the others run in a loop over the users. The users share all other values, such as frozen weights, so that
 one matrix product serves all of them. Small models gain most: their steps consist of many operators that each take only
@@ -44,8 +46,9 @@ class FixedStep:
     Attributes:
         model: the graph. Each of its `USER_INPUTS` and its outputs has a first axis for the users, unless it was made
             for one user.
-        sizes: the numbers of values in the trained tensors. The vectors `parameters`, `anchor` and `new_parameters` are
-            divided into parts with these sizes, see `part_names`. If there is only one size, they are not divided.
+        sizes: the numbers of values in the trained tensors. The flat vectors `parameters`, `anchor` (FedProx's initial
+            parameters) and `new_parameters` are divided into parts with these sizes, named "parameters.0" and so on.
+            If there is only one size, they are not divided.
     """
 
     model: onnx.ModelProto
@@ -53,7 +56,7 @@ class FixedStep:
 
 
 def step_for(step: onnx.ModelProto, batch: int, *, many: bool) -> FixedStep:
-    """Return a training step for batches of this size: for any number of users, or a faster one for one user.
+    """Return a training step for batches of this size: with `many` for any number of users, else a faster one for one.
 
     Raises:
         NotBatchableError: the shape of a value depends on more than the batch size, or the model has a loop.
@@ -62,6 +65,8 @@ def step_for(step: onnx.ModelProto, batch: int, *, many: bool) -> FixedStep:
     outputs = [name for name in (LOSS, NEW_PARAMETERS, NEW_STATE) if name in available]
     graph = with_batch_size(step, batch, outputs)
     sizes = graph.shapes[PARAMETERS]
+    # If possible, each trained tensor gets an input and an output of its own, so the step need not cut and join the
+    # flat vector. A stateful optimizer needs the whole vector, so a separated step has no state among its outputs.
     if separated := separate_parameters(graph):
         graph, sizes = separated
         outputs = [LOSS, *part_names(NEW_PARAMETERS, len(sizes))]
@@ -80,11 +85,13 @@ def batch_users(graph: StaticGraph, user_inputs: Collection[str], outputs: Colle
         NotBatchableError: an operator takes a shape that is computed.
     """
     builder = GraphBuilder(graph.weights, graph.opset)
+    # The graph reads the number of users from the first axis of any of their inputs. `min` picks one reproducibly.
     users = builder.add("Shape", [min(user_inputs)], {"start": 0, "end": 1}) if user_inputs else ""
     values = {name: Value(name, graph.shapes[name], name in user_inputs) for name in graph.inputs}
     values |= {name: Value(name, graph.shapes[name], False) for name in graph.weights}
 
     def value_of(name: str) -> Value | None:
+        """Return a node's input in the new graph, and add a constant at its first use. "" is an omitted input."""
         if not name:
             return None
         if name not in values:
@@ -190,7 +197,10 @@ class Call:
 
 
 Rule = Callable[[Call], list[str]]
-"""Adds the nodes that compute an operator for all users, and returns the names of their results."""
+"""Adds the nodes that compute an operator for all users, and returns the names of their results.
+
+The users' axis moves all others by one. So rules compute `axis % rank + 1`, which also resolves a negative axis.
+Numbers such as that in `call.constant(1)` are the positions of inputs in ONNX's definition of the operator."""
 
 
 def _unchanged(call: Call) -> list[str]:
@@ -276,20 +286,24 @@ def _reduce(call: Call) -> list[str]:
 
 
 def _gather(call: Call) -> list[str]:
+    """Look up entries, whether the data, the indices or both belong to the users."""
     data, indices = call.operands
     axis = call.attribute("axis", 0) % len(data.shape)
     if not indices.is_per_user:
         return call.emit([data.name, indices.name], axis=axis + 1)
-    if axis:
+    # The users' own indices can be handled at once only if they choose along the first axis.
+    if axis != 0:
         return _user_by_user(call)
     if not data.is_per_user:
         return call.emit([data.name, indices.name])
+    # Each user's indices choose from that user's data.
     places = call.reshaped(indices.name, (*indices.shape, 1))
     return [call.builder.add("GatherND", [data.name, places], {"batch_dims": 1})]
 
 
 def _layer_norm(call: Call) -> list[str]:
     data, scale, *bias = call.operands
+    # An axis that is counted from the end stays the same when the users' axis is added.
     axis = call.attribute("axis", -1) % len(data.shape) - len(data.shape)
     if data.is_per_user and not any(value.is_per_user for value in (scale, *bias)):
         return call.emit([value.name for value in call.operands], axis=axis)

@@ -28,7 +28,7 @@ try:
     from onnxruntime import InferenceSession
     from onnxruntime.capi import _pybind_state as ort
 except ImportError as error:
-    # Uninstalling one of two builds deletes files of the other.
+    # onnxruntime and its training build install into the same folder, so uninstalling one deletes files of the other.
     raise EngineError(f"onnxruntime is missing or damaged: {error}", hint=repair_command()) from error
 finally:
     if _torch_is_absent:
@@ -65,8 +65,9 @@ def opening(what: str = "the artifacts") -> Iterator[None]:
 class SessionEngine:
     """Base of the engines that predict with and train one copy of a model. They are not thread-safe.
 
-    Their constructors take the paths of the files by their role in the manifest. All methods raise EngineError when
-    onnxruntime cannot open a file, an array does not fit the model, or no task has begun.
+    A subclass takes the paths of the files by their role, which is their key in the manifest, and opens its sessions.
+    It adds `begin`, which starts a task, `predict` and `train_step`. All methods raise EngineError when onnxruntime
+    cannot open a file, an array does not fit the model, or no task has begun.
     """
 
     def __init__(self, manifest: ArtifactManifest, threads: int) -> None:
@@ -74,7 +75,7 @@ class SessionEngine:
         self.options = session_options(threads)
         self._batch = manifest.memory.forward_batch
         self._prefix: InferenceSession | None = None
-        """The frozen backbone, if the model has one."""
+        """The session of the backbone, the frozen layers before the first trained one. Subclasses open it, if any."""
 
     def features(self, inputs: Floats) -> Floats:
         """Return the activations of the frozen backbone for model inputs float32 [n, ...].

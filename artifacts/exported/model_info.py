@@ -1,4 +1,7 @@
-"""Describe the classes and the preprocessing of an exported model in a JSON file, which is the same for all formats."""
+"""Describe the classes and the preprocessing of an exported model in a JSON file, which is the same for all formats.
+
+The facts come from the manifest of the artifacts, the files with which the model was trained.
+"""
 
 from __future__ import annotations
 
@@ -11,7 +14,7 @@ from fedbus.data.tables.schema import Scaling
 
 MODEL_INFO = "model_info.json"
 MODEL_INFO_START = r'\{\s*"task_type":'
-"""Regular expression that matches the beginning of the file."""
+"""Regular expression by which such a file is recognised. It relies on `task_type` being the first key."""
 
 
 def model_info(manifest: ArtifactManifest, scaling: Scaling | None) -> bytes:
@@ -21,6 +24,8 @@ def model_info(manifest: ArtifactManifest, scaling: Scaling | None) -> bytes:
         info[RESIZING_KEY] = describe_resizing(input_of(manifest).resizing)
     if scaling is not None:
         info["scaling"] = scaling.model_dump(mode="json")
+    # If fedbus has chosen the network, its user has no source code of it. So the manifest's free-form facts, `base`,
+    # list its layers.
     if LAYERS_KEY in manifest.base:
         info[LAYERS_KEY] = manifest.base[LAYERS_KEY]
     info["trained"] = [tensor.model_dump(mode="json") for tensor in manifest.trainable]
@@ -31,6 +36,7 @@ def describe_info(manifest: ArtifactManifest, scaling: Scaling | None) -> str:
     """Return a section of the README.md that says how to read the file."""
     lines = ["`classes` has the names in the order of the logits. Do not sort them."]
     if quantity_in(manifest.model):
+        # A regression model estimates a quantity, so the line about classes does not apply.
         lines = ["The weights give (quantity - mean) / deviation, with the numbers in `quantity`."]
     if isinstance(manifest.model, ImageSpec):
         lines.append("The model takes (pixel / 255 - `mean`) / `std`, with the channels first.")

@@ -2,6 +2,8 @@
 
 For training, a model is spread over several files, and takes its parameters as inputs. `inference.py` uses these
 functions to undo that for an export. `files` has the paths of the artifact files by their keys in the manifest.
+`weights` has the trained and the frozen tensors by name, and `source` is the name of the exported model's input.
+A quantity is the number that a regression model estimates, such as a price.
 """
 
 from __future__ import annotations
@@ -37,6 +39,7 @@ def whole_eval_model(manifest: ArtifactManifest, files: Mapping[str, Path], weig
     inputs = {value.name for value in whole.graph.input} - weights.keys()
     # This removes the nodes of the loss. Parameters, which were graph inputs, are initializers now.
     model = onnx.utils.Extractor(whole).extract_model([source], [LOGITS])
+    # Any input besides the examples and the labels (`manifest.inputs`) is a parameter for which no weight was given.
     if missing := sorted(inputs - {source, *manifest.inputs}):
         raise ModelExportError(f"the graph needs weights that are missing: {some_of(missing)}")
     model.ir_version = whole.ir_version
@@ -51,6 +54,7 @@ def whole_predict_model(manifest: ArtifactManifest, files: Mapping[str, Path], w
     float32 version `exact_prefix` is used.
     """
     model = _with_weights(files["predict"], weights)
+    # The graph takes all trained tensors as one flat input. Turn that input into a constant.
     parameters = np.concatenate([weights[tensor.name].reshape(-1) for tensor in manifest.trainable])
     model.graph.initializer.append(numpy_helper.from_array(parameters, names.PARAMETERS))
     replace_all(model.graph.input, (value for value in model.graph.input if value.name != names.PARAMETERS))
@@ -92,10 +96,11 @@ def _with_weights(path: Path, weights: Weights) -> Any:
 
 
 def return_quantity(model: Any, spec: ModelFacts) -> None:
-    """Replace the only output of an ONNX model, float32 [n, levels], by QUANTITY. Do not change a classifier.
+    """Change a regression model in place, so that it returns its estimate, float32 [n]. Leave a classifier unchanged.
 
-    Levels are fixed values of the quantity. The output for each is the negative squared distance of the estimate from
-    it, so the distances from the first and the last level determine the estimate.
+    For training, a regression model has outputs [n, levels] like a classifier. Levels are fixed values of the quantity,
+    in ascending order. The output for each is the negative squared distance of the standardised estimate from it, so
+    the distances from the first and the last level determine the estimate.
     """
     quantity = quantity_in(spec)
     if quantity is None:
@@ -104,11 +109,11 @@ def return_quantity(model: Any, spec: ModelFacts) -> None:
     low = levels[0]
     high = levels[-1]
     graph = model.graph
-    earlier = len(model.graph.node)
+    original_nodes = len(model.graph.node)
     outputs = model.graph.output[0].name
 
     def add(operator: str, *inputs: str, result: str = "", **attributes: Any) -> str:
-        name = result or f"quantity.step_{len(graph.node) - earlier}"
+        name = result or f"quantity.step_{len(graph.node) - original_nodes}"
         graph.node.append(helper.make_node(operator, inputs, [name], **attributes))
         return name
 
@@ -119,6 +124,8 @@ def return_quantity(model: Any, spec: ModelFacts) -> None:
     # The same computation as `standardised_estimates` in `fedbus.artifacts.quantities`.
     from_low = distance_from("quantity.first")
     from_high = distance_from("quantity.last")
+    # The estimate is `low` plus or minus `from_low`. It lies below `low` exactly if its distance from `high` exceeds
+    # both its distance from `low` and the range between the two.
     is_below = add("Greater", from_high, add("Max", from_low, "quantity.range"))
     offset = add("Where", is_below, add("Neg", from_low), from_low)
     standardised = add("Add", offset, "quantity.low")

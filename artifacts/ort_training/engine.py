@@ -19,13 +19,19 @@ from fedbus.artifacts.errors import EngineError
 from fedbus.artifacts.manifest import ArtifactManifest
 from fedbus.artifacts.ort_training.learning_rate import with_learning_rate
 
+_TRAINABLE_ONLY = True
+"""Argument of onnxruntime's methods for parameters, which makes them leave out the frozen ones."""
+
 
 class NativeTrainer(SessionEngine):
-    """Opens the files of the engine `ort-training`: see `ArtifactManifest`.
+    """Trains one copy of a model in Python, for one task after the other. A task is one user's work in one round.
 
-    Without `prefix_model` among the `files`, the trainer opens those of the whole model. Every method that takes inputs
-    of the model also takes the results of `features`. Until `begin` sets a learning rate, that of the optimizer model
-    applies.
+    `files` has the paths of the artifacts by their keys in the manifest. If it contains `prefix_model`, the model is
+    split: that file computes the frozen first layers (the backbone), and the files `suffix_…` train the rest.
+    Otherwise, the trainer opens the files of the whole model.
+
+    Every method that takes inputs of the model also takes the results of `features`. Until `begin` sets a learning
+    rate, that of the optimizer model applies.
     """
 
     def __init__(self, manifest: ArtifactManifest, files: Mapping[str, Path], *, threads: int = 1) -> None:
@@ -33,11 +39,14 @@ class NativeTrainer(SessionEngine):
         self._files = {role: os.fspath(path) for role, path in files.items()}
         self._device = ort.OrtDevice(ort.OrtDevice.cpu(), ort.OrtDevice.default_memory(), 0)
         self._backbone = manifest.prefix if "prefix_model" in files else None
+        """The description of the backbone's results. Its session is `_prefix`, which the base class runs."""
         self._rate: float | None = None
+        """The learning rate that `begin` has written into the optimizer model, if any."""
         self._optimizer: Any = None
         self._module: Any = None
         self._state: Any = None
         self._trained = False
+        """Whether a training step was taken since the last `begin`."""
         self._optimizer_model = b""
         if self._backbone is not None:
             with opening():
@@ -48,7 +57,7 @@ class NativeTrainer(SessionEngine):
         self._close()
 
     def begin(self, base: Floats, learning_rate: float | None) -> None:
-        """Start a task: set the parameters and the learning rate, and reset the optimizer.
+        """Start a task: set the parameters to `base`, set the learning rate, and reset the optimizer.
 
         A learning rate of None is for tasks that only predict, and leaves the optimizer unchanged. Raises
         OptimizerModelError when the rate cannot be written into the optimizer model.
@@ -69,18 +78,19 @@ class NativeTrainer(SessionEngine):
         """Set the trainable parameters from one buffer, float32 [trainable_count]."""
         self._check_parameters(parameters)
         values = np.ascontiguousarray(parameters)
-        self._module.copy_buffer_to_parameters(ort.OrtValue.ortvalue_from_numpy(values, self._device), True)
+        self._module.copy_buffer_to_parameters(ort.OrtValue.ortvalue_from_numpy(values, self._device), _TRAINABLE_ONLY)
 
     def parameters(self) -> Floats:
         """Return a copy of the trainable parameters as one buffer, float32 [trainable_count]."""
         shape = [self.manifest.trainable_count]
         value = ort.OrtValue.ortvalue_from_shape_and_type(shape, np.float32, self._device)
-        self._module.copy_parameters_to_buffer(value, True)
+        self._module.copy_parameters_to_buffer(value, _TRAINABLE_ONLY)
         # OrtValue.numpy() may share memory with the value, which is freed when this method returns.
         return np.array(value.numpy(), dtype=np.float32, copy=True)
 
     def features(self, inputs: Floats) -> Floats:
         """Return the activations of the frozen backbone. Return inputs unchanged that are such activations already."""
+        # Four axes mean images [n, C, H, W], which still have to pass through the backbone.
         if self._backbone is None or inputs.ndim == 4:
             return super().features(inputs)
         check_batch(inputs, self._backbone.shape)
@@ -88,7 +98,9 @@ class NativeTrainer(SessionEngine):
 
     def predict(self, inputs: Floats) -> Floats:
         """Return logits float32 [n, classes]."""
-        return self.evaluate(inputs, np.zeros(len(inputs), dtype=np.int64))[1]
+        # The eval model always computes a loss too, so it needs some labels.
+        _, logits = self.evaluate(inputs, np.zeros(len(inputs), dtype=np.int64))
+        return logits
 
     def evaluate(self, inputs: Floats, labels: NDArray[np.int64]) -> tuple[float, Floats]:
         """Return the mean loss of the batch, with label smoothing, and the logits float32 [n, classes]."""
@@ -97,6 +109,7 @@ class NativeTrainer(SessionEngine):
         logits = []
         for part, targets in zip(self._parts(self.features(inputs)), self._parts(labels), strict=True):
             fetches = ort.OrtValueVector()
+            # The step puts the loss and then the logits into `fetches`.
             self._module.eval_step([part, targets], fetches)
             losses += float(fetches[0].numpy()) * len(part)
             # OrtValue.numpy() may share memory with the value, which is freed after this iteration.
@@ -141,6 +154,7 @@ class NativeTrainer(SessionEngine):
         self._state = None
 
     def _open(self) -> None:
+        """Open new sessions, which resets the parameters to those of the checkpoint and clears the optimizer."""
         self._close()
         part = "" if self._backbone is None else "suffix_"
         with opening():
@@ -150,7 +164,7 @@ class NativeTrainer(SessionEngine):
             self._module = ort.Module(training, self._state, evaluation, self._device, self.options)
             if not self._optimizer_model:
                 self._optimizer_model = Path(self._files["optimizer_model"]).read_bytes()
-        count = self._module.get_parameters_size(True)
+        count = self._module.get_parameters_size(_TRAINABLE_ONLY)
         if count != self.manifest.trainable_count:
             raise EngineError(
                 f"the training model has {count} trainable parameters, expected {self.manifest.trainable_count} as in "

@@ -2,6 +2,10 @@
 
 These classes are part of the public API. They check their arguments at once, so that an error points to the line that
 declares the model. The build then reads a `Model` through the protocol `Buildable`, and describes it in the manifest.
+
+A regression model estimates a *quantity*, such as a price. fedbus trains it like a classifier whose classes are fixed
+values of the quantity, its *levels*. The build turns the model's estimate into one output for each level, the negative
+squared distance from it, and the targets mark the level of the true value.
 """
 
 from __future__ import annotations
@@ -47,6 +51,8 @@ UNKNOWN_LICENCE = "unknown"
 
 
 class _Input(ABC):
+    """Base of the descriptions of a model's input. `Model` calls `spec`, and reads the task type from `kind`."""
+
     @abstractmethod
     def spec(self, **common: Any) -> ModelFacts:
         """Return the manifest's description of a model with this input. `common` are the fields of all models."""
@@ -114,6 +120,7 @@ class Vectors(_Input):
     def __post_init__(self) -> None:
         """Raise ExportError unless the number of values is valid."""
         hint = "pass the number of columns, such as fedbus.Vectors(X.shape[1])"
+        # A shape such as (3, 128) is refused below, with a hint on how to flatten such examples.
         items = items_of(self.values) or ()
         shape = [length for length in items if isinstance(length, int)]
         if len(shape) > 1:
@@ -268,7 +275,7 @@ class Model:
 
     @property
     def about(self) -> dict[str, Any]:
-        """Origin of the model, for the manifest."""
+        """Origin of the model, for the manifest. The key "own" marks it as declared with this class."""
         return {"own": True}
 
     @property
@@ -352,7 +359,10 @@ def _check_arguments(module: object, described: object, loss: object) -> None:
 def _loss_of_values(
     loss: Callable[[Tensor, Tensor], Tensor], classes: Sequence[str], quantity: QuantitySpec
 ) -> Callable[[Tensor, Tensor], Tensor]:
-    """Return the loss of outputs and targets for each level that passes standardised values [n, 1] to `loss`."""
+    """Wrap the user's regression `loss` in a function that takes outputs and targets [n, levels].
+
+    The wrapper recovers the estimated and the true values, and passes both to `loss`, standardised and as [n, 1].
+    """
     from torch import from_numpy
 
     levels = from_numpy(standardised_levels(classes, quantity))
@@ -360,7 +370,8 @@ def _loss_of_values(
     high = float(levels[-1])
 
     def compute(outputs: Tensor, targets: Tensor) -> Tensor:
-        # Each output is the negative squared distance of the value from its level.
+        # For an estimate v, the last output minus the first is (v - low)² - (v - high)², which equals
+        # (high - low) * (2v - low - high). This line solves that for v.
         values = ((outputs[:, -1] - outputs[:, 0]) / (high - low) + low + high) / 2
         return loss(values.unsqueeze(1), (targets * levels).sum(1, keepdim=True))
 

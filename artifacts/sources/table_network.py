@@ -1,7 +1,8 @@
 """Define the network that fedbus suggests for tables, and the fixed features that it derives from a row.
 
-The features are part of the model's graph. So schemas, sites and exported programs encode rows as for any other model.
-docs/published_tables.md measures the network.
+The network takes encoded rows, in which numbers are standardised and missing cells (gaps) are filled. The features are
+computed inside its graph, so code that encodes rows needs no special case for this model.
+docs/published_tables.md has the network's measured results.
 """
 
 from __future__ import annotations
@@ -24,10 +25,15 @@ class TableFeatures(nn.Module):
     """Fixed features of the encoded rows of a table, from [n, values] to [n, width], in three parts.
 
     1. The asinh of each value. It hardly changes usual values, and keeps extreme ones from dominating a step.
-    2. A flag for each value whose gaps are filled, because a missing measurement often tells much about the label.
-       Gaps are filled with the column's mean, which a measurement rarely equals.
+    2. For each value that can be missing, a flag for whether it was, because that often tells much about the label.
+       A gap is recognised by the number that fills it, the column's mean, which a measurement rarely equals.
     3. With `has_bins`, overlapping triangular bins of each number. A weighted sum of them is a piecewise linear curve,
        which a hidden layer alone would take many more steps to learn.
+
+    Attributes:
+        flagged: the positions in a row of the values that get a flag.
+        gaps: the number that fills a gap at each of these positions.
+        binned: the positions of the values that get bins.
     """
 
     flagged: torch.Tensor

@@ -1,7 +1,9 @@
 """Compute ONNX's operators (opset 20) with torch.
 
-Each function takes the inputs by position and the attributes by name. It has to work under ``torch.func.vmap``, must
-not read the values of a tensor, and must not make a tensor on another device than that of its inputs.
+``graph.py`` runs a training graph by calling the function in ``OPERATORS`` for each node, with the inputs by position
+and the attributes by name. A function has to work under ``torch.func.vmap``, which trains many users at once. It must
+not convert a tensor's values to Python numbers, which fails under vmap and would wait for the GPU. And it must not make
+a tensor on another device than that of its inputs.
 """
 
 from __future__ import annotations
@@ -40,7 +42,7 @@ USUAL_ATTRIBUTES: dict[str, Any] = {
     **dict.fromkeys(("stash_type", "saturate", "sorted"), 1),
     "auto_pad": "NOTSET",
 }
-"""Attributes for which the functions compute only this value. They do not take them."""
+"""Attributes of which only one value is supported, with that value. They are not passed to the functions."""
 
 
 def _cast(x: Tensor, *, to: int) -> Tensor:
@@ -113,13 +115,14 @@ def _unsqueeze(x: Tensor, axes: Ints | int) -> Tensor:
 
 def _gather(x: Tensor, indices: Tensor, *, axis: int = 0) -> Tensor:
     axis %= x.ndim
-    # torch would read an index without axes, and so wait for the GPU.
+    # The indices are flattened, because torch converts a scalar index to a Python number, and so waits for the GPU.
     before: list[Any] = [slice(None)] * axis
     taken = x[(*before, indices.reshape(-1))]
     return taken.reshape((*x.shape[:axis], *indices.shape, *x.shape[axis + 1 :]))
 
 
 def _coordinates(indices: Tensor) -> tuple[Tensor, ...]:
+    """Convert ONNX's indices [..., k] into k flat tensors, one for each indexed axis, as torch takes them."""
     return indices.reshape(-1, indices.shape[-1]).unbind(1)
 
 
@@ -144,7 +147,8 @@ def _pad(x: Tensor, pads: Ints, value: Any = None, axes: Ints | None = None, *, 
     widths = {axis: pair for axis, pair in zip(listed, pairs, strict=True) if any(pair)}
     if not widths:
         return x
-    # torch takes the last axis first. Its other modes pad all axes but the first two.
+    # torch takes the widths of the last axis first. Modes other than "constant" need widths for all axes after those
+    # of batch and channels, even if they are 0.
     first = min(widths) if mode == "constant" else min(2, *widths)
     flat = [width for axis in reversed(range(first, x.ndim)) for width in widths.get(axis, (0, 0))]
     if mode == "constant":
@@ -153,7 +157,10 @@ def _pad(x: Tensor, pads: Ints, value: Any = None, axes: Ints | None = None, *, 
 
 
 def _padded(x: Tensor, pads: Ints, fill: float) -> tuple[Tensor, Ints]:
-    """Return images and the padding that torch can add itself, which is the same at both ends of an axis."""
+    """Return the images, and the padding to pass to torch's convolution or pooling.
+
+    Those can only pad both ends of an axis equally. So unequal ``pads`` are applied here, and the padding left is 0.
+    """
     rank = x.ndim - 2
     if pads and pads[:rank] != pads[rank:]:
         return _pad(x, pads, fill, range(2, x.ndim)), [0] * rank
@@ -166,6 +173,7 @@ def _conv(
 ) -> Tensor:  # fmt: skip
     rank = x.ndim - 2
     if transposed and pads[:rank] != pads[rank:]:
+        # The padding of a transposed convolution crops its result, which negative widths do here.
         whole = torch.convolution(x, weight, bias, strides, [0], dilations, True, output_padding, group)
         return _pad(whole, [-width for width in pads], 0, range(2, x.ndim))
     x, padding = _padded(x, pads, 0)

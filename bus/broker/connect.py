@@ -1,6 +1,9 @@
 """Reach a broker that fedbus can use, for the first connection and after a lost one.
 
 After a lost connection, the broker may come back on another port, with other logins, or without the events that it had.
+``Connector`` opens the first connection, ``BrokerLocator`` follows a changed address or login, and ``is_same_stream``
+detects lost events. A *greeting* is the INFO line that a NATS server sends first. A *refusal* is an error that waiting
+does not solve, such as a wrong password; ``refusal_hint`` returns advice for it, and "" for any other error.
 """
 
 from __future__ import annotations
@@ -82,6 +85,7 @@ class Connector:
         connecting = asyncio.create_task(self._connect(name, tls, callbacks))
         try:
             async with asyncio.timeout(wait_s):
+                # nats-py retries forever, and reports its failures only to `record_error`. So watch those meanwhile.
                 await asyncio.wait([connecting, self._first_error], return_when=asyncio.FIRST_COMPLETED)
                 while not connecting.done():
                     self._raise_if_refused()
@@ -137,7 +141,8 @@ class Connector:
             max_reconnect_attempts=-1,
             reconnect_time_wait=_ATTEMPT_EVERY_S,  # type: ignore[arg-type]  # any number of seconds works
             connect_timeout=5,
-            # A half-open connection is noticed after nine seconds. Readers of objects give up after ten.
+            # The third ping reveals a half-open connection, after nine seconds. That lets the client reconnect before
+            # downloads from the object store give up, which they do after ten.
             ping_interval=3,
             max_outstanding_pings=2,
             drain_timeout=5,
@@ -159,10 +164,12 @@ class Connector:
 
     def _lacks_greeting(self) -> bool:
         """Return whether a server accepts connections and sends no greeting."""
+        # The client also lacks a greeting if the port is closed, but that raises an OSError other than a timeout.
         is_closed = isinstance(self._last_error, OSError) and not isinstance(self._last_error, TimeoutError)
         return self._nc.lacks_greeting and not is_closed
 
     def _raise_if_refused(self) -> None:
+        """Raise BrokerUnavailableError if the last attempt has failed for a reason that waiting does not solve."""
         if isinstance(self._last_error, TlsMissingError):
             raise BrokerUnavailableError(
                 f"cannot connect to {self._settings.place}: {self._last_error}", hint=refusal_hint(self._last_error)
@@ -235,6 +242,7 @@ async def is_same_stream(get_info: Callable[[], Awaitable[StreamInfo]], created:
         try:
             info = await get_info()
         except (APIError, PermissionDeniedError):
+            # The broker may still be starting, so ask again until the deadline.
             pass
         else:
             if info.created != created:

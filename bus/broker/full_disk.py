@@ -19,16 +19,17 @@ from fedbus.bus.process.disks import LEAST_FREE_BYTES, POLL_S, free_bytes, is_fu
 USABLE_SHARE = 0.75
 """Share of the free space that a broker may fill, as by nats-server's default. The rest is for other programs."""
 _TAIL_BYTES = 1 << 13
-"""Bytes that are read from the end of the log. The broker repeats its line, because agents repeat their writes."""
+"""Bytes that are read from the end of the log. Failed writes are retried, so their error keeps appearing there."""
 _FAILED_WRITE = b"no space left on device"
 _REACHED_LIMIT = b"file resource limits exceeded"
 log = logging.getLogger(__name__)
 
 
 def storage_limit(store: Path) -> int | None:
-    """Return the bytes that a broker may store: those that it has, and ``USABLE_SHARE`` of the free space.
+    """Return the bytes that a broker may store: those in its folder ``store``, and ``USABLE_SHARE`` of the free space.
 
-    nats-server's default leaves out what it has. It then refuses all writes after a restart with a large store.
+    nats-server's default limit counts only the free space. After a restart, a large store would already exceed that
+    limit, and the broker would refuse all writes.
 
     Returns:
         None if the file system does not report its free space.
@@ -37,7 +38,8 @@ def storage_limit(store: Path) -> int | None:
     if not free and not is_full(store):
         return None
     stored = sum(path.stat().st_size for path in store.rglob("*") if path.is_file())
-    # The broker reserves the largest size of the dead letters, and opens no other stream without more.
+    # The broker reserves the maximum size of the stream of dead letters (events whose handling has failed). The limit
+    # has to exceed that reservation, or the broker opens no other stream.
     return max(stored + int(USABLE_SHARE * free), MAX_DEAD_LETTER_BYTES + LEAST_FREE_BYTES)
 
 
@@ -58,6 +60,7 @@ async def until_restart_helps(store: Path, broker_log: Path) -> None:
 
 
 async def _until_freed(store: Path) -> None:
+    """Wait until the free space has risen by ``LEAST_FREE_BYTES`` above its lowest value since this call."""
     lowest = free_bytes(store)
     while (free := free_bytes(store)) < lowest + LEAST_FREE_BYTES:
         lowest = min(lowest, free)

@@ -22,6 +22,7 @@ T = TypeVar("T")
 BEST_EFFORT_S = 0.4
 """Seconds for a call that should not delay the end of a program."""
 _HEADER = re.compile(rb"(?m)^([!-9;-~]+)[ \t]*:[ \t]*([^\r\n]*)")
+"""A line "name: value" of a message's headers. A name consists of printable ASCII characters except the colon."""
 WRONG_LAST_SEQUENCE = 10071
 """JetStream's error code for a conditional message whose subject has another last sequence than expected."""
 NO_JETSTREAM_CODES = frozenset({10039, 10076})
@@ -45,11 +46,14 @@ OUTAGES = (
 
 @dataclass(eq=False)
 class Attempt:
-    """One attempt of a request. Its subjects are recorded, because a refusal of the broker names only the subject.
+    """One attempt of a request to the broker.
+
+    The broker does not reply to a request that the login may not make. It sends a separate error that names only the
+    subject. So the attempt's subjects are recorded, and ``BrokerConnection`` matches such errors against them.
 
     Attributes:
         subjects: subjects that the attempt published on.
-        denied: the subject that the broker refused, if any.
+        denied: the subject for which the login lacks the permission, if any. ``BrokerConnection`` sets it.
     """
 
     subjects: set[str] = field(default_factory=set)
@@ -57,6 +61,7 @@ class Attempt:
 
 
 current_attempt: ContextVar[Attempt | None] = ContextVar("attempt", default=None)
+"""The attempt that the current asyncio task is making. ``BrokerConnection`` sets it around each request."""
 
 
 class TlsMissingError(nats.errors.Error):
@@ -67,7 +72,11 @@ class TlsMissingError(nats.errors.Error):
 
 
 class NatsClient(Client):
-    """A nats-py client with safer connections, faster headers, and a record of each attempt's subjects."""
+    """A nats-py client with safer connections, faster headers, and a record of each attempt's subjects.
+
+    The private methods override those of nats-py, which calls them when it opens a socket, when it receives a server's
+    INFO line (the greeting), and when it parses a message.
+    """
 
     @property
     def lacks_greeting(self) -> bool:
@@ -90,9 +99,9 @@ class NatsClient(Client):
                 transport.close()
 
     async def _connect_to_server(self, s: Any) -> None:
-        """Join lines before they are written.
+        """Open the socket, and make its transport join pending lines into a single ``write``.
 
-        nats-py passes them to asyncio's ``writelines``. From Python 3.12 to 3.13.5, that raises a TypeError once the
+        nats-py would use asyncio's ``writelines``. From Python 3.12 to 3.13.5, that raises a TypeError once the
         connection is lost (https://github.com/python/cpython/issues/136234), which ends the writing task or interrupts
         ``close``. ``write`` drops the data instead, and the reading task notices the loss.
         """
@@ -105,7 +114,7 @@ class NatsClient(Client):
 
         nats-py 2.16 lets the server decide whether to encrypt, and may send the password in plain text.
         """
-        # One address is enough, because other addresses of the same cluster often have no scheme.
+        # One address with tls:// counts for all, because other addresses of the same cluster often have no scheme.
         if initial_connection and any(server.uri.scheme == "tls" for server in self._server_pool):
             if not (info.get("tls_required") or info.get("tls_available")):
                 transport: Any = self._transport

@@ -1,4 +1,8 @@
-"""Read the address and login of the broker from environment variables."""
+"""Read the address and login of the broker from environment variables.
+
+A *role* is a login with the permissions of one kind of process, such as the gateway. The *operator* is the role of the
+person who runs fedbus, which the commands use.
+"""
 
 from __future__ import annotations
 
@@ -176,6 +180,7 @@ def _is_valid_address(address: str) -> bool:
 def inbox_prefix(role: str | None) -> str:
     """Return the first token of the subjects for replies to a role.
 
-    Without a login, and for the operator, it is the NATS default, so that the operator can use any NATS client.
+    Each role has its own prefix, so that the broker can keep it from reading the replies to other roles. Without a
+    login, and for the operator, it is the NATS default, so that the operator can use any NATS client.
     """
     return "_INBOX" if role in (None, OPERATOR) else f"_INBOX_{role}"

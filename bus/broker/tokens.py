@@ -1,6 +1,10 @@
 """Store and read the records of join tokens, which clients present to the gateway.
 
-The broker keeps the newest record of each token.
+Each token has a subject in a JetStream stream, on which the broker keeps its newest record. The argument ``name`` is
+a token's id.
+
+Only the operator's login may publish on these subjects. But another client could name one as the reply subject of a
+request, and so make the broker itself write a forged record there. Readers therefore skip the broker's replies.
 """
 
 from __future__ import annotations
@@ -36,7 +40,7 @@ class TokenStore:
         self._connection = connection
 
     async def put(self, record: TokenRecord) -> None:
-        """Store a record, in place of an older one with the same id."""
+        """Store a record, in place of an older one with the same id. Retry until the broker replies."""
         body = record.model_dump_json().encode()
         await self._connection.persist(
             lambda: self._connection.js.publish(token_subject(record.id), body, stream=TOKEN_STREAM)
@@ -57,10 +61,7 @@ class TokenStore:
         return record
 
     async def all(self) -> list[TokenRecord]:
-        """Return all valid records, oldest first.
-
-        Replies of the broker are skipped. Otherwise, a client that may not write records could forge a record, by
-        using the record's subject as the reply subject of a request.
+        """Return the records of all tokens, also of revoked ones, oldest first. Skip malformed and forged records.
 
         Raises:
             TimeoutError: the broker can be reached, but records stopped arriving.
@@ -70,9 +71,10 @@ class TokenStore:
             async for message in messages:
                 with contextlib.suppress(ValidationError):
                     record = TokenRecord.model_validate_json(message.data)
-                    # If the message no longer exists, it has just been replaced. The next call returns the new record.
-                    is_own = token_subject(record.id) == message.subject
-                    if is_own and not await is_broker_reply_at(self._connection, TOKEN_STREAM, message.sequence):
+                    if token_subject(record.id) != message.subject:
+                        continue
+                    # This check also skips a message that has just been replaced. The next call returns its successor.
+                    if not await is_broker_reply_at(self._connection, TOKEN_STREAM, message.sequence):
                         # A replica that is behind may return an older record as well. The last one counts.
                         records[record.id] = record
         return sorted(records.values(), key=lambda record: (record.created, record.id))
@@ -93,14 +95,14 @@ class TokenStore:
 
     async def changes(self, every_s: float = POLL_S) -> AsyncIterator[list[TokenRecord]]:
         """Yield all records now and after each change, without end. Check for changes every ``every_s`` seconds."""
-        last = -1
+        yielded_sequence = -1
         while True:
             info = await self._connection.stream_info(TOKEN_STREAM)
-            if info.state.last_seq != last:
+            if info.state.last_seq != yielded_sequence:
                 try:
                     records = await self.all()
                 except TimeoutError:
                     continue
-                last = info.state.last_seq
+                yielded_sequence = info.state.last_seq
                 yield records
             await asyncio.sleep(every_s)

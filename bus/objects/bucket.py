@@ -2,6 +2,12 @@
 
 An object consists of chunks and a metadata message ("meta"). The subject of the chunks ends with the unique id of their
 upload ("nuid"), which the metadata states. The subject of the metadata ends with the object's name in base64.
+
+An object's name contains the SHA-256 of its bytes. Every role, which is a login of the broker, may write metadata, so
+a faulty or hostile process can write false metadata for any name. Older metadata therefore stays a *candidate*, and
+``reader.py`` tries the candidates until the bytes match the digest.
+
+In a cluster, reads from any replica are fast but may be outdated. The stream's leader has the current state.
 """
 
 from __future__ import annotations
@@ -41,6 +47,7 @@ _CHUNKS_IN_FLIGHT = 8
 """Chunks of an upload that are in flight at a time."""
 _ACK_S = 10.0
 """Seconds to wait for an acknowledgement."""
+_METAS_PER_REQUEST = 256
 _MAX_COUNT = 1 << 50
 """Largest credible number of bytes or chunks. Metadata with a larger number is invalid."""
 _PRINTABLE_TEXT = re.compile(r"[ -~]{1,100}")
@@ -60,6 +67,7 @@ class Claim(NamedTuple):
     chunks: int
     chunk_size: int
     first: int
+    """Sequence of the first chunk in the stream, or 0 if it is unknown."""
 
 
 class Meta(BaseModel):
@@ -104,7 +112,11 @@ class ObjectEntry:
 
 
 class Bucket:
-    """Reads and writes the chunks and the metadata of objects."""
+    """Reads and writes the chunks and the metadata of objects.
+
+    The ``pipeline`` publishes messages without waiting for each acknowledgement. A read raises TimeoutError if no
+    message arrives for ``stall_s`` seconds.
+    """
 
     def __init__(self, connection: BrokerConnection, pipeline: Pipeline, *, stall_s: float) -> None:
         self.connection = connection
@@ -135,7 +147,14 @@ class Bucket:
         return [entry.meta for entry in reversed(await self._entries(meta_subject(name)))]
 
     async def confirmed_candidates(self, name: str, last: int) -> list[Meta]:
-        """Return ``candidates``, but do not believe a former leader that has none. ``last`` comes from ``find``."""
+        """Return ``candidates``, but check an empty result before the object is taken for missing.
+
+        A leader that was cut off from its cluster answers from old data for a while. So if the stream's state lists
+        metadata that was not found, this waits until only the current leader can answer, and reads again.
+
+        Args:
+            last: the sequence that ``find`` has returned. If it is 0, the first read is skipped.
+        """
         metas = await self.candidates(name) if last else []
         if not metas and (await stream_state(self.connection, OBJECT_STREAM, meta_subject(name))).subjects:
             await self.connection.outlast_former_leader(OBJECT_STREAM)
@@ -152,7 +171,7 @@ class Bucket:
 
     async def _entries(self, subject: str, *, start: int = 1) -> list[ObjectEntry]:
         """Return all valid metadata on ``subject`` from sequence ``start`` on, oldest first."""
-        async with contextlib.aclosing(self._stored(subject, start, 256)) as metas:
+        async with contextlib.aclosing(self._stored(subject, start, _METAS_PER_REQUEST)) as metas:
             entries = [_entry(meta.data, meta.subject, meta.sequence, meta.time) async for meta in metas]
         return [entry for entry in entries if entry is not None]
 
@@ -173,6 +192,7 @@ class Bucket:
 
     async def now(self) -> datetime:
         """Return the time at the broker."""
+        # Every state has the time. A subject without messages keeps the reply small.
         return (await stream_state(self.connection, OBJECT_STREAM, f"{_META_PREFIX}none")).now
 
     async def send(self, nuid: str, chunks: AsyncIterator[bytes]) -> tuple[int, int]:
@@ -250,6 +270,9 @@ class Bucket:
     async def write_new(self, objects: Sequence[tuple[Ref, str, bytes]]) -> bool:
         """Write several objects of one chunk each in an atomic batch, for which the broker syncs its disk once.
 
+        Args:
+            objects: the reference, the nuid and the bytes of each.
+
         Returns:
             True if all were written. False if none was, for instance because one exists already, or if that is unknown,
             because the acknowledgement is missing.
@@ -317,8 +340,10 @@ class Bucket:
             self._named_up_to = other.sequence
         uploads = {nuid for nuid in uploads if self._names[nuid] <= {entry.meta.name}}
         _, last = await self.find(entry.meta.name)
+        # Newer messages prevent the deletion only if one of them is valid metadata.
         if entry.sequence != last and any(other.sequence > entry.sequence for other in await self._entries(subject)):
             return False
+        # Write a deletion marker first. That fails if any metadata has arrived since `find`.
         deleted = entry.meta.model_dump(include={"name", "nuid"}) | {"bucket": BUCKET, "deleted": True}
         marker = await self._replace(entry.meta.name, deleted, last)
         if marker is None:
@@ -346,7 +371,7 @@ class Bucket:
         await self._purge(chunks)
 
     async def _replace(self, name: str, meta: dict[str, Any], replaces: int) -> int | None:
-        """Write the metadata of an object, as ``BrokerConnection.publish_if_last`` does."""
+        """Write metadata if ``replaces`` is still the last sequence on its subject. Return its sequence, or None."""
         return await self.connection.publish_if_last(meta_subject(name), json.dumps(meta).encode(), replaces)
 
     def chunks(

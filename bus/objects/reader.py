@@ -1,4 +1,8 @@
-"""Read and verify objects, from any replica or, if that has lost some data, from the stream's leader."""
+"""Read and verify objects, from any replica or, if that has lost some data, from the stream's leader.
+
+An object is stored in a JetStream stream, as chunk messages and a metadata message (``Meta``), and is named by its
+SHA-256. A ``Ref`` refers to a whole object. A ``RefWithin`` refers to a range of bytes in one, and has its own digest.
+"""
 
 from __future__ import annotations
 
@@ -31,9 +35,9 @@ T = TypeVar("T")
 class ObjectReader:
     """The reading methods of ``ObjectStore``.
 
-    The metadata of an object can be false, because any role may write it. So what it states about the place and number
-    of the object's bytes is only a claim. If there are several claims, the reader tries each until the bytes match the
-    digest.
+    The metadata of an object can be false, because every login of the broker may write it. So what it states about the
+    location and size of the object's bytes is only a *claim*. If there are several claims, the reader tries each until
+    the bytes match the digest: first at any replica, and then at the leader.
     """
 
     def __init__(self, bucket: Bucket) -> None:
@@ -66,16 +70,19 @@ class ObjectReader:
         return await self._with_fallback(ref, whole)
 
     async def _range(self, ref: RefWithin) -> bytes:
+        """Return the verified bytes of a range, by reading the whole object that contains it."""
         if self._last_whole[0] != ref.name:
             # Callers usually read the neighbouring ranges next.
             try:
                 self._last_whole = ref.name, await self.get(ref.name.removeprefix("sha256-"))
             except ObjectMissingError:
-                # If a neighbouring range was erased, this one has become an object of its own.
+                # To erase one range, the whole object is deleted, and its other ranges are stored separately.
+                # `ref.alone` refers to such a separate copy.
                 if await self.info(ref.alone.name) is None:
                     raise
                 return await self.get(ref.alone)
-        if (part := part_of(self._last_whole[1], ref)) is None:
+        _, whole = self._last_whole
+        if (part := part_of(whole, ref)) is None:
             raise _corrupt_error(ref)
         return part
 
@@ -143,23 +150,25 @@ class ObjectReader:
                     raise
 
     async def _stream(self, ref: Ref | str, start: int, end: int | None) -> AsyncGenerator[bytes, None]:
+        """Make one attempt at ``stream``, with the best claim that is left."""
         meta, ref = await self._resolve(ref)
         stop = ref.size if end is None else end
         if not 0 <= start <= stop <= ref.size:
             raise ValueError(f"bytes {start} to {stop} of an object of {ref.size}")
-        check = hashlib.sha256() if start == 0 and stop == ref.size else None
+        digest = hashlib.sha256() if start == 0 and stop == ref.size else None
         if start == stop:
-            if check is not None and check.hexdigest() != ref.sha256:
+            # There is nothing to read. But metadata that claims an empty object still has to match the digest.
+            if digest is not None and digest.hexdigest() != ref.sha256:
                 async with self._checking_claim(meta):
                     raise _corrupt_error(ref)
             return
         async with self._checking_claim(meta):
-            async with contextlib.aclosing(self._chunks(meta, ref, start, hashed=check is not None)) as chunks:
+            async with contextlib.aclosing(self._chunks(meta, ref, start, hashed=digest is not None)) as chunks:
                 async for offset, chunk in chunks:
                     last = offset + len(chunk) >= stop
-                    if check is not None:
-                        check.update(chunk)
-                        if last and check.hexdigest() != ref.sha256:
+                    if digest is not None:
+                        digest.update(chunk)
+                        if last and digest.hexdigest() != ref.sha256:
                             raise _corrupt_error(ref)
                     yield chunk[max(0, start - offset) : stop - offset]
                     if last:
@@ -204,6 +213,7 @@ class ObjectReader:
         """
         _, last = await self.bucket.find(name)
         metas = await self.bucket.confirmed_candidates(name, last)
+        # The candidates come newest first, so this keeps the newest metadata of each claim.
         by_claim = {meta.claim: meta for meta in reversed(metas)}
         if len(by_claim) == 1:
             return ref_of(metas[0])
@@ -219,16 +229,17 @@ class ObjectReader:
         await self._with_fallback(ref, lambda: self._write_once(ref, file))
 
     async def _write_once(self, ref: Ref | str, file: IO[bytes]) -> None:
+        """Make one attempt at ``_write``, and discard what an earlier attempt has written."""
         file.seek(0)
         file.truncate()
         meta, ref = await self._resolve(ref)
-        check = hashlib.sha256()
+        digest = hashlib.sha256()
         end = 0
         waiting: list[bytes] = []
 
-        def take() -> None:
+        def hash_and_write() -> None:
             for chunk in waiting:
-                check.update(chunk)
+                digest.update(chunk)
                 file.write(chunk)
             waiting.clear()
 
@@ -239,8 +250,8 @@ class ObjectReader:
                         waiting.append(chunk)
                         end = offset + len(chunk)
                         if len(waiting) == CHUNKS_PER_THREAD or end == ref.size:
-                            await asyncio.to_thread(take)
-            if (check.hexdigest(), end) != (ref.sha256, ref.size):
+                            await asyncio.to_thread(hash_and_write)
+            if (digest.hexdigest(), end) != (ref.sha256, ref.size):
                 raise _corrupt_error(ref)
         await asyncio.to_thread(file.flush)
 
@@ -255,21 +266,28 @@ class ObjectReader:
             if at_leader:
                 self._refuted.add(meta.claim)
             else:
+                # The next attempt asks the leader. Wait until no deposed leader can answer it from old data.
                 await self.bucket.connection.outlast_former_leader(OBJECT_STREAM)
                 self._suspect.add(meta.claim)
             raise
 
     def _failed_claims(self) -> int:
+        """Count the recorded failures. If the count has grown, a new attempt reads from another source."""
         return len(self._suspect) + len(self._refuted)
 
     async def _has_alternative(self, ref: Ref | str, failed_before: int) -> bool:
-        """Return whether another claim has failed meanwhile, and the object still has one that was not refuted."""
+        """Return whether a failed read is worth repeating. ``failed_before`` is ``_failed_claims`` before that read.
+
+        It is if a new failure was recorded, which keeps the retries finite, and some claim is not refuted yet.
+        """
         return self._failed_claims() != failed_before and any(
             meta.claim not in self._refuted for meta in await self.bucket.candidates(_name_of(ref))
         )
 
     async def _resolve(self, ref: Ref | str) -> tuple[Meta, Ref]:
+        """Return the metadata to try next, and the complete reference. Raise the errors of ``expect``."""
         name = _name_of(ref)
+        # A reference with another bucket names an object that is kept outside of this store.
         meta = await self._best_meta(name, ref) if isinstance(ref, str) or ref.bucket == BUCKET else None
         if meta is None:
             raise ObjectMissingError(f"object {name} is not in the store", hint="was it put on this broker?")
@@ -340,6 +358,7 @@ class ObjectReader:
         count, last = await self.bucket.extent(meta)
         if count != meta.chunks:
             raise _corrupt_error(ref)
+        # If no other message lies between the chunks, the sequence of each is known, and the reader can jump to it.
         if first and last - first + 1 == count:
             return skipped, first + skipped, True
         return 0, first or 1, False

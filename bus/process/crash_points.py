@@ -14,7 +14,10 @@ from collections.abc import Iterable
 from pathlib import Path
 
 PUBLISHER_POINTS = ("publisher.between_windows",)
+"""Between two groups of the events that are published in one call."""
 WORKER_POINTS = ("worker.buried", "worker.handled_again", "worker.noted")
+"""Before a worker tells the broker to stop delivering an event that it has given up on; after it has handled such an
+event on a retry; and after it has recorded that success."""
 POINTS = (*PUBLISHER_POINTS, *WORKER_POINTS)
 """Crash points of the bus. Applications define their own as well."""
 
@@ -30,7 +33,7 @@ _passes: Counter[str] = Counter()
 
 
 def arm() -> None:
-    """Read ``FEDBUS_CRASH_AT`` again."""
+    """Activate the points in ``FEDBUS_CRASH_AT``. A forked process calls this again once it has its own environment."""
     _ARMED_POINTS.clear()
     _ARMED_POINTS.update(_read_armed_points(os.environ.get("FEDBUS_CRASH_AT", "")))
 
@@ -53,6 +56,7 @@ def crash_point(name: str) -> None:
 
 
 def _is_first_hit(name: str) -> bool:
+    """Record the hit as a file in ``FEDBUS_CRASH_ONCE``, if that is set. Return False if the file existed already."""
     folder = os.environ.get("FEDBUS_CRASH_ONCE")
     if folder is None:
         return True

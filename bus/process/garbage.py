@@ -23,6 +23,8 @@ def collect_rarely() -> None:
 def keep_freed_memory() -> None:
     """Let the C library reuse the memory of large arrays. Otherwise, the system clears new pages for each of them.
 
-    After glibc has freed a block of up to 32 MiB, it keeps smaller ones: see M_MMAP_THRESHOLD in mallopt(3).
+    glibc returns each large block to the system when it is freed. But freeing a block of up to 32 MiB also raises the
+    threshold for "large" to that block's size: see M_MMAP_THRESHOLD in mallopt(3).
     """
+    # Allocate 31 MiB, and free them at once.
     bytes(31 << 20)

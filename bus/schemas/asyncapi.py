@@ -1,4 +1,8 @@
-"""Generate an AsyncAPI 3 document from the declared messages."""
+"""Generate an AsyncAPI 3 document from the message classes that this process has imported.
+
+A ``Payload`` is the data of a durable event, which is stored in a CloudEvents envelope. A live message is plain JSON,
+and is not stored. Each class becomes one channel.
+"""
 
 from __future__ import annotations
 
@@ -41,6 +45,7 @@ def document(description: str) -> dict[str, Any]:
 
 
 def _channel(message: type[BusMessage], description: str) -> dict[str, Any]:
+    """Describe the NATS subject of a message class. ``TOKENS`` are its fields that appear in the subject."""
     return {
         "address": address(message),
         "description": description,

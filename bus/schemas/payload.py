@@ -3,6 +3,9 @@
 A subclass that defines ``TYPE`` is registered when Python creates the class. Subjects, permissions, the AsyncAPI
 document, garbage collection and recordings are derived from the registry, so import the module that declares an
 application's messages before you use them.
+
+A *role* is a login at the broker, with the permissions of one kind of process. A *token* of a NATS subject is one of
+its parts between dots. A *recording* is a saved copy of a run's events, whose format has a version number.
 """
 
 from __future__ import annotations
@@ -18,14 +21,14 @@ from fedbus.bus.schemas.object_references import Document as Document
 from fedbus.bus.schemas.values import Frozen, Name
 
 OPERATOR = "cli"
-"""The role that creates the streams and requests retries of dead letters."""
+"""The role of the commands. It creates the streams, and requests retries of events that failed (dead letters)."""
 GATEWAY = "gateway"
 """The role that accepts connections from clients. It may read the records of their join tokens."""
 GC = "gc"
 """The role of garbage collection. It deletes objects that no event refers to, and publishes no events."""
 EDGE = "site"
-"""The role that all agents of an edge site share, because the edge's broker forwards their messages to the hub over one
-connection (``fedbus.bus.broker.leaf``)."""
+"""The role that all processes of an edge site share. An edge site is another location with a broker of its own, which
+forwards their messages to the central broker over one connection (``fedbus.bus.broker.leaf``)."""
 EVERY_ROLE = ("*",)
 """Value of ``PUBLISHERS`` for messages that every role may publish."""
 Upgrades = Mapping[int, Callable[[dict[str, Any]], dict[str, Any]]]
@@ -37,7 +40,7 @@ _NOUN_VERB = re.compile(r"[a-z_]+\.[a-z_]+")
 _NOUN = re.compile(r"(?!(?:ev|dlq|token|deleted|audit)$)[a-z_]+")
 """Any word except those that begin the subjects of events, dead letters, join tokens, deletions and audit entries."""
 _NAME = get_args(Name)[1]
-"""The constraint that identifies a field of type ``Name``."""
+"""The constraint in ``Name = Annotated[str, constraint]``. A field has that type if its metadata contains this."""
 
 
 class UnknownRoleError(FedbusError):
@@ -83,6 +86,7 @@ class BusMessage(Frozen):
 
     @classmethod
     def __pydantic_init_subclass__(cls, **kwargs: Any) -> None:
+        """Register a subclass that defines its own ``TYPE``. pydantic calls this once the class's fields are known."""
         super().__pydantic_init_subclass__(**kwargs)
         cls.TOKENS = _tokens_of(cls)
         if "TYPE" in vars(cls):
@@ -149,7 +153,9 @@ class Live(BusMessage):
 
 
 _messages: dict[str, type[BusMessage]] = {}
+"""The registry: all message classes by their ``TYPE``."""
 _roles = dict.fromkeys((OPERATOR, GATEWAY, EDGE, GC))
+"""The declared roles. The dictionary serves as an ordered set."""
 
 
 def new_role(name: str) -> str:

@@ -1,4 +1,8 @@
-"""Define the values that events and messages share, and their limits: names, counts, digests and object references."""
+"""Define the values that events and messages share, and their limits: names, counts, digests and object references.
+
+A *user* is a participant of a run, who has examples to train on. An *object* is a blob, such as a model, that is stored
+apart from the events. An *edge site* is another location with its own broker, which keeps some objects to itself.
+"""
 
 from __future__ import annotations
 
@@ -28,7 +32,7 @@ SHA256_PATTERN = re.compile("[0-9a-f]{64}")
 Name = Annotated[str, StringConstraints(pattern=f"^{NAME_PATTERN.pattern}$")]
 """The name of a run, user or client: valid as one token of a NATS subject."""
 SiteName = Annotated[str, StringConstraints(pattern=r"^[A-Za-z0-9][A-Za-z0-9_-]{0,39}$")]
-"""At most 40 characters, because it is part of the names of users and of broker consumers, whose length is limited."""
+"""The name of a site. It is shorter than a ``Name``, because it becomes part of the names of users and consumers."""
 Sha256 = Annotated[str, StringConstraints(pattern=f"^{SHA256_PATTERN.pattern}$")]
 ObjectName = Annotated[str, StringConstraints(pattern=f"^sha256-{SHA256_PATTERN.pattern}$")]
 RoundNumber = Annotated[int, Field(ge=0, le=1_000_000)]
@@ -45,7 +49,9 @@ class Frozen(BaseModel):
 
 
 def optional(default: object, description: str, **limits: Any) -> Any:
-    """Return a field that JSON omits while it has its default, so that earlier versions can read the rest.
+    """Return a pydantic field that is left out of JSON while it has its default.
+
+    Earlier versions of fedbus reject unknown fields. This way, they can still read messages that do not use a new one.
 
     Args:
         limits: pydantic's limits, such as ``ge``.
@@ -76,7 +82,7 @@ class Ref(Frozen):
 
     @property
     def site(self) -> str:
-        """The name of ``edge`` in released versions."""
+        """Alias of ``edge``, for programs that were written for earlier versions."""
         return self.edge
 
 

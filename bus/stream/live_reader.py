@@ -21,11 +21,11 @@ CAPACITY = 4096
 
 
 class LiveReader(Generic[M]):
-    """An endless iterator over live messages of one class.
+    """An endless iterator over live messages of one class. Iterate over it within ``async with reader.subscribed()``.
 
     Attributes:
         dropped: messages that were lost because the reader was too slow.
-        malformed: messages that were ignored because they did not match the class.
+        malformed: messages that were ignored because they did not match the class, or may have been forged.
     """
 
     def __init__(self, connection: BrokerConnection, subject: str, model: type[M]) -> None:
@@ -59,15 +59,19 @@ class LiveReader(Generic[M]):
     async def __anext__(self) -> M:
         while not self._messages:
             self._arrived.clear()
+            # This waits during an outage, and raises an error if the connection is closed for good.
             await self._connection.connected()
             await self._arrived.wait()
         return self._messages.popleft()
 
     def wake(self) -> None:
-        """Make a waiting reader check the connection, which may be closed for good."""
+        """Make a waiting reader check the connection, which calls this whenever it is lost, restored or closed."""
         self._arrived.set()
 
     async def _receive(self, message: Msg) -> None:
+        """Queue a message for the reader. nats-py calls this for each message of the subscription."""
+        # A client that may not publish on this subject could name it as the reply subject of a request, and so have
+        # the broker deliver a forged message.
         if is_broker_reply(message):
             self.malformed += 1
             return

@@ -1,5 +1,8 @@
 """Measure the bus's unfinished work for metrics: the backlogs of durable consumers, and the open dead letters.
 
+A backlog counts the events that a JetStream consumer has yet to finish. A dead letter records an event that a consumer
+has given up on, in the stream ``DLQ_STREAM``. It is open as long as that event still has to be handled.
+
 A slow broker must not block the export of metrics, so values that miss a time limit are left out.
 """
 
@@ -73,6 +76,7 @@ async def _wait_or_cancel(running: Collection[asyncio.Task[Any]], within_s: floa
 
 
 async def _count_dead_letters(connection: BrokerConnection) -> int:
+    """Count the open dead letters from the list of all subjects in their stream, which name the failed events."""
     return await count_open(connection, (await stream_state(connection, DLQ_STREAM, ">")).subjects)
 
 

@@ -1,4 +1,9 @@
-"""Find held-out examples that are exact copies of training examples, which a model can score on from memory."""
+"""Find held-out examples that are exact copies of training examples, which a model can score on from memory.
+
+The `Survey` indexes the training examples (`parts[0]`) and then the held-out ones as one sequence. Its `inputs` are the
+columns that the model gets, and are empty unless the data are a table. A *probe* is a held-out example that is looked
+up, and its *twin* is the training example that may equal it.
+"""
 
 from __future__ import annotations
 
@@ -24,7 +29,7 @@ _MIN_COPIES = 4
 _MIN_SAME_LABEL = 0.7
 """Share of the equal examples that must have equal labels. It allows for some copies whose label was changed."""
 _MANY_INPUTS = 15
-"""With fewer inputs, filling gaps can make different rows equal, so rows with gaps do not count."""
+"""With fewer inputs, filling missing cells (gaps) can make different rows equal, so rows with gaps do not count."""
 _MAX_CHANCE = 0.01
 """A row counts as copied if chance alone would put fewer than this many equal rows into the training data."""
 
@@ -40,6 +45,7 @@ def find_copies(survey: Survey) -> Iterator[Finding]:
     twins = _possible_twins(survey, probes)
     is_equal = (survey.examples(probes) == survey.examples(twins)).reshape(len(probes), -1).all(axis=1)
     if 0 < len(survey.inputs) < _MANY_INPUTS:
+        # The survey marks a gap by infinity. Only gaps among numbers are filled with a value that other rows can have.
         gaps = [np.isinf(column.values[probes]) for column in survey.inputs if column.content.kind != "words"]
         is_equal &= ~np.any(gaps, axis=0)
     is_copy = is_equal & (survey.labels[probes] == survey.labels[twins])
@@ -53,6 +59,7 @@ def find_copies(survey: Survey) -> Iterator[Finding]:
 
 def _possible_twins(survey: Survey, probes: Indices) -> Indices:
     """Return for each probe a training example that may equal it. A random projection serves as a fast hash."""
+    # A sketch is a fixed selection of an example's values.
     sketches = sketch_of(survey.parts[0].values)
     weights = np.random.default_rng(0).random(sketches.shape[1], np.float32)
     training_keys = np.einsum("ij,j->i", sketches, weights)
@@ -64,12 +71,15 @@ def _possible_twins(survey: Survey, probes: Indices) -> Indices:
 
 def _exceed_chance(survey: Survey, probes: Indices, is_copy: Mask) -> bool:
     """Return whether rows were copied. Chance repeats the usual rows, while copying also repeats the unusual ones."""
+    # Estimate the probability of each probe as the product of the frequencies of its cells in their columns.
     log_likelihood = np.zeros(len(probes))
     for column in survey.inputs:
         if column.distinct:
             values, counts = column.tally
             indices = np.searchsorted(values, column.values[probes]).clip(max=len(counts) - 1)
             log_likelihood += np.log(counts[indices] / counts.sum())
+    # The typical copy must be too improbable to occur among this many training rows by chance. And the less probable
+    # half of the probes must contain copies too, at more than half of the overall rate.
     are_unlikely = np.median(log_likelihood[is_copy]) < np.log(_MAX_CHANCE / len(survey.parts[0]))
     is_unusual = log_likelihood <= np.median(log_likelihood)
     return bool(are_unlikely and is_copy[is_unusual].mean() > max(_MIN_SHARE, is_copy.mean() / 2))

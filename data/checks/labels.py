@@ -1,4 +1,12 @@
-"""Find labels that are not what a model takes them for, which is one class or one exact quantity for each example."""
+"""Find labels that are not what a model takes them for, which is one class or one exact quantity for each example.
+
+A quantity is a number to estimate by regression. Each rule returns a `Finding`, a warning with evidence and advice, or
+None. The rules read a `Survey` of the prepared examples:
+
+- `label` is the name of the label column, `classes` has its distinct values, and `options` are those of the command.
+- `origin` is the table that the examples came from, if any. That table may also list texts or images.
+- `schema` is set only if the table's columns are the model's inputs.
+"""
 
 from __future__ import annotations
 
@@ -27,11 +35,13 @@ _MAX_SEPARATORS = 5
 """Most separators that are tried. One that joins labels is among the most frequent."""
 _MIN_COMBINED = 2
 _COMBINED_ONE_IN = 5
-"""With other separators, this many names, and one in this many, must consist of other classes. One can be chance."""
+"""For a separator outside `_LIST_SIGNS`, at least `_MIN_COMBINED` of the names that contain it, and one in
+`_COMBINED_ONE_IN` of them, must consist of other class names. A single such name can be chance."""
 
 
 def find_wrong_labels(survey: Survey) -> Iterator[Finding]:
     """Yield the finding of the first rule that applies, if any does."""
+    # `survival_finding` warns if the label seems to be a censored time until an event, or that event.
     rules = [_single_class, survival_finding, _amounts_as_classes]
     if not survey.is_quantity:
         rules += [_scores_as_classes, _several_labels, _one_column_for_each_class]
@@ -56,7 +66,7 @@ def _single_class(survey: Survey) -> Finding | None:
 
 
 def _amounts_as_classes(survey: Survey) -> Finding | None:
-    """Find a table's amounts that were read as classes. `are_amounts` states the evidence and the limits."""
+    """Find a table whose label was guessed to have classes, although its numbers look like amounts, such as ages."""
     if not survey.has_amounts:
         return None
     return finding("labels", _near_misses(survey), "if they are amounts, add", "--predict", "quantity")
@@ -138,6 +148,7 @@ def _one_column_for_each_class(survey: Survey) -> Finding | None:
     Evidence: each row marks exactly one of three or more adjacent columns, among them the label.
     Limits: it misses columns that are not adjacent, and tables in which some row marks none.
     """
+    # A one-hot column has two values. With `--column`, the person has chosen the inputs deliberately.
     if survey.origin is None or len(survey.classes) != 2 or survey.options.column:
         return None
     label = survey.label
@@ -149,6 +160,7 @@ def _one_column_for_each_class(survey: Survey) -> Finding | None:
     if label not in names:
         return None
     columns = class_columns(survey.origin.contents, names, label)
+    # If `--without` excludes one of the columns, the remaining ones no longer determine the label.
     if len(columns) <= 2 or not set(columns).isdisjoint(survey.options.without):
         return None
     evidence = f"{label} is one of {len(columns)} columns of which each example marks one ({listed(columns)})"

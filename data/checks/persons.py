@@ -3,9 +3,15 @@
 A model can recognise such a person, so its score says little about new ones. A "person" is anything with several
 examples, such as a patient, a lesion or a machine.
 
-The rules use two measures of pairs of examples. They *explain* 1 of the label if their labels always agree, and 0 if
-they agree by chance. Their *distance* is how much an input differs within them, where 1 is as much as within other
-pairs.
+A *user* is a person whom the data declare, for example by `--user`. `person_column` looks for undeclared ones.
+
+To judge a column, the `Survey` sorts a sample of the examples by it, and pairs each with the next. The pairs in
+`column.neighbours.equal` have the same value, and those in `unequal` have adjacent values. There are two measures:
+
+- `survey.explained(pairs)` is the share of the label that the pairs *explain*. It is 1 if the two labels of a pair
+  always agree, and 0 if they agree only by chance.
+- `survey.distances(pairs, others)` has a *distance* for each numeric input, in ascending order. That is how much the
+  input differs within the pairs, where 1 is as much as within the other pairs. The typical distance is their median.
 """
 
 from __future__ import annotations
@@ -41,9 +47,11 @@ _MAX_DISTINCT_SHARE = 0.8
 _DECIDING = 0.85
 """Share of the label that persons explain if nearly each has one label, as patients have one diagnosis."""
 _NEXT_VALUE_WEIGHT = 0.2
-"""Raises `_DECIDING` by what adjacent values explain, to above 1 for a measurement that decides the label."""
+"""Weight with which the share that adjacent values explain is added to `_DECIDING`. If a measurement decides the label,
+adjacent values explain it too. The threshold then exceeds 1, so the measurement is not taken for persons."""
 _MAX_CATEGORIES = 30
-"""A column that decides the label with up to this many values is more likely a leak, unless an input is alike too."""
+"""A column with up to this many values that decides the label is more likely a category that gives the label away. It
+counts as persons only if its groups are also alike in some input."""
 _ALIKE_IN_ONE_INPUT = 0.5
 """Distance of the closest input that is enough beside agreeing labels."""
 _ALIKE_IN_MOST_INPUTS = 0.4
@@ -62,6 +70,8 @@ def find_shared_users(survey: Survey) -> Iterator[Finding]:
     Evidence: the same names of users occur in both sources.
     Limits: the overlap is intended if the model is meant for these same users.
     """
+    # `new_split` has the options that would merge separate sources and divide them anew. It is empty if fedbus has
+    # divided the data itself.
     if not survey.new_split:
         return
     trained, evaluated = ({entry.user for entry in part.entries} - {None} for part in survey.parts)
@@ -81,6 +91,7 @@ def find_shared_persons(survey: Survey, column: Column) -> Iterator[Finding]:
         return
     held_out = column.values[survey.is_held_out]
     training = column.values[~survey.is_held_out]
+    # A missing cell has the value infinity, and names no person.
     share = np.mean(np.isin(held_out, training) & np.isfinite(held_out))
     if share < MIN_SHARED:
         return
@@ -112,6 +123,7 @@ def person_column(survey: Survey) -> Column | None:
 
 
 def _names_persons(survey: Survey, column: Column) -> bool:
+    """Return whether a column may name persons. Its name is tried first, then its groups' labels, then their inputs."""
     if not _has_recurring_names(survey, column):
         return False
     if _has_person_name(column):
@@ -151,7 +163,8 @@ def _groups_share_label(survey: Survey, column: Column, explained: float, distan
         # There is only one such pair for each value. Counting each twice lets `MIN_GROUPS` values reach `MIN_PAIRS`.
         by_next_value = max(0, survey.explained(np.tile(column.neighbours.unequal, (2, 1))))
     decides_label = explained > _DECIDING + _NEXT_VALUE_WEIGHT * by_next_value
-    return decides_label and bool(column.distinct > _MAX_CATEGORIES or distances[0] < _ALIKE_IN_ONE_INPUT)
+    closest_input = distances[0]
+    return decides_label and bool(column.distinct > _MAX_CATEGORIES or closest_input < _ALIKE_IN_ONE_INPUT)
 
 
 def _groups_share_inputs(survey: Survey, column: Column, distances: Numbers, *, has_ids: bool) -> bool:
@@ -168,6 +181,7 @@ def _groups_share_inputs(survey: Survey, column: Column, distances: Numbers, *, 
 
 def _are_sessions(survey: Survey, column: Column) -> bool:
     """Return whether the values divide the source into equal blocks, as if each person had recorded the same list."""
+    # The examples are shuffled, so restore the order of the source.
     values = column.values[np.argsort(survey.positions)]
     block_bounds = np.flatnonzero(np.r_[True, values[1:] != values[:-1], True])
     lengths = np.diff(block_bounds)

@@ -30,6 +30,7 @@ _CELL = re.compile(rf"\s*({_STRING}|[^,]*+)\s*(?:,|\Z)", re.S)
 _SPARSE_CELL = re.compile(rf"\s*(\d{{1,9}})\s+({_STRING}|[^,]*+)\s*(?:,|\Z)", re.S)
 _BEFORE_COMMENT = re.compile(rf"(?:{_STRING}|[^%])*+")
 _WEIGHT = re.compile(r",\s*\{[\d.eE+-]+\}$")
+"""The optional weight at the end of a row, such as `, {0.5}`."""
 _ESCAPES = {"n": "\n", "t": "\t", "r": "\r"}
 
 
@@ -55,6 +56,7 @@ def read_arff(source: str, text: str) -> Table:
     rows = list(lines)
     if not rows:
         raise incomplete_table_error(source, "rows below @data")
+    # A small file of sparse rows can stand for a table that is too large for the memory.
     check_sparse_size(source, len(rows), len(attributes))
     # A sparse row leaves out zeros, and the first value of nominal attributes.
     defaults = [values[0] if values else "0" for _, values in attributes]
@@ -139,6 +141,7 @@ def _declared_values(type_: str) -> tuple[str, ...]:
 def _row(line: str, width: int) -> dict[int, str]:
     """Return the cells of a row by their column. Raise ValueError if the row does not fit `width` columns."""
     if not (line.startswith("{") and line.endswith("}")):
+        # With a single attribute, blanks belong to the value and do not separate cells.
         cells = _values(line) if width > 1 else _cells(line)
         if len(cells) < width or any(cells[width:]):
             raise ValueError(f"{len(cells)} values, but the header has {width} attributes")
@@ -164,6 +167,7 @@ def _values(line: str) -> list[str]:
 
 
 def _cells(line: str) -> list[str]:
+    """Split a line at the commas outside of quotes."""
     return [_text(match[1]) for match in _CELL.finditer(line) if match[0]]
 
 

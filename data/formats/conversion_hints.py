@@ -32,7 +32,7 @@ def needs_code_error(path: Path, format_: Format, reason: str, objects: str = ""
     """Return the error for a file that only code can restore. It keeps the arguments of its hint for `converting`."""
     hint = f"if you trust the file, {conversion_hint(path, format_, objects)}"
     error = TableError(f"cannot read {path}: {reason}", hint=hint)
-    # An attribute survives the pickling by which the error leaves the reader's process.
+    # Files are read in a child process, which pickles its errors. An attribute of the error survives that.
     vars(error)["conversion"] = _Refused(path, format_, objects)
     return error
 
@@ -58,8 +58,9 @@ def conversion_hint(
     Args:
         path: the file to convert.
         format_: its format.
-        objects: the class of its content, such as "pandas.DataFrame", if only code can restore it.
-        folder: a folder in which all files with its ending are converted. `files` limits them.
+        objects: the Python class of its content, such as "pandas.DataFrame", or "" for plain arrays.
+        folder: if given, the command converts all files below it that have the same ending as `path`.
+        files: limits the conversion of `folder` to these files.
     """
     is_frame = objects.startswith("pandas")
     ending = ".csv" if is_frame else ".npz"
@@ -78,7 +79,7 @@ def conversion_hint(
         imports, load = _loading(format_, objects, file=_literal(path))
         save = _saving(format_, objects, target=_literal(out))
         program = f"{imports}; content = {load}; {save}"
-    # Only loading the content would show whether this holds.
+    # The command works only under this condition, which fedbus cannot check without loading the file.
     condition = "it is a single data frame" if is_frame else "all examples have one shape"
     return (
         f"pass the content to fedbus.prepare (see {OTHER_DATA}), or if {condition}, write {out} with this command, "
@@ -104,7 +105,9 @@ def _loading(format_: Format, objects: str, *, file: str) -> tuple[str, str]:
     numpy = "import numpy as np"
     match format_:
         case "NPZ":
-            # An array without axes can hold a dictionary of arrays, as in the files of PFLlib.
+            # In the code, `z` is the archive, and `a` its array named `n`. An array without axes can hold a dictionary
+            # of arrays, as in the files of PFLlib, and `a[()]` unwraps it. Its keys `k` then become the names, with
+            # "n/" in front if the archive has several arrays.
             inner = '[((n + "/") * (len(z) > 1) + k, v) for k, v in a[()].items()] if type(a[()]) is dict else [(n, a)]'
             opened = f"for z in [np.load({file}, allow_pickle=True)] for n, a in z.items()"
             return numpy, f"dict(pair {opened} for pair in ({inner}))"
@@ -116,6 +119,7 @@ def _loading(format_: Format, objects: str, *, file: str) -> tuple[str, str]:
             return f"{numpy}, pandas", f"pandas.read_pickle({file})"
         case "joblib":
             return f"{numpy}, joblib", f"joblib.load({file})"
+    # HDF5 and MATLAB are left, whose newer files are HDF5 too. The code for h5py also collects `names` for `_saving`.
     if objects.startswith("pandas"):
         return f"{numpy}, pandas", f"pandas.read_hdf({file})"
     return f"{numpy}, h5py", f"h5py.File({file}); names = []; content.visit(names.append)"
@@ -133,6 +137,7 @@ def _saving(format_: Format, objects: str, *, target: str) -> str:
         arrays = f'np.array(list(content[n])){axes} for n in names if getattr(content[n], "shape", ())'
         return f"np.savez({target}, **{{n: {arrays}}})"
     # The content is a dictionary, a pair or a single array. Each array may be sparse, or consist of Python objects.
+    # In the code, arrays without names are called x and y, scalars are skipped, and `b` is the entry `a` as an array.
     pair = 'zip("xy", [content] if hasattr(content, "shape") else content)'
     arrays = f'(content.items() if hasattr(content, "items") else {pair}) if np.ndim(a) for b in [np.asarray(a)]'
     plain = 'a.toarray() if hasattr(a, "toarray") else b.tolist() if b.dtype == object else b'

@@ -26,7 +26,7 @@ from fedbus.data.tables.table import Table, as_text
 from fedbus.data.wording import count_of, quoted
 
 _MONOTONIC_STEPS = 9
-"""Number of rising or falling steps in a row of numbers that are no chance, such as the wavelengths of a spectrum."""
+"""Fewest steps in one direction from which a sequence of numbers counts as ordered on purpose, as wavelengths are."""
 _YEARS = range(1800, 2101)
 """Whole numbers that are taken for years if they head columns."""
 SAMPLE_ROWS = 200
@@ -114,7 +114,9 @@ def _is_title(rows: Sequence[Sequence[str]]) -> bool:
     usual_count = median(sum(map(bool, row)) for row in rows)
     if count <= usual_count / 2:
         # The name of the first column may be missing, but a title begins there.
+        # So a short row is still a header if its first cell is the only empty one.
         return bool(first[0]) or count < len(first) - 1
+    # A wide title, such as one with a date, is followed by a complete header of words, and then by values.
     return (
         any(map(is_value, first))
         and all(second)
@@ -147,7 +149,7 @@ def _is_header(row: Sequence[str], below: Sequence[Sequence[str]]) -> bool:
 
 
 def _shape(cell: str) -> str:
-    """Return whether a cell looks like a date, a number or a number with a unit, or "" for words."""
+    """Return the shape of a cell: "date", "number", "amount" for a number with a unit, or "" for words."""
     if is_date(cell):
         return "date"
     if is_value(cell):
@@ -221,7 +223,8 @@ def _names(header: Sequence[str], below: Sequence[Sequence[str]], width: int) ->
         # R writes the names of the rows into a first column without a header.
         names.insert(0, "")
     if not any(any(row[len(names) :]) for row in below):
-        # Each row ends with separators. Other surplus cells are mistakes, which the reader reports.
+        # Surplus cells that are all empty come from separators at the end of each row, and become nameless columns.
+        # Surplus cells with content are mistakes, which the reader reports.
         names += [""] * (width - len(names))
     is_invented: dict[str, bool] = {}
     for number, name in enumerate(names, 1):
@@ -231,6 +234,7 @@ def _names(header: Sequence[str], below: Sequence[Sequence[str]], width: int) ->
         while unique in is_invented:
             copy += 1
             unique = f"{stem} ({copy})"
+        # `is_index` recognises names that pandas has invented, such as "Unnamed: 0".
         is_invented[unique] = not name or is_index(name)
     return tuple(is_invented), frozenset(name for name in is_invented if is_invented[name])
 

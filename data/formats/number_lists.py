@@ -21,12 +21,13 @@ _MIN_SIDE = 8
 def unpack_lists(table: Table) -> Table:
     """Return a table in which columns of lists are arrays [n, numbers], or images uint8 [n, side, side].
 
-    A square number of whole numbers up to 255 is an image. Rows with an empty list are skipped. Lists of unequal length
-    stay text.
+    A list is an image if its length is a square, and it has only whole numbers from 0 to 255. Rows with an empty or
+    unreadable list are skipped. Lists of unequal length stay text. The table's notes report all this to the user.
     """
     for name, column in table.columns.items():
         if column.dtype != object:
             continue
+        # Only the first filled cell decides whether a column of text is parsed as lists.
         first = next(filter(None, column.tolist()), None)
         if not isinstance(first, str) or not _LIST.fullmatch(first.strip()):
             continue

@@ -27,7 +27,7 @@ _JSON_ENDINGS = (".json", ".jsonl", ".ndjson")
 _TEXT_ENDINGS = (".csv", ".tsv", ".tab", ".arff", *_JSON_ENDINGS)
 """Endings of text files that always are tables."""
 TABLE_ENDINGS = (*_TEXT_ENDINGS, ".npz", ".parquet", ".pq", ".xlsx", ".xlsm", ".xlsb", ".xls", ".ods")
-"""Endings of files that always are tables. Others, such as `.txt` and `.data`, are if their text clearly is one."""
+"""Endings of files that always are tables. For other endings, such as `.txt` and `.data`, the content decides."""
 MAX_BYTES = 1 << 30
 """Maximum bytes of a text file with a table. Preparing a CSV file takes about 20 times as much memory, and a
 JSON file about 10 times."""
@@ -36,6 +36,7 @@ _PEEK_BYTES = 1 << 17
 _RECORDS = re.compile(r'\s*(?:\[\s*)?\{\s*"')
 """The beginning of a JSON object, or of a list of objects."""
 _FASTTEXT = re.compile(r"__label__(?P<label>\S+)\s+(?!\s|__label__)(?P<text>.*)")
+"""A line in the format of fastText with exactly one label, such as `__label__spam Win a prize`."""
 _HTML_START = re.compile(r"\s*<[!?]?[A-Za-z-]+[\s>]")
 _XLS_START = b"\xd0\xcf\x11\xe0\xa1\xb1\x1a\xe1"
 _ZIP_START = b"PK\x03\x04"
@@ -100,7 +101,7 @@ def _detect_format(path: Path) -> _FileFormat:
 
 
 def verdict_on(path: Path) -> Verdict:
-    """Return whether a text file has a table, has none, or may have one. A file that cannot be read has none."""
+    """Judge a text file by its ending or its beginning: "table", "text" for prose or unreadable files, or "unclear"."""
     if unpacked_name(path).suffix.lower() in _TEXT_ENDINGS:
         return "table"
     try:
@@ -117,6 +118,7 @@ def verdict_on(path: Path) -> Verdict:
     text, _ = without_comments(text)
     if is_libsvm(text):
         return "table"
+    # `judge` looks for rows with equal numbers of cells. The dated lines of an exported chat could pass for such rows.
     return "text" if is_chat(text) else judge(text)
 
 
@@ -155,6 +157,7 @@ def _table_of_text(path: Path, text: str) -> Table:
     elif not has_table_ending and begins_with_labels(text):
         table = _read_labelled(source, text, LABELLED_LINE)
     else:
+        # A table without a header may have its column names in a file NAME.names beside it.
         table = with_names(read_delimited(source, text), name)
     return table.noting(*notes)
 

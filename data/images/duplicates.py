@@ -77,7 +77,13 @@ class DuplicateReport(Frozen):
 
 @dataclass(frozen=True)
 class _Fingerprint:
-    """The properties of an image that are compared. The image with the smallest `order` in a group is kept."""
+    """The properties of an image that are compared.
+
+    Attributes:
+        folder: index of its folder among the searched ones.
+        bits: its perceptual hash.
+        colour: its mean red, green and blue.
+    """
 
     image: DuplicateImage
     folder: int
@@ -86,6 +92,7 @@ class _Fingerprint:
 
     @property
     def order(self) -> tuple[int, int, str]:
+        """Sort key that puts the image to keep first: by the earliest folder, then the most pixels, then the path."""
         return self.folder, -self.image.width * self.image.height, self.image.path
 
 
@@ -161,6 +168,7 @@ def _files(folders: Sequence[Path]) -> Iterator[tuple[int, Path, str]]:
 
 
 def _fingerprint(folders: Sequence[Path], folder_index: int, path: Path) -> _Fingerprint:
+    """Read an image, or raise ImageFileError. Its `distance` stays 0 until `_group` knows the image to keep."""
     image, (width, height) = open_upright(path)
     small = np.asarray(image.resize((8, 8), Image.Resampling.BOX), dtype=np.float64)
     red, green, blue = (float(value) for value in small.mean(axis=(0, 1)))
@@ -175,6 +183,7 @@ def _fingerprint(folders: Sequence[Path], folder_index: int, path: Path) -> _Fin
 
 def _clusters(images: Sequence[_Fingerprint], distance: int) -> list[list[_Fingerprint]]:
     """Return the groups of images that are connected by pairs of duplicates, each with the image to keep first."""
+    # This is union-find: images with the same root are in one group.
     parent = list(range(len(images)))
 
     def root(index: int) -> int:

@@ -23,7 +23,7 @@ BOXES_HINT = f"put the images, or their objects cut out, into one folder for eac
 _PEEK_BYTES = 1 << 16
 """Bytes that are read at each end of a file. COCO lists its images first, and its boxes last."""
 _PEEKED_FILES = 5
-"""Files of each folder that are read. Images without objects have files without boxes."""
+"""Files of each folder that are read. One is not enough, because the file of an image without objects has no boxes."""
 _YOLO_LINE = re.compile(rb"\d+(?: +[01](?:\.\d+)?(?:e-\d+)?){4,}")
 """A class id and the coordinates of a box or an outline, as shares of the image's size."""
 
@@ -44,6 +44,7 @@ def box_format(path: Path) -> str | None:
             return "COCO"
         if suffix == ".yaml" and all(re.search(rb"(?m)^%s:" % key, start) for key in (b"names", b"train", b"val")):
             return "YOLO"
+        # Coordinates have a decimal point, which tells them from a table of zeros and ones.
         if suffix == ".txt" and b"." in start and _YOLO_LINE.fullmatch(start.partition(b"\n")[0].strip()):
             return "YOLO"
     return None
@@ -63,16 +64,19 @@ def find_boxes(files: Iterable[Path]) -> dict[Path, str]:
 
 
 def check_boxes(folder: Path, boxes: Mapping[Path, str], images: Sequence[ImageSource], note: Note) -> None:
-    """Raise PreparationError if images without classes have `boxes`, the result of `find_boxes`.
+    """Refuse a folder whose images have boxes. Call this for images without classes, with the result of `find_boxes`.
 
-    The error advises to prepare only the folder with the images. That would not help if the files with boxes are in
-    that same folder, so `note` then receives the explanation instead.
+    Somebody may still want the images, to have a model (a labeller) label them. So the PreparationError advises to
+    prepare only the subfolder with the images. That is impossible if the files with boxes lie among the images. In that
+    case nothing is raised, and `note` receives the explanation as a warning.
     """
     if not boxes:
         return
     file, format_ = next(iter(boxes.items()))
     problem = f"{folder} has boxes in the format of {format_}, such as {printable(file.name)}, but {BOXES_REASON}"
-    places = {(folder / image.name).parent for image in images if Path(image.name).suffix.lower() in image_suffixes()}
-    if places.isdisjoint(path.parent for path in boxes):
+    image_folders = {
+        (folder / image.name).parent for image in images if Path(image.name).suffix.lower() in image_suffixes()
+    }
+    if image_folders.isdisjoint(path.parent for path in boxes):
         raise PreparationError(problem, hint=f"{BOXES_HINT}; for a labeller, prepare only the folder with the images")
     note(f"{problem}; {BOXES_HINT}")

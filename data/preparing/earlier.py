@@ -1,7 +1,7 @@
 """Read the dataset that `fedbus data prepare --like` names, so that a new one gets its columns, classes and scaling.
 
 A prepared dataset is a folder with a manifest. If it was made from a table, it also has the file `schema.json`, which
-describes how columns become values.
+describes how columns become the model's inputs. People may edit that file, and pass it instead of the folder.
 """
 
 from __future__ import annotations
@@ -19,9 +19,12 @@ from fedbus.data.tables.schema import Scaling, SchemaFile, TableSchema
 
 
 class EarlierDataset(NamedTuple):
-    """An earlier dataset: its manifest, and the schema of its table, which may have been edited since.
+    """What a new dataset takes over from an earlier one.
 
-    The manifest is `None` for a schema without a dataset beside it. `scaling` standardises the values.
+    Attributes:
+        manifest: the description of the dataset, or `None` for a schema file without a dataset beside it.
+        table: the encoding of the columns, or `None` for images and texts.
+        scaling: the mean and deviation with which each input is standardised, if any.
     """
 
     manifest: DatasetManifest | None
@@ -30,7 +33,7 @@ class EarlierDataset(NamedTuple):
 
 
 def read_earlier(path: Path) -> EarlierDataset:
-    """Read a dataset folder, the folder of datasets for users and for evaluation, or a file `schema.json`.
+    """Read a file `schema.json`, a dataset folder, or a folder whose subfolder `USERS` has the dataset for training.
 
     Raises DatasetError if the folder has no dataset, and PreparationError if the schema is malformed.
     """
@@ -38,12 +41,14 @@ def read_earlier(path: Path) -> EarlierDataset:
         return _read_schema_file(path)
     folder = path / USERS if (path / USERS / MANIFEST_NAME).is_file() else path
     manifest = read_manifest(folder / MANIFEST_NAME)
+    # `values` is the length of a row, so it is set only for tables. Early versions of fedbus stored no schema for them.
     if manifest.values is not None and manifest.table is None:
         raise PreparationError(f"{path} has no schema of a table", hint="prepare it again with this version of fedbus")
     return EarlierDataset(manifest, manifest.table, manifest.scaling)
 
 
 def _read_schema_file(path: Path) -> EarlierDataset:
+    """Read a schema, which takes precedence over the copy in the manifest beside it."""
     try:
         schema = SchemaFile.model_validate_json(read_limited_text(path))
     except ValidationError as error:
@@ -53,6 +58,7 @@ def _read_schema_file(path: Path) -> EarlierDataset:
         ) from error
     except ValueError as error:
         raise PreparationError(f"{path} is not the schema of a table: {error}") from error
+    # For survival times, `event` names the column that says whether each time ended in an event or was censored.
     if schema.event:
         raise PreparationError(
             f"{path} has survival times, and a prepared dataset has no events",

@@ -2,6 +2,9 @@
 
 In a folder of such tables, each file usually has the rows of one user, such as a clinic. The parts of a dataset, such
 as train and test, are stacked too if they are to be split again. `row_files.py` puts files side by side instead.
+
+`part_name` splits a name into the `part` that it mentions and the `rest`: ``train/anna`` gives `TRAIN` and "anna". The
+part is `WHOLE` if the name mentions none.
 """
 
 from __future__ import annotations
@@ -37,8 +40,9 @@ _SHARD = re.compile(r"\d+-of-\d+")
 def read_tables(folder: Path, files: Sequence[Path], options: SourceOptions, *, is_part: bool = False) -> Table:
     """Return the rows of files below a folder as one table. Columns that only some files have are left out.
 
-    Unless the format names the users, a column with the file of each row does. With `is_part`, the files are one part
-    of a dataset, and the name of a user does not mention it: ``train/anna.csv`` and ``test/anna.csv`` have one user.
+    A new column names each row's file as its user, unless there is only one file, the format has its own column of
+    users, or the files are shards of one table. With `is_part`, the files are one part of a dataset, which is removed
+    from the users' names: ``train/anna.csv`` and ``test/anna.csv`` belong to the same user.
 
     Raises TableError if a file cannot be read, or if the files have too few columns in common.
     """
@@ -105,6 +109,7 @@ def _read_file(path: Path, options: SourceOptions) -> Table:
     names = [_without_part(name, part) for name in table.columns]
     if len(set(names)) == len(names):
         table = table.with_columns(dict(zip(names, table.columns.values(), strict=True)))
+    # Give each array one row for each example. Only training data must have labels.
     return arranged(table, options, needs_label=part in (WHOLE, TRAIN))
 
 
@@ -115,7 +120,11 @@ def _without_part(name: str, part: str) -> str:
 
 
 def _in_one_notation(tables: Mapping[str, Table], decimal: Decimal | None, day_first: bool | None) -> dict[str, Table]:
-    """Return the tables with typed numbers and dates if they write them in different ways, as clinics abroad do."""
+    """Parse the numbers and dates of each table separately if their notations differ. Otherwise, change nothing.
+
+    A notation is the decimal sign, and the order of day and month. It can differ between clinics in several countries.
+    `find_notation` raises QuestionError, which asks the user for an option, if the cells allow several notations.
+    """
     notations: dict[str, Notation] = {}
     for name, table in tables.items():
         with suppress(QuestionError):
@@ -125,7 +134,8 @@ def _in_one_notation(tables: Mapping[str, Table], decimal: Decimal | None, day_f
         return dict(tables)
     typed = {}
     for name, table in tables.items():
-        # The other tables cannot settle an unclear notation now, so the second search raises its question.
+        # The other tables disagree, so they cannot settle an unclear notation. Searching again raises the QuestionError
+        # that was suppressed above.
         notation = notations.get(name) or find_notation(table, table.columns)
         typed[name] = table.with_columns(_typed(table, notation))
     return typed

@@ -33,6 +33,8 @@ def read_npy_classes(folder: Path, files: Sequence[Path], options: SourceOptions
     """
     names = [path.relative_to(folder) for path in files]
     notes: list[str] = []
+    # Each subfolder, as a tuple of names, stands for a class and a user, either of which may be None. With nested
+    # folders such as anna/cat, the option `--classes-from` can say which level has the classes.
     roles = folder_roles(names, options.classes_from, notes.append)
     labels, users = zip(*(roles[name.parts[:-1]] for name in names), strict=True)
 
@@ -66,13 +68,15 @@ def read_npy_classes(folder: Path, files: Sequence[Path], options: SourceOptions
 
 def _can_name_class(file: Path) -> bool:
     """Return whether a file is named like ``cat.npy``, and unlike ``train.npy``, ``labels.npy`` or ``x1.npy``."""
-    if part_name(str(file)).part != WHOLE or is_label_name(file.stem):
+    names_a_split = part_name(str(file)).part != WHOLE
+    if names_a_split or is_label_name(file.stem):
         return False
     return bool(part_name(file.stem).words - {"x"})
 
 
 def _read_arrays(folder: Path, files: Sequence[Path]) -> list[NDArray[Any]]:
     """Return the only array of each file, which the reader calls "x"."""
+    # If a file is refused because it is pickled, `converting` makes the error advise converting the whole folder.
     with converting(folder):
         return [arrays.get("x", np.empty(0)) for arrays in read_npy_files(files)]
 

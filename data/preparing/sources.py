@@ -7,6 +7,8 @@ This is the first step of preparing data, and `conversion.py` is the second. The
 - `read_sources` chooses the parts for training and evaluation, and takes images or texts out of tables that have them.
 
 All take a callback `note`, which receives a sentence on each guess and on skipped data.
+The type of a `Part` shows its content: a `list` has images, a `Table` has rows, and the other types have texts or
+finished examples. A *user* is the person to whom an example belongs.
 """
 
 from __future__ import annotations
@@ -70,16 +72,20 @@ _OPTIONS: dict[str, Sequence[str]] = {
     "classified": ("text", "label", "user", "without", "tokenizer", "tokens"),
     "continued": ("text", "user", "without", "tokenizer", "tokens", "stride"),
 }
-"""Options that have an effect on a table besides `_READING_OPTIONS`, by `TableUse.kind`."""
+"""Options that have an effect on a table besides `_READING_OPTIONS`, by what the table is used for (`TableUse.kind`).
+
+With "rows", the columns are the model's inputs. A column of images has arrays ("pixels"), the bytes of image files
+("encoded") or their names ("files"). Texts are "classified" by a label, or "continued" by a language model."""
 _ARCHIVE_STARTS = (b"PK\x03\x04", b"\x1f\x8b", b"7z\xbc\xaf", b"Rar!")
 """First bytes of ZIP, gzip, 7z and RAR files."""
 
 
+# Some formats are read in a child process. The decorator lets all files of a source share one.
 @one_child()
 def read_parts(
     source: Path, options: SourceOptions, *, leave_out: Path | None = None, note: Note = lambda sentence: None
 ) -> Mapping[str, Part]:
-    """Read a source and return its parts, such as those for training and test, or the whole as the only part.
+    """Read a source and return its parts by name, such as train and test. An undivided source has the key `WHOLE`.
 
     Files below `leave_out` are skipped. `note` is called with what was skipped in a folder, and with the classes of
     images if there was a choice.
@@ -88,6 +94,7 @@ def read_parts(
     if the source cannot be read, and SourceMissingError if that needs a package that is not installed.
     """
     if is_saved(source):
+        # Hugging Face's `save_to_disk` has written this folder.
         return read_saved(source)
     if source.is_dir():
         if not any(files_below(source, leave_out=leave_out)):
@@ -98,6 +105,8 @@ def read_parts(
         return {WHOLE: read_mnist(source)}
     if is_batch(source):
         return read_cifar(source, options)
+    # A file such as X_train.txt may have its labels in y_train.txt beside it. They are not needed if an option names a
+    # label column, or asks for running text for a language model.
     if options.label is None and not options.wants_windows:
         with_labels = read_beside(source, options)
         if with_labels:
@@ -142,9 +151,11 @@ def read_sources(
 
     Raises the errors of `read_parts`, and QuestionError if it is unclear what a table is for.
     """
+    # `speaker` is the option `--user-pattern`, which finds the names of users in lines of text or in file names.
     user_pattern = options.speaker
     if options.user:
-        # The pattern then applies to the cells of that column. Readers would take it as a sign of running text.
+        # With `--user COLUMN`, the pattern applies to the cells of that column instead. Hide it from the readers,
+        # which would conclude from it that the source is running text.
         options = replace(options, speaker=None)
 
     contents: list[Part] = []
@@ -158,12 +169,13 @@ def read_sources(
                 contents.append(read_source(path_or_table, options, leave_out=leave_out, note=note))
 
     parts: list[Part] = []
-    # The first table decides what both are used for.
+    # The use is found for the training table, and then also applies to the held-out one.
     use = TableUse("rows") if has_schema else None
     for content in contents:
         if isinstance(content, Table):
             for sentence in content.notes:
                 note(sentence)
+            # Spell the columns as the options do, and merge one-hot columns that `--label A+B+C` names into one.
             table = with_joined_label(content.naming(options.column_names), options.label)
             if user_pattern and options.user:
                 table = with_users_of_cells(table, options.user, user_pattern)
@@ -183,7 +195,10 @@ def read_sources(
 def _part_for_use(
     table: Table, use: TableUse, options: SourceOptions, folder: Path, note: Note, *, is_first: bool
 ) -> Part:
-    """Return the table itself if its rows become vectors, or else the texts or images in `use.column`."""
+    """Return the table itself if its rows become vectors, or else the texts or images in `use.column`.
+
+    `folder` is where named image files are looked up. Only the first part (`is_first`) reports its label to `note`.
+    """
     if use.kind == "rows":
         return replace(table, label=use.label)
     users = users_of(table, options.user or use.user)
@@ -191,7 +206,7 @@ def _part_for_use(
         return join_texts(table.texts(use.column, "--text"), users)
     table = with_joined_label(table, use.label)
     notation = likely_notation(table, [name for name in table.columns if name not in (use.column, use.label)])
-    # The checks of the data look at the other columns later.
+    # The examples keep a link to their table, because the data checks later search its other columns for leaks.
     origin = Origin(Contents(table, notation), np.arange(len(table)), use.label or "", use.column)
     labels = labels_of(table, use.label, options, note=note)
     if use.label is not None and is_first:

@@ -2,6 +2,9 @@
 
 `sources.py` asks this once for a dataset, and then extracts the images or texts. Options such as `--text` decide if
 they are set. Otherwise the cells do, and a note tells the person how to choose another use.
+
+A *user* is the person to whom a row belongs. `options.label` and `options.user` are columns that the command names,
+while `table.label` and `table.user` are those that the file's format declares.
 """
 
 from __future__ import annotations
@@ -63,15 +66,18 @@ def find_use(table: Table, options: SourceOptions, folder: Path, *, note: Note) 
     Raises QuestionError if the table has texts, and several columns may be their label.
     """
     if options.text is not None:
+        # This raises an error if the column is missing.
         table.column(options.text, "--text")
         if options.label is None:
             return TableUse("continued", options.text)
         return TableUse("classified", options.text, options.label, _user_column(table, options, note))
+    # Refuse tables of sound or of segmentation masks.
     check_columns(table, options, note)
     if images := image_column(table):
         return TableUse("encoded", images, _label_of_images(table, options, images, note))
     declared = _declared_label(table, options, note)
     if options.column:
+        # `--column` has named the model's inputs.
         return TableUse("rows", label=declared)
     if files := file_column(table, folder):
         return TableUse("files", files, _label_of_images(table, options, files, note))
@@ -101,6 +107,7 @@ def _use_with_texts(
     text = TEXT_COLUMN if TEXT_COLUMN in texts else texts[0]
     others = [name for name in columns if name not in (*texts, label)]
     contents = Contents(table, likely_notation(table, others))
+    # Texts without a label are continued only if they clearly are the table's subject. Otherwise, a label is guessed.
     if label is None and (text == TEXT_COLUMN or not others):
         _note_further_texts(text, texts, "", note)
         labels = possible_labels(contents, others)
@@ -116,6 +123,7 @@ def _use_with_texts(
         others.remove(label)
     named = [name for name in others if name not in table.nameless]
     inputs = [name for name in named if name.lower() != USER_COLUMN]
+    # `why_useless` is empty for a useful input. Its reason `UNIQUE_WORDS` means that nearly all cells differ.
     if any(not why_useless(name, contents[name]) for name in inputs):
         note(f"{text} has texts, which are left out; to classify them instead, add --text {text!r} --label {label!r}")
         return TableUse("rows", label=label)
@@ -176,7 +184,7 @@ def _label_of_images(table: Table, options: SourceOptions, images: str, note: No
 
 
 def _pixels(table: Table, columns: Sequence[str]) -> str | None:
-    """Return the column with arrays of images if no other one has numbers."""
+    """Return the column with arrays of images, uint8 [n, height, width(, channels)], if no other input has numbers."""
     label = usual_label(columns)
     inputs = [name for name in columns if name != label]
     numeric = [name for name in inputs if table.columns[name].dtype != object]
@@ -200,7 +208,7 @@ def _recurs(content: Content) -> bool:
 
 
 def likely_notation(table: Table, columns: Sequence[str]) -> Notation:
-    """Return the notation of a table, or the usual one if that is unclear."""
+    """Return a table's decimal sign and its order of day and month, or the defaults if its cells leave them unclear."""
     try:
         return find_notation(table, columns)
     except QuestionError:

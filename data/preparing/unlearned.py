@@ -23,7 +23,7 @@ _SOUND_ENDINGS = (".wav", ".flac", ".mp3", ".ogg", ".opus", ".m4a", ".aac", ".ai
 
 
 def is_sound(cell: object) -> bool:
-    """Return whether a value is the name of a sound file, or sound as the library `datasets` stores it."""
+    """Return whether a value is the name or the bytes of a sound file, or sound as Hugging Face's `datasets` has it."""
     if isinstance(cell, dict):
         return "sampling_rate" in cell or is_sound(cell.get("path")) or is_sound(cell.get("bytes"))
     if isinstance(cell, bytes):
@@ -38,23 +38,29 @@ def sound_error(place: object, otherwise: str = "") -> PreparationError:
 
 
 def check_columns(table: Table, options: SourceOptions, note: Note) -> None:
-    """Raise PreparationError if a table's examples are sound or its labels are images. Note masks and boxes."""
+    """Raise PreparationError if a table's examples are sound or its labels are images.
+
+    If the table is still useful without a column of sound, masks or boxes, only pass a sentence about it to `note`.
+    """
     wanted = {name: cells for name, cells in table.columns.items() if name not in options.without}
     first_cells = {name: cells[0] for name, cells in wanted.items() if len(cells)}
-    # The first column of embedded files has the examples. Further ones are masks or the second images of pairs.
+    # Hugging Face's `datasets` embeds a file in a cell as {"bytes": …, "path": …}. The first such column has the
+    # examples. Further ones are masks or the second images of pairs.
     embedded = [name for name, cell in first_cells.items() if _has_key(cell, "bytes")]
+    further_images = embedded[1:]
     for name, cell in first_cells.items():
         place = f"the column {name} of {table.source}"
         if is_sound(cell) and all(map(is_sound, filter(None, table.columns[name]))):
             if name in embedded:
                 raise sound_error(place)
             error = sound_error(place, f"; --without {quote(name)} learns from the other columns")
+            # The table is useful without its sound if `--column` names the inputs, or if it has images or features.
             if not (options.column or embedded or _has_derived_inputs(table)):
                 raise error
             note(f"{error.message}; {error.hint}")
-        elif name in embedded[1:] and name == (options.label or table.label):
+        elif name in further_images and name == (options.label or table.label):
             raise PreparationError(f"{place} has images as labels, but {MASKS_REASON}", hint=OWN_CODE_HINT)
-        elif name in embedded[1:] or (embedded and _has_key(cell, "bbox")):
+        elif name in further_images or (embedded and _has_key(cell, "bbox")):
             note(f"{place} is left out: {MASKS_REASON}, boxes or pairs of images; {OWN_CODE_HINT}")
 
 
@@ -63,9 +69,10 @@ def _has_key(cell: object, key: str) -> bool:
 
 
 def _has_derived_inputs(table: Table) -> bool:
-    """Return whether a table names images or has fractions, which may have been computed from its recordings.
+    """Return whether a table may have inputs that were computed from its recordings.
 
-    Other columns only describe the recordings.
+    Names of image files may be spectrograms, and numbers with fractions may be acoustic features. Words and whole
+    numbers, such as the speaker, usually only describe a recording.
     """
     if file_column(table, Path(table.source).parent):
         return True

@@ -1,9 +1,11 @@
 """Keep each of a site's examples on its side of the split, training or held out, when the site edits its file.
 
-A site chooses the side by a key, a hash of all columns of the row, because it does not yet know a run's schema. So a
-row gets another key if a remark is edited, or a column is dropped or renamed. A run must not score a model on such a
-row after training on it. The site therefore also records hashes of the encoded examples on each side, and these take
-precedence.
+A site, such as a hospital, first chooses each row's side by a hash of its cells, before it knows which columns a run
+will use. So a row can change sides if a remark is edited, or a column is dropped or renamed. A run would then score
+its model on a row that it has trained on.
+
+The site therefore also hashes the encoded examples, which contain only the model's inputs. It records these *keys* for
+each side in its `Split`, as hexadecimal text, and a recorded side takes precedence over the first choice.
 """
 
 from __future__ import annotations
@@ -21,9 +23,12 @@ _STORED_KEY = np.dtype("<u8")
 
 
 def on_known_sides(training: Examples, held_out: Examples, split: Split) -> tuple[list[Examples], Split]:
-    """Move each example back to the side that the split has recorded. Return both parts, and the split with them.
+    """Move each example back to the side that the split has recorded.
 
-    Different rows can have the same encoded values. Values that were on both sides tell nothing, and do not move.
+    Different rows can have the same encoded values, so a key may be recorded for both sides. Its examples do not move.
+
+    Returns:
+        The training part and the held-out part, and a split that also records their keys, for the caller to store.
     """
     training_keys = value_keys(training.values)
     held_out_keys = value_keys(held_out.values)
@@ -58,4 +63,5 @@ def _parsed(text: str) -> Keys:
 
 
 def _stored(*keys: Keys) -> str:
+    """Return the union of the keys as the hexadecimal text that `_parsed` reads."""
     return np.unique(np.concatenate(keys)).astype(_STORED_KEY).tobytes().hex()

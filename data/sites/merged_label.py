@@ -1,8 +1,11 @@
 """Merge the sites' summaries of the label column into the label of their common schema.
 
-`merging.py` calls this for `fedbus site schema`. `columns` is always one column's summary by the name of the site, with
-its sums and its frequent values. A disagreement that would spoil training raises an error, and lesser ones are passed
-to `conflict` as sentences.
+Sites, such as hospitals, keep their rows and send only summaries. `merging.py` calls this for `fedbus site schema`.
+`columns` is always one column's summary by the name of the site. In a summary, `sums[0]` has the count, sum and sum of
+squares of the column's numbers, and `frequent` counts each value that has at least the site's `--min-count` rows.
+
+A label has classes, or is a *quantity* for regression. Training rounds a quantity to fixed values, its *levels*.
+A disagreement that would spoil training raises an error, and lesser ones are passed to `conflict` as sentences.
 """
 
 from __future__ import annotations
@@ -49,6 +52,7 @@ def merge_label(name: str, columns: BySite, conflict: Note) -> ClassLabel | Quan
     _, deviation = moments(column.sums[0] for column in numbers.values())
     # A site lists the frequent values of a column only if they may be classes.
     is_quantity = deviation > 0 and any(column.frequent is None for column in numbers.values())
+    # This describes different types or units, and is empty if the sites agree.
     differing = difference(filled)
     if is_quantity:
         if differing:
@@ -87,7 +91,10 @@ def label_with_classes(name: str, classes: Sequence[str], columns: BySite, confl
 
 
 def merge_times(name: str, columns: BySite, event: str, conflict: Note) -> QuantityLabel:
-    """Return the label of survival times. Raise PreparationError unless the sites have numbers that can be times."""
+    """Return the label of survival times. Raise PreparationError unless the sites have numbers that can be times.
+
+    `event` names the column that says whether each time ended in the event or was censored.
+    """
     filled = {site: column for site, column in columns.items() if _has_values(column)}
     if differing := difference(filled):
         raise _disagreement(f"the time {name} has {differing}")
@@ -109,6 +116,7 @@ def check_events(name: str, columns: BySite, sites: Sequence[str], conflict: Not
     sites_with_events = []
     for site, column in columns.items():
         words = {word.lower() for word in column.frequent or ()}
+        # `ANSWERS` are all spellings of yes and no, including 1 and 0.
         if column.frequent is None or not words <= ANSWERS:
             values = listed(map(quoted, sorted(column.frequent or ()))) or "many values"
             raise PreparationError(f"the event {name} has {values} at {site}", hint=hint)
@@ -166,11 +174,13 @@ def _has_other_spellings(columns: BySite, sites_by_class: Mapping[str, set[str]]
     if len(groups) < 2:
         return False
     words = {word.lower() for word in sites_by_class}
+    # More than two spellings of yes and no, such as yes/no and 1/0, must name the same two classes.
     if words <= ANSWERS and len(sites_by_class) > 2:
         return True
     are_numeric = [all(columns[site].type == "number" for site in group.sites) for group in groups]
     if any(are_numeric):
         return not all(are_numeric)
+    # All groups have words. That is clear only if a single site differs from several sites that agree.
     if len(groups) != 2 or len(columns) <= 2:
         return False
     first, second = groups

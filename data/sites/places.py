@@ -1,7 +1,7 @@
 """Recognise a column that names the site or its region.
 
-When the sites' summaries are merged, values that differ between sites are reported as other spellings or other units.
-For such a column, that would be a false alarm.
+Sites, such as hospitals, each send a summary of their table. When these are merged, values that differ between sites
+are reported as other spellings or other units. For a column of places, that would be a false alarm.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ _PLACE_NAME = re.compile(
     r"county|country|district|city|town|zip|post ?code)( ?(code|name|number|no|nr))?"
 )
 _FEWEST_REGIONS = 3
-"""Two sites that share no word more often have other spellings than other regions."""
+"""Fewest sites whose disjoint words count as regions. With only two sites, different spellings are more likely."""
 
 
 def has_place_name(name: str) -> bool:
@@ -28,7 +28,7 @@ def has_place_name(name: str) -> bool:
 
 
 def names_places(name: str, columns: BySite) -> bool:
-    """Return whether a column names places.
+    """Return whether a column names places. `columns` has its summary at each site, with the `frequent` values there.
 
     Evidence: its name, or one value at each site, or sets of words that differ in size and do not overlap.
     Limits: it misses regions that sites share. Three sites with three different spellings can pass for regions.
@@ -37,14 +37,15 @@ def names_places(name: str, columns: BySite) -> bool:
         return True
     if all(map(_is_constant_number, columns.values())):
         return True
-    sizes = [len(column.frequent or ()) for column in columns.values()]
-    if 0 in sizes:
+    value_counts = [len(column.frequent or ()) for column in columns.values()]
+    if 0 in value_counts:
+        # A site lists no values, so there is nothing to compare.
         return False
-    if max(sizes) == 1:
+    if max(value_counts) == 1:
         return True
     are_disjoint = all(len(sites) == 1 for sites in sites_by_value(columns, category_key).values())
     # Spellings of the same categories would be equally many at each site.
-    return are_disjoint and len(columns) >= _FEWEST_REGIONS and len({*sizes}) > 1
+    return are_disjoint and len(columns) >= _FEWEST_REGIONS and len({*value_counts}) > 1
 
 
 def _is_constant_number(column: ColumnSummary) -> bool:

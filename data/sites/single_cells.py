@@ -1,7 +1,11 @@
 """Read each cell of a table by itself, for a site with a privacy budget.
 
-The usual readers judge a column as a whole, so one row can change how all others are read, or cause an error. Here a
-cell that does not fit is a gap. Only the format of the file, such as its decimal sign, follows from all rows.
+Differential privacy adds noise that hides the contribution of one row. That only works if a row cannot affect the
+others. But the usual readers judge a column as a whole, so one row can change how all others are read, or cause an
+error. Here a cell that does not fit counts as missing (a gap, NaN). Only the `Notation` of the file, such as its
+decimal sign, follows from all rows.
+
+`Cells` has the distinct cells of a column in `values`. Its `spread` turns a number for each into a number for each row.
 """
 
 from __future__ import annotations
@@ -33,6 +37,7 @@ def cells_of(table: Table, name: str) -> Cells:
     """Return the distinct cells of a column, whichever type the reader of the file has given the column."""
     column = table.cells(name)
     if not isinstance(column, Cells) and column.dtype.kind == "M":
+        # Typed dates become text, so that they are read like the dates of a CSV file.
         column = np.where(np.isnat(column), "", column.astype("datetime64[s]").astype(str)).astype(object)
     return column if isinstance(column, Cells) else distinct_cells(column)
 
@@ -49,13 +54,16 @@ def numbers_of(kind: CellKind, cells: Cells, notation: Notation, unit: str = "")
     if kind == "yes-no":
         return read_as(kind, cells, notation).numbers.astype(np.float64)
     # One cell such as "1.5-" makes `numbers_in` read every "2-" as negative. Always adding such a cell keeps the
-    # result independent of the other rows.
+    # result independent of the other rows. The added cell's number is dropped again.
     values = [*without_unit(cells, unit).values, f"1{notation.decimal}5-"]
     return cells.spread(numbers_in(values, notation.decimal)[:-1])
 
 
 def _days(words: Sequence[str], notation: Notation) -> Floats:
-    """Read the dates of each shape apart, because the reader takes their format from the first ones."""
+    """Return each word as days since 1970, or NaN.
+
+    `days_in` takes the format from its first dates, so dates of each shape, such as 00.00.0000, are read separately.
+    """
     by_shape = defaultdict[str, list[int]](list)
     for index, word in enumerate(words):
         if is_date(word):
@@ -67,7 +75,11 @@ def _days(words: Sequence[str], notation: Notation) -> Floats:
 
 
 def values_of(column: Column | ClassLabel | QuantityLabel, cells: Cells, notation: Notation) -> Floats:
-    """Return for each row its number, or the index of its category or class. A class that is not listed is a gap."""
+    """Return a number for each row, by the schema's description of the column.
+
+    Categories and classes give their index. An unlisted category gets the index after the last one, and an unlisted
+    class is a gap. Dates are days since the column's `first` date. `gap_codes`, such as -9, stand for gaps.
+    """
     match column:
         case CategoryColumn():
             return _indices(cells, column.categories, len(column.categories))
@@ -84,6 +96,7 @@ def values_of(column: Column | ClassLabel | QuantityLabel, cells: Cells, notatio
 
 
 def _indices(cells: Cells, names: Sequence[str], of_others: float) -> Floats:
+    """Return the index of each row's word in `names`, also if it is spelt a little differently, or else `of_others`."""
     exact = {name: index for index, name in enumerate(names)}
     similar = {lookup_key(name): index for name, index in exact.items()}
     indices = [exact.get(word, similar.get(lookup_key(word), of_others)) for word in words_of(cells)]

@@ -1,7 +1,8 @@
 """Summarise a site's training data in counts and sums. This module decides what others learn about its columns.
 
-The coordinator merges the summaries of all sites into a common schema. `min_count` is the site's `--min-count`: a value
-that fewer rows have is not named, and counts and sums are adjusted so that subtraction does not reveal it.
+A site, such as a hospital, keeps its rows. The coordinator, who runs the study, merges the summaries of all sites into
+a common schema. `min_count` is the site's `--min-count`: a value that fewer rows have is *rare*. It is not named, and
+counts and sums are adjusted so that subtracting the frequent values does not reveal it. A *gap* is a missing cell.
 """
 
 from __future__ import annotations
@@ -75,6 +76,8 @@ class ColumnSummary(Frozen):
     sums: Annotated[tuple[Sums, ...], FailFast()] = ()
     frequent: dict[ClassName, Count] | None = None
     usual_length: Tokens | None = None
+    # `usual_length` is for texts, in tokens. The next two fields are only for differential privacy, so this module
+    # leaves them unset. `magnitudes` is a histogram with fixed logarithmic bins.
     noise: Annotated[float, Field(ge=0, le=10**12)] = 0
     magnitudes: Annotated[tuple[NoisyCount, ...], FailFast()] = ()
 
@@ -99,7 +102,9 @@ def summarise(source: SiteSource, min_count: int, allowed: Collection[str] = ())
     """
     data = source.data
     if isinstance(data, Mapping):
+        # A mapping has the texts for a language model, which need no description.
         return Summary(version=1, data="running text", min_count=min_count)
+    # Describe only the rows that a new run would train on, and not the held-out ones.
     rows, _ = source.divided(Split()).rows()
     if isinstance(data, Table):
         fields = _table_fields(source.contents, rows, min_count, allowed)
@@ -131,6 +136,7 @@ def _example_fields(data: list[ImageSource] | Examples, rows: Rows, min_count: i
         image = ImageFormat.model_validate({"size": as_size(*shape[:2]), "channels": shape[2]})
         return {"data": "images", "image": image, "columns": (label,)}
     if vocabulary:
+        # Only texts to classify have a vocabulary. They are described like a table of texts and labels.
         text = ColumnSummary(name=TEXT_COLUMN, type="text", count=len(rows), usual_length=shape[0])
         return {"data": "table", "columns": (text, label)}
     return {"data": "running text" if form == "tokens" else "prepared table"}
@@ -144,6 +150,7 @@ def check_header(table: Table) -> None:
     """
     numbers = numbers_in([*table.columns], ".")
     steps = np.diff(numbers[~np.isnan(numbers)])
+    # Evenly spaced numbers, such as 1, 2, 3 or years, are plausible names.
     are_numbered = len(steps) > 1 and bool(np.all(steps == steps[0]))
     doubtful = [name for name in table.columns if _looks_like_cell(name, table, are_numbered=are_numbered)]
     too_long = [name for name in table.columns if len(name) > _MAX_NAME]
@@ -155,6 +162,7 @@ def check_header(table: Table) -> None:
 
 
 def _looks_like_cell(name: str, table: Table, *, are_numbered: bool) -> bool:
+    """Return whether a column's name may be data. `NONE` has words for missing values, such as "unknown"."""
     if not are_numbered and not any(map(str.isalpha, name)):
         return True
     if name.lower() in NONE or is_date(name) or has_unit(name):
@@ -196,6 +204,7 @@ def _as_numbers(content: Content) -> NDArray[Any]:
 
 
 def _may_be_categories(name: str, content: Content) -> bool:
+    """Return whether to list a column's frequent values: if they are few, recurring words, or a label's classes."""
     if content.kind == "date":
         return False
     if content.distinct <= FEW_VALUES:
@@ -221,7 +230,10 @@ def _count_words(contents: Contents, name: str, rows: Rows, numbers: NDArray[np.
 
 
 def _frequent(counts: Counter[str], min_count: int) -> dict[str, int]:
-    """Return the frequent values, sorted by name, so that their order tells nothing about single rows."""
+    """Return the counts of the frequent values, with the largest count lowered by `_padding`.
+
+    They are sorted by name, so that their order tells nothing about single rows.
+    """
     frequent = {}
     for word, count in counts.most_common(MAX_CLASSES):
         if count >= min_count and 0 < len(word) <= MAX_CLASS_NAME:
@@ -234,15 +246,20 @@ def _frequent(counts: Counter[str], min_count: int) -> dict[str, int]:
 
 
 def _padding(rare: int, min_count: int) -> int:
-    """Return how many cells of the most frequent value are left out with the rare ones, so that these hide among them.
+    """Return by how much to lower the count of the most frequent value, if `rare` cells have rare values.
 
-    Otherwise 143 times no in 144 cells would tell of a single yes.
+    Reporting "no" 143 times for 144 cells would reveal a single "yes". With the lower count, `min_count` cells are
+    unaccounted for, and nobody can tell how many of them are rare.
     """
     return min_count - rare if 0 < rare < min_count else 0
 
 
 def _sums(numbers: NDArray[np.float64], min_count: int, *, are_listed: bool) -> Sums:
-    """Add up numbers. Leave out a few rare ones among frequent ones, since a subtraction would reveal them."""
+    """Add up numbers, or return empty sums if they would reveal single rows.
+
+    The coordinator could subtract the values that it knows from the sums, and so find the remaining ones. If those are
+    fewer than `min_count`, they are left out. `are_listed` says whether the summary lists the frequent values.
+    """
     values, counts = np.unique(numbers[~np.isnan(numbers)], return_counts=True)
     # The coordinator knows the listed values, and can guess the most frequent one of a column that lists none.
     fewest_known = min_count if are_listed else counts.max(initial=2)
@@ -254,6 +271,7 @@ def _sums(numbers: NDArray[np.float64], min_count: int, *, are_listed: bool) -> 
         if len(counts):
             counts[counts.argmax()] -= _padding(rare, min_count)
     elif 0 < counts.sum() - counts.max() < min(_FEWEST_HIDDEN, min_count):
+        # All but one or two numbers are equal, and the two sums would determine these exceptions.
         return Sums()
     if counts.sum() < min_count:
         return Sums()

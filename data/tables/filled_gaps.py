@@ -17,12 +17,15 @@ GAP_TOLERANCE = 1e-6
 
 
 def encoded_gaps(table: TableSchema, scaling: Scaling | None) -> dict[int, float]:
-    """Return the value that the model gets for a gap, by position. A category needs none: its values are all 0 then."""
+    """Return the number that the model gets for a gap, by position in an encoded row. A column may span several.
+
+    Categories are left out, because they are one-hot encoded, and a gap simply has all zeros.
+    """
     gaps = {}
     for column, span in positions_of(table.columns):
         if isinstance(column, CategoryColumn) or column.gap is None:
             continue
-        # Rows are stored as float32 before they are standardised, so a gap does not become exactly 0.
+        # Repeat the rounding of real rows, which are stored as float32 before they are standardised.
         stored = float(np.float32(column.gap))
         for position in range(span.start, span.stop):
             if scaling is None:
@@ -35,7 +38,11 @@ def encoded_gaps(table: TableSchema, scaling: Scaling | None) -> dict[int, float
 def with_gaps_of(
     original: NDArray[np.float32], rescaled: NDArray[np.float32], gaps: dict[int, float]
 ) -> NDArray[np.float32]:
-    """Return rescaled rows [n, values] whose gaps keep their original value, so that a model still recognises them."""
+    """Return a copy of `rescaled` in which the gaps have their original value, so that a model still recognises them.
+
+    `original` has encoded rows [n, values], and `rescaled` the same rows after the caller has shifted or scaled them.
+    `gaps` is the result of `encoded_gaps`.
+    """
     values = rescaled.copy()
     for position, gap in gaps.items():
         is_gap = np.abs(original[:, position] - np.float32(gap)) < GAP_TOLERANCE

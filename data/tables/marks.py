@@ -5,6 +5,8 @@ from __future__ import annotations
 import re
 
 _VALUE = re.compile(r"[-+−(]?\s*[€$£¥]?\s*\.?\d[\d\s.,'’:/eE+-]*[%€$£¥]?\)?(?:\s*(?:EUR|USD|GBP|CHF|[AaPp][Mm]))?")
+"""Digits with the separators of numbers, dates or times. A sign, an accountant's bracket or a currency may precede
+them, and a percent sign, a currency or AM/PM may follow: `-1,234.5`, `($12)`, `3/4/2024`, `9:30 pm`."""
 
 
 def _words(text: str) -> frozenset[str]:

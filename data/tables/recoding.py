@@ -18,7 +18,11 @@ GapCodes = Mapping[str, tuple[float, ...]]
 
 
 def parse_codes(values: Iterable[str | float], table: Table, label: str) -> GapCodes:
-    """Read values of `--gap-code`. A code without a column applies to all but the label. Raise TableError if wrong."""
+    """Parse the values of `--gap-code`, such as `-9` or `pressure=0`. Python callers may also pass a single value.
+
+    A code without a column applies to all columns except `label`. Case and blanks in a column's name do not matter.
+    Raises TableError if a value has no number, or names an unknown column.
+    """
     codes: dict[str, tuple[float, ...]] = {}
     for text in [values] if isinstance(values, str | int | float) else values:
         column, _, number = str(text).rpartition("=")
@@ -42,14 +46,17 @@ def parse_codes(values: Iterable[str | float], table: Table, label: str) -> GapC
 
 
 def without_codes(contents: Contents, codes: GapCodes) -> Table:
-    """Return a table with empty cells in place of the codes. It is the same object if no cell has one."""
+    """Return the table with empty cells in place of the codes, or the same object if no cell has one.
+
+    `contents` has the table, and the parsed cells of each column. Only columns of numbers change.
+    """
     table = contents.table
     changed = {}
     for name, cells in table.columns.items():
         if not codes.get(name) or contents[name].kind != "number":
             continue
         numbers = contents[name].numbers
-        # The code -999.9 is another number in float32.
+        # Compare in the column's precision, because -999.9 in float32 does not equal -999.9 in float64.
         coded = np.isin(numbers, np.array(codes[name], np.result_type(numbers, np.float32)))
         if coded.any():
             changed[name] = np.where(coded, "" if cells.dtype == object else np.nan, cells)

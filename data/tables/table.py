@@ -1,4 +1,7 @@
-"""Hold a table as a reader or a data frame gives it: named columns, before their meaning is known."""
+"""Hold a table as a reader or a data frame gives it: named columns, before their meaning is known.
+
+A *gap* is a missing value: an empty cell, or a mark such as NA. A row's *user* is the person to whom it belongs.
+"""
 
 from __future__ import annotations
 
@@ -50,6 +53,7 @@ class Cells:
 
     def spread(self, numbers: NDArray[np.float64]) -> NDArray[np.float64]:
         """Return the number of each row's cell, float64 [n], given those of `values`. Gaps are NaN."""
+        # The code of gaps is -1, which chooses the appended NaN.
         return np.append(numbers, np.nan)[self.codes]
 
     def first_row(self, value: int) -> int:
@@ -57,8 +61,8 @@ class Cells:
         return int(np.argmax(self.codes == value))
 
     def without(self, gaps: frozenset[str]) -> Cells:
-        """Return the cells with further words, in lower case, that mean a gap."""
-        # Most cells of long columns are numbers, which the first character shows.
+        """Return a copy in which these words, given in lower case, count as gaps too."""
+        # Testing the first character is a fast way to skip numbers, which most cells of long columns are.
         starts = {word[:1] for word in gaps} | {word[:1].upper() for word in gaps}
         found = [
             index
@@ -69,7 +73,7 @@ class Cells:
             return self
         kept = np.ones(len(self.values), bool)
         kept[found] = False
-        # The code of gaps is -1, which chooses the last element.
+        # Map each old code to its new one. The appended last element maps the code -1 of existing gaps to itself.
         codes = np.append(np.where(kept, np.cumsum(kept) - 1, -1), -1)
         return Cells(list(compress(self.values, kept)), codes[self.codes], self.unit)
 
@@ -86,6 +90,7 @@ def distinct_cells(column: NDArray[Any]) -> Cells:
     values = found.tolist()
     stripped = [plain(value) if isinstance(value, str) else value for value in values]
     if stripped != values:
+        # Merge cells that differed only in surrounding blanks or Unicode form. The last -1 keeps gaps as gaps.
         index: dict[Any, int] = {}
         merged = [index.setdefault(value, len(index)) for value in stripped]
         codes = np.array([*merged, -1], np.int64)[codes]
@@ -111,7 +116,7 @@ class Table:
         sparse: the file leaves out zeros, so a column that it lacks has only zeros.
         commas: commas separate the cells. Such files rarely have decimal commas.
         notes: sentences on guesses and on skipped rows.
-        distinct: distinct cells of the columns for which they have been asked. Copies with the same columns share it.
+        distinct: the cache of `cells`, by column. Copies of the table with the same columns share it.
     """
 
     source: str
@@ -148,6 +153,7 @@ class Table:
             from rapidfuzz import process
             from rapidfuzz.distance import OSA
 
+            # In a table without a header, somebody who writes "3" probably means "column 3".
             wanted = f"column {name}" if f"column {name}" in self.columns else name
             similar = process.extractOne(
                 wanted, list(self.columns), scorer=OSA.normalized_similarity, processor=folded, score_cutoff=_MIN_SCORE
@@ -168,7 +174,7 @@ class Table:
             )
 
     def cells(self, name: str) -> NDArray[Any] | Cells:
-        """Return a column: its distinct cells if it has text, which are found only once, or else the array."""
+        """Return the cached `Cells` of a column of text or class ids, and the plain array of any other column."""
         column = self.columns[name]
         if column.dtype != object and name not in self.classes:
             return column
@@ -201,7 +207,12 @@ class Table:
         return replace(self, notes=(*self.notes, *notes))
 
     def naming(self, names: Iterable[str]) -> Table:
-        """Return the table with these column names where its own differ from them only in case or blanks."""
+        """Return the table with its columns spelt as in `names`, which come from options or from a schema.
+
+        A column is renamed if it differs only in case or blanks, which `folded` removes. Without a header, it also
+        matches `column N` by its position. Nothing changes if two columns would get the same name. A sparse table is
+        not renamed, but gets columns of zeros for the wanted features that it lacks.
+        """
         missing = {folded(name): name for name in names if name not in self.columns}
         if not missing:
             return self
@@ -234,7 +245,7 @@ class Table:
         if rows.dtype == bool and rows.all():
             return self
         indices = np.flatnonzero(rows) if rows.dtype == bool else rows
-        # Arrays of another length do not belong to the rows.
+        # An NPZ file can have shorter arrays, which do not belong to the rows. They are dropped.
         count = len(self)
         return replace(
             self.with_columns({name: cells[indices] for name, cells in self.columns.items() if len(cells) == count}),
@@ -284,6 +295,7 @@ def object_column(cells: Sequence[Any]) -> NDArray[Any]:
 
 def as_text(value: Any) -> str | None:
     """Return a cell as text, or None if it is missing. Whole numbers have no decimal point."""
+    # Only NaN and NaT differ from themselves.
     if value is None or value == "" or value != value:
         return None
     if isinstance(value, float) and value.is_integer():
@@ -301,6 +313,7 @@ def table_of_frame(frame: Any) -> Table:
 
 
 def _frame_column(series: Any) -> NDArray[Any]:
+    """Convert a series of pandas or polars to an array of numbers, dates or objects."""
     # Dates with a time zone would be Python objects.
     has_zone = getattr(series.dtype, "tz", None) is not None
     values: NDArray[Any] = series.to_numpy("datetime64[us]") if has_zone else series.to_numpy()

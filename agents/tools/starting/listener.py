@@ -1,7 +1,8 @@
 """Report the progress of a run's preparation to its requester.
 
 Preparing can take minutes: it builds a model, converts files and labels examples. Python programs use this listener as
-it is. Commands and the dashboard have subclasses that show progress bars.
+it is. Commands and the dashboard have subclasses that show progress bars. ``RunPreparer`` and its steps call the
+methods while they work. A *labeller* is a model or service that supplies the labels of examples.
 """
 
 from __future__ import annotations
@@ -26,11 +27,11 @@ class PreparationListener:
         self._say = say
 
     def note(self, line: str) -> None:
-        """Take a line about a choice, or about slow work that begins."""
+        """Report a choice that the preparation has made, or slow work that begins."""
         self._say(line)
 
     def warn(self, line: str) -> None:
-        """Take a line about something that the requester may not want."""
+        """Report something that the requester may not want."""
         self.note(line)
 
     def building(self) -> AbstractContextManager[Callable[[str], None]]:
@@ -38,29 +39,41 @@ class PreparationListener:
         return nullcontext(lambda stage: None)
 
     def reading(self, preparation: Preparation) -> AbstractContextManager[Progress]:
-        """Enclose the conversion of files into datasets. Yield a function that takes its progress."""
+        """Enclose the conversion of files into datasets. Yield a function of the step, its done items and its total."""
         self.note(f"preparing {preparation.source}")
         return _advising_prepare()
 
     def prepared(self, preparation: Preparation, data: PreparedData, *, has_labels: bool) -> None:
-        """Take the result of that conversion. Without ``has_labels``, a labeller replaces the labels of the files."""
+        """Report the guesses and the warnings of a finished conversion of files into datasets.
+
+        If ``has_labels`` is false, a labeller will replace the labels of the files, so faults of these do not matter.
+        """
         if has_labels:
             for line in data.notes:
                 self.note(line)
+        # The first manifest is that of the training data. It lists the faults that the data checks have found, each
+        # with the options of `fedbus data prepare` that would mend it.
         for finding in data.manifests[0].findings:
             if has_labels or finding.kind != "labels":
                 advice = " (fedbus.prepare takes such options)" if finding.options else ""
                 self.warn(f"warning: {finding}{advice}")
 
     def run_labeller(self, work: Callable[[Callable[[int, int], None]], Coroutine[Any, Any, T]]) -> T:
-        """Run ``work`` to its end. Pass it a function that takes the numbers of labelled examples and of all."""
+        """Label the held-out examples by running the coroutine function ``work``, and return its result.
+
+        ``work`` takes a callback for its progress, which it calls with the number of labelled examples and their total.
+        """
         self.note("labelling the held-out examples")
         return run_to_end(work(lambda done, total: None))
 
 
 @contextmanager
 def _advising_prepare() -> Iterator[Progress]:
-    """Tell a Python program where to pass the options of the command that an error's hint names."""
+    """Yield a callback that ignores progress, and adapt the errors of the block to Python programs.
+
+    The hint of an error may advise an option such as ``--label``. A program has no command line, so a note is added
+    that shows the matching argument of ``fedbus.prepare``.
+    """
     try:
         yield lambda step, done, total: None
     except FedbusError as error:

@@ -1,7 +1,8 @@
 """Define the request for a new run: its parsed settings, and the way in which they were given.
 
 Commands, Python functions, run files and the dashboard each make a ``RunRequest``, and pass it to ``RunPreparer``. A
-request is immutable. Each step of the preparation returns one whose draft is more complete.
+request is immutable. Its *draft* contains the settings that have been chosen so far, without defaults, and each step of
+the preparation returns a request with a more complete draft. The constants in ``fields`` are the keys of a draft.
 """
 
 from __future__ import annotations
@@ -20,16 +21,21 @@ from fedbus.bus.client import Bus
 
 @dataclass(frozen=True, kw_only=True)
 class Conventions:
-    """All differences between the ways to request a run. Each was released, so none can change.
+    """The ways in which commands, Python functions, run files and the dashboard read the same settings differently.
+
+    They cannot be unified, because existing scripts and run files must keep giving the same runs.
 
     Attributes:
-        prefers_default_partition: a prepared dataset keeps the default partition if the request names artifacts, or if
-            the dataset fits the bundled model and is large enough.
-        converts_counts: ``users`` may include held-out users and excludes those of edge sites. A quorum above 1 is a
-            number of updates.
-        stores_defaults: the config lists all settings of the strategy, and no label noise beside a labeller. This
-            changes the config's digest, but not the model.
-        always_recommends: ``recommended_settings`` apply to every model, and not only to one of ``sources.model``.
+        prefers_default_partition: the partition, which divides a prepared dataset among the users, is normally adapted
+            to that dataset. With this flag, it keeps its default if the request names the artifacts of a model, or if
+            the dataset suits the model that comes with fedbus and has enough examples.
+        converts_counts: numbers are converted from the way in which people count. ``users`` may include users who are
+            held out for evaluation, and does not include those at edge sites (other locations with their own broker).
+            A quorum above 1 is a number of updates, and not a fraction.
+        stores_defaults: the run's stored config also lists the strategy's default settings, and has no label noise if
+            a labeller supplies the labels. This changes the config's digest, but not the trained model.
+        always_recommends: the training settings of ``recommended_settings`` are defaults for every model, and not only
+            for one that the setting ``sources.model`` names.
     """
 
     prefers_default_partition: bool = False
@@ -39,11 +45,15 @@ class Conventions:
 
 
 ARGUMENTS = Conventions()
-"""A Python function with the argument ``data``. Without it, the arguments are read like a run file."""
+"""For a Python function that gets the argument ``data``. Without that argument, it uses ``RUN_FILE``."""
 RUN_FILE = Conventions(prefers_default_partition=True)
+"""For a TOML file with the settings of a run."""
 FORM = Conventions(prefers_default_partition=True, stores_defaults=True)
+"""For the dashboard's form."""
 OPTIONS = Conventions(converts_counts=True, stores_defaults=True)
+"""For the options of a command."""
 DEMO = replace(OPTIONS, always_recommends=True)
+"""For the options of ``fedbus demo``."""
 
 
 @dataclass(frozen=True)
@@ -52,10 +62,11 @@ class RunRequest:
 
     Attributes:
         draft: only the chosen settings. Those in the table ``sources`` name data and model.
-        folder: start of relative paths.
-        origin: names the settings in error messages.
-        knows_sites: whether the run is at sites, which the requester has found invited or will simulate.
-        is_live: whether the run starts on a bus, where visitors can reach it.
+        folder: the folder that paths in the settings are relative to.
+        origin: where the settings come from, such as the path of the run file, for error messages.
+        knows_sites: whether the run trains at sites, such as hospitals, whose names are settled. Either ``at_invited``
+            has checked their invitations, or the requester will simulate them.
+        is_live: whether the run starts on a running fedbus, and not in a simulation.
     """
 
     draft: Draft
@@ -94,7 +105,10 @@ class RunRequest:
         return self.draft.get(fields.MODEL)
 
     def source(self, field: SettingField[Path] | SettingField[str]) -> Path | None:
-        """Return a path of the table ``sources``. Values of other types are refused later, with all settings."""
+        """Return the path in a setting of the table ``sources``, or None if it is not set or is no path.
+
+        A value of a wrong type raises no error here, because all settings are validated together later.
+        """
         value = self.draft.written(field)
         return self.folder / value if isinstance(value, str | Path) else None
 
@@ -111,6 +125,9 @@ class RunRequest:
         return replace(self, draft=self.draft.without(*settings))
 
     async def at_invited(self, bus: Bus | SiteDirectory) -> RunRequest:
-        """Return the request with the final names of its sites. Raise WrongUsageError if one is not invited."""
+        """Mark the request as live, and replace its setting ``sites``, if any, by the sorted names of the sites.
+
+        Raises WrongUsageError if one of them has no valid invitation to this fedbus.
+        """
         draft = await with_invited(bus, self.draft)
         return replace(self, draft=draft, knows_sites=draft.is_on(fields.SITES), is_live=True)

@@ -1,6 +1,8 @@
 """Derive the model of a run from a schema alone, because its sites or visitors keep their examples.
 
 A schema is the file of ``--like``. It describes the data: the columns of a table, or the classes of photos or texts.
+*Artifacts* are the folder of ONNX graphs with which clients train a model. If the run names no model, fedbus builds a
+small one that suits the schema, the *suggested* model. *Own code* is a user's training code, which runs at the sites.
 """
 
 from __future__ import annotations
@@ -33,12 +35,14 @@ def dataset_fields(like: Path) -> dict[str, Any]:
 
 
 def with_criterion(draft: Draft, like: Path) -> Draft:
-    """Return the settings of a run without own code. The AUC chooses the best round of a table's suggested classifier.
+    """Make the AUC the default criterion for the best round, if the run trains the suggested classifier of a table.
 
-    If a class is rare, accuracy prefers an early model that always answers with the usual class. A run with a target
-    keeps accuracy, because the target is a value of the criterion.
+    If a class is rare, accuracy would prefer an early model that always predicts the frequent class. A run that stops
+    at a target (``stop_at``) keeps accuracy, because another criterion would change what the target means. Call this
+    only for runs without own code.
     """
     dataset, _ = read_schema(like)
+    # There is no AUC for regression, whose label is a `quantity`, or for very many classes.
     has_auc = dataset.table is not None and dataset.quantity is None and len(dataset.classes) <= MAX_DENSE_CLASSES
     is_suggested = not draft.is_on(fields.ARTIFACTS)
     if has_auc and is_suggested and not draft.is_on(fields.STOP_AT):
@@ -51,7 +55,11 @@ def artifacts_for(
 ) -> Path:
     """Return the given artifacts, those of a pretrained model with a new head, or those of the suggested model.
 
-    ``for_code`` is whether own code trains the model.
+    Args:
+        like: the file of the schema.
+        model: folder or name of a pretrained model, from the setting ``sources.model``.
+        artifacts: folder of finished artifacts, from the setting ``sources.artifacts``.
+        for_code: whether own code will train the suggested model.
 
     Raises:
         FedbusError: the model cannot be built, or does not fit the schema.
@@ -60,6 +68,7 @@ def artifacts_for(
     build = f"fedbus artifacts build --data {like} --model MODEL --train full -o DIR"
     if model is not None:
         if dataset.table is not None:
+            # Tables have no pretrained models. `FITS` names their statistical models, which need no artifacts.
             raise WrongUsageError(
                 f"a table has the models {' and '.join(FITS)}, and not `sources.model={model}`",
                 hint="name one of them, or leave `sources.model` out for a perceptron",
@@ -75,7 +84,8 @@ def artifacts_for(
         return folder
     if artifacts is not None:
         manifest = load_manifest(artifacts, verify=False)
-        # Sites give photos and texts the size that the model takes.
+        # A form is the type and shape of an example. Sites give photos and texts the size that the model takes, so
+        # only their type has to match. The rows of a table ("vectors") must also have the model's length.
         model_form = form_of(manifest.model)
         is_resized = model_form.name == dataset.form.name and dataset.form.name != "vectors"
         form = model_form if is_resized else dataset.form
@@ -93,12 +103,14 @@ def _suggested_artifacts(
     """Return the folder of the small model that fedbus suggests for such data. It is built once, and cached."""
     if dataset.table is not None and not for_code:
         listener.note("this run trains a perceptron; `sources.model=additive` has nothing to tune, and needs no torch")
-    # The graph of a table's model contains the values of its gaps, which depend on the columns and their scaling.
+    # The graph of a table's model recognises missing cells by the numbers that fill them. These numbers depend on the
+    # columns and their scaling, so both are part of the key.
     key = (version("fedbus"), dataset.form, dataset.classes, dataset.table, dataset.scaling, for_code)
     folder = cache_folder() / "suggested" / hashlib.sha256(repr(key).encode()).hexdigest()[:16]
     if not (folder / MANIFEST_NAME).exists():
         with listener.building() as stage:
             command = build_command(Path(SCHEMA_NAME), Path("model"))
             build_suggested(like, folder, stage=stage, command=command, for_code=for_code)
-    listener.note(describe_suggested(load_manifest(folder, verify=False), like, folder)[0])
+    headline, _ = describe_suggested(load_manifest(folder, verify=False), like, folder)
+    listener.note(headline)
     return folder

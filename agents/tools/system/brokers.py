@@ -1,6 +1,7 @@
 """Keep the NATS brokers of this machine running: a single one, the members of a cluster, or that of an edge site.
 
-An *edge site* is another location with a broker of its own, which connects to those of the *hub* as a leaf node.
+An *edge site* is another location with a broker of its own. That broker connects as a NATS leaf node to the brokers of
+the central installation, the *hub*.
 """
 
 from __future__ import annotations
@@ -25,7 +26,11 @@ log = logging.getLogger(__name__)
 async def running_brokers(
     store: Path, port: int, passwords: Mapping[str, str], cluster: int, edges: tuple[str, int] | None
 ) -> AsyncIterator[str]:
-    """Run ``cluster`` brokers on consecutive ports, and yield their URLs. ``keep_broker`` has the other arguments."""
+    """Run ``cluster`` brokers until the end of the block, and yield their URLs, separated by commas.
+
+    ``keep_broker`` describes the other arguments. The ports in ``port`` and ``edges`` are those of the first broker,
+    and further brokers take the following ones. If ``port`` is 0, each picks a free port.
+    """
     async with contextlib.AsyncExitStack() as stack:
         urls = []
         for index, member in enumerate(choose_members(cluster)):
@@ -56,10 +61,10 @@ async def keep_broker(
     Args:
         store: folder for the broker's data.
         port: port for agents and commands; 0 picks a free port.
-        passwords: a password for each role.
+        passwords: the password of each role, which is a login of the broker, such as that of the gateway.
         ready: gets the broker when it has started for the first time. If this first start fails, ``ready`` gets the
             error, and the function returns.
-        member: the broker's settings in a cluster.
+        member: the broker's settings in a cluster, or None for a single broker.
         edges: address and port where brokers of edge sites may connect.
         hubs: URLs of the hub's brokers, if this broker belongs to an edge site.
 

@@ -1,5 +1,7 @@
 """Fork server: a process that has imported all agents and the native client, and starts them by forking (Linux only).
 
+Agents are the server processes of fedbus, and the native client trains in Python instead of a browser.
+
 Importing an agent takes Python about a second. A fork takes a few milliseconds, and shares the memory of the imported
 modules. This process has one thread and no event loop, because only such a process can be forked safely.
 
@@ -31,6 +33,8 @@ from typing import NoReturn
 
 from fedbus.bus.process import crash_points
 from fedbus.bus.process.children import die_with_parent
+
+_STDIN = 0
 
 PRELOADED = (
     "fedbus.agents.aggregator.service",
@@ -67,28 +71,30 @@ def main() -> None:
     # would copy the shared memory into each forked process.
     gc.collect()
     gc.freeze()
-    # A signal interrupts `select` only through a file descriptor.
+    # The loop must also wake when a forked process ends. Python writes a byte to this pipe for each signal that has a
+    # handler, so SIGCHLD gets an empty one.
     wakeup_reader, wakeup_writer = os.pipe()
     for end in (wakeup_reader, wakeup_writer):
         os.set_blocking(end, False)
     signal.set_wakeup_fd(wakeup_writer, warn_on_full_buffer=False)
     signal.signal(signal.SIGCHLD, lambda *_: None)
-    rest = b""
+    unfinished_line = b""
     while True:
-        ready, _, _ = select.select([0, wakeup_reader], [], [])
+        ready, _, _ = select.select([_STDIN, wakeup_reader], [], [])
         if wakeup_reader in ready:
             os.read(wakeup_reader, 1024)
             _report_exits()
-        if 0 in ready:
-            read = os.read(0, 1 << 16)
+        if _STDIN in ready:
+            read = os.read(_STDIN, 1 << 16)
             if not read:
                 return
-            *lines, rest = (rest + read).split(b"\n")
+            *lines, unfinished_line = (unfinished_line + read).split(b"\n")
             for line in lines:
                 _fork(LaunchRequest(**json.loads(line)))
 
 
 def _fork(request: LaunchRequest) -> None:
+    """Start the requested program in a forked process, and write its PID to standard output."""
     if pid := os.fork():
         with contextlib.suppress(ProcessLookupError):
             # Answer only when the process has its own group, because the launcher may send a signal to it at once.
@@ -100,6 +106,7 @@ def _fork(request: LaunchRequest) -> None:
 
 
 def _report_exits() -> None:
+    """Reap every forked process that has ended, and write ``PID CODE`` for each."""
     with contextlib.suppress(ChildProcessError):
         while True:
             pid, status = os.waitpid(-1, os.WNOHANG)
@@ -141,6 +148,7 @@ def _run(request: LaunchRequest) -> NoReturn:
     except BaseException:
         traceback.print_exc()
     finally:
+        # This process must never return into the fork server's loop. `os._exit` skips Python's own cleanup.
         atexit._run_exitfuncs()
         sys.stdout.flush()
         sys.stderr.flush()
@@ -148,6 +156,7 @@ def _run(request: LaunchRequest) -> NoReturn:
 
 
 def _redirect(log: str) -> None:
+    """Append this process's output and errors to the file ``log``, and give it an empty standard input."""
     output = os.open(log, os.O_WRONLY | os.O_CREAT | os.O_APPEND, 0o666)
     no_input = os.open(os.devnull, os.O_RDONLY)
     for source, target in ((no_input, 0), (output, 1), (output, 2)):

@@ -76,6 +76,11 @@ class Supervisor:
     restart. A failed agent ends the block of ``supervisor`` with a ``ProcessFailedError``. A failed client is logged as
     an error, and restarted every ``CLIENT_RETRY_S``. If ``needs_clients`` is true, the block also ends when all clients
     have failed. An optional process is restarted like a client, and never ends the block.
+
+    Attributes:
+        children: the launcher that creates the processes.
+        needs_clients: callers set it to false if fedbus should keep running without any client.
+        restarts: how often each process has exited, by name.
     """
 
     def __init__(self, group: asyncio.TaskGroup, children: Launcher) -> None:
@@ -86,6 +91,7 @@ class Supervisor:
         self._logs: set[Path] = set()
         self._clients: set[str] = set()
         self._failed_clients: set[str] = set()
+        """Names of the failed clients and optional processes that have not recovered."""
         self.needs_clients = True
         self.restarts: dict[str, int] = {}
 
@@ -101,6 +107,7 @@ class Supervisor:
         """Send SIGTERM to a process and its children. Kill the rest when it has ended, or after ``STOP_GRACE_S``."""
         self._clients.discard(name)
         if (watch := self._watches.pop(name, None)) is not None:
+            # On cancellation, `_run_once` sends the signals.
             watch.cancel()
             # `wait` does not raise a failure of the task. The task group reports it.
             await asyncio.wait([watch])
@@ -128,6 +135,7 @@ class Supervisor:
         loop = asyncio.get_running_loop()
         while True:
             started_at = time.monotonic()
+            # A failed process counts as recovered as soon as it has run this long.
             recovery = loop.call_later(QUICK_S, self._failed_clients.discard, command.name)
             try:
                 code = await self._run_once(command)
@@ -140,6 +148,7 @@ class Supervisor:
                 await until_room(command.log_path.parent)
                 continue
             was_quick = time.monotonic() - started_at < QUICK_S
+            # An exit after a long run is the first of a new series.
             quick_exits = quick_exits + 1 if was_quick else 1
             if quick_exits >= MAX_QUICK_EXITS:
                 self._fail(
@@ -160,13 +169,13 @@ class Supervisor:
 
         A client that has run for ``QUICK_S`` again counts as recovered, and its next failure is logged.
         """
-        was_running = command.name not in self._failed_clients
+        is_new_failure = command.name not in self._failed_clients
         self._failed_clients.add(command.name)
         are_clients_gone = self.needs_clients and self._clients <= self._failed_clients
         is_fatal = are_clients_gone if command.is_client else not command.is_optional
         if is_fatal:
             raise error
-        if was_running:
+        if is_new_failure:
             log.error(
                 "%s (%s). Everything else keeps running; restarting it every %g s.",
                 error.message,
@@ -175,6 +184,7 @@ class Supervisor:
             )
 
     async def _run_once(self, command: Command) -> int:
+        """Run a command and return its exit code. Stop it and its children in any case, also on cancellation."""
         if command.prepare is not None:
             command.prepare()
         process = await self.children.start(command.argv, {**os.environ, **command.env}, command.log_path)

@@ -1,8 +1,11 @@
-"""Write a model's traced graphs as the ONNX files of the engine `step`.
+"""Write a model's traced graphs as the ONNX files with which clients train without a training API (the engine `step`).
 
 These are `prefix` for the frozen backbone, `predict` for the trained part, and `step` for one training step. Such a key
 of a file in the manifest is its role. The files have only standard operators. They share the frozen weights by
 referring to ranges of bytes in one safetensors file.
+
+`parts` has the torch graphs of the `whole` model, its `prefix` and its `trained` part. Its `layout` lists the trained
+tensors, which the graphs take as one flat input.
 """
 
 from __future__ import annotations
@@ -81,7 +84,8 @@ for _logger in ("torch.onnx", "onnx_ir", "onnxscript"):
 def write_step(folder: Path, parts: SplitModel, loss: Loss, options: BuildOptions) -> StepSpec:
     """Write the graphs of backbone, prediction and training step, and the frozen weights. Return their description.
 
-    If the backbone is stored as float16 or int8, its float32 version is written too.
+    If `options.reduced` asks to store the backbone as float16 or int8, its float32 version is written too, as
+    `exact_prefix` and `exact_weights`. The build's checks and exports of the trained model use that version.
 
     Raises:
         ExportError: an operator of the model, its gradient or its loss cannot be exported.
@@ -111,12 +115,14 @@ def write_step(folder: Path, parts: SplitModel, loss: Loss, options: BuildOption
     return StepSpec(
         features=tuple(features.shape[1:]),
         outputs=tuple(parts.outputs.shape[1:]),
+        # The step has further inputs: so many vectors of optimizer state, and for FedProx the initial parameters.
         state=STATE_ROWS[options.optimizer],
         anchored=options.proximal > 0,
     )
 
 
 def _frozen_weights(parts: SplitModel, graph: GraphModule) -> dict[str, torch.Tensor]:
+    """Return the frozen tensors that a graph uses, by their names without the parts that wrapper modules add."""
     return {exported_name(name): value for name, value in frozen_tensors(graph, parts.layout).items()}
 
 
@@ -160,7 +166,10 @@ def _write_onnx(folder: Path, role: str, traced: Traced, weights: str = "weights
 
 
 def _refer_to_weights(initializers: Any, names: Mapping[str, str], weights: Path) -> None:
-    """Rename constants as in the torch model, and replace the larger ones by references to the weights file."""
+    """Rename constants as in the torch model, and replace the larger ones by references to the weights file.
+
+    `names` maps the name of a constant in the traced graph to its name in the model. Other constants stay unchanged.
+    """
     spans = _tensor_spans(weights) if names else {}
     for name, value in list(initializers.items()):
         if name not in names:
@@ -184,6 +193,7 @@ def _convert_program(traced: Traced) -> ir.Model:
     decomposed only if an operator has no ONNX equivalent, or changes a tensor in place.
     """
     if not any(mutates(node) for node in traced.program.graph.nodes):
+        # torch's exporter always calls `run_decompositions`, so it gets a copy in which that method does nothing.
         decomposed: Any = copy(traced.program)
         decomposed.run_decompositions = lambda *_: decomposed
         with suppress(torch.onnx.errors.OnnxExporterError):

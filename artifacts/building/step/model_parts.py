@@ -28,8 +28,8 @@ class SplitModel:
 
     Attributes:
         layout: names and shapes of the trained parameters, in the order in which one flat buffer stores them.
-        statistics: the last tensors of the layout with their names in the manifest, if they are running statistics of
-            batch norms; see `batch_norms.py`.
+        statistics: the running means and variances of batch norms in the trained part that have never seen an example,
+            by their names in the manifest. Training has to learn them, so they are the last tensors of the layout.
         example: a batch of two inputs.
         features: the trained part's inputs for this batch.
         outputs: the model's outputs for this batch.
@@ -58,6 +58,7 @@ def split_model(model: TrainableModel, order: Sequence[str], example: torch.Tens
     `order` lists the trained parameters, with the names from `model.plain_parameters`, in the order of the flat
     parameter buffer. Raises ExportError when the model cannot be exported.
     """
+    # New batch norms with `momentum=None` get a fixed momentum, with which a step updates their statistics.
     set_momentum(model)
     whole = export_graph(model, example)
     parameters = dict(model.named_parameters())
@@ -65,24 +66,27 @@ def split_model(model: TrainableModel, order: Sequence[str], example: torch.Tens
     graph_names = {exported_name(name): name for name in parameters}
     trained_names = [graph_names[name] for name in order]
     shapes = {name: parameters[name].shape for name in trained_names}
+    # If no frozen backbone can be split off, the whole model is the trained part.
     prefix, trained = split_frozen_prefix(whole, shapes.keys()) or (None, whole)
     with torch.no_grad():
         features = prefix(example) if prefix else example
         outputs = model(example)
     statistics = untrained_statistics(trained)
     if statistics:
+        # The server's optimizer or its noise could make a running variance negative.
         keep_variances_positive(trained, statistics)
         shapes |= {name: value.shape for name, value in statistics.items()}
     layout = FlatLayout(shapes, tuple(statistics))
-    plain = {exported_name(name): value for name, value in statistics.items()}
-    return SplitModel(model, whole, prefix, trained, layout, plain, example, features, outputs)
+    exported_statistics = {exported_name(name): value for name, value in statistics.items()}
+    return SplitModel(model, whole, prefix, trained, layout, exported_statistics, example, features, outputs)
 
 
 def describe_norms(parts: SplitModel) -> dict[str, Any]:
-    """Return the entries of the manifest's `base` for batch norms that have never seen an example.
+    """Describe the batch norms that have never seen an example, for `base`, the manifest's free-form facts.
 
-    Their statistics need batches of different examples, so runs train on all examples by default. `untrained_norms` is
-    the number of such layers in the frozen backbone. Their statistics do not change.
+    If the trained part has such layers, `train_on` makes runs train on all of a user's examples by default, because the
+    statistics need batches of different examples. `untrained_norms` is the number of such layers in the frozen
+    backbone, where their statistics never change.
     """
     entries: dict[str, Any] = {}
     if parts.statistics:

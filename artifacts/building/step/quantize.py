@@ -26,9 +26,11 @@ _ZERO_POINT = 128
 _LEAST_RESULTS = {"Gelu": (-0.17, 32), "Relu": (0.0, 0)}
 """Operators whose results are hardly ever negative: their least result, and the byte that represents zero.
 
-Most of their results are near zero, so zero itself has to be a byte. Otherwise, all of them have the same error."""
+Their zero is a low byte, which leaves more bytes for positive results. Most results are near zero, so a byte has to
+represent zero exactly. Otherwise, all of these results would have the same rounding error, which adds up."""
 _WEIGHT_LEVELS = (64, 80, 96, 116)
-"""Possible levels of a column's largest weight. More levels are finer, but `_MAX_PAIR_SUM` changes more weights."""
+"""Integers to which a column's largest weight may be scaled. A larger one rounds more finely, but more pairs of weights
+then exceed `_MAX_PAIR_SUM` and have to shrink."""
 _MAX_PAIR_SUM = 128
 """Largest sum of two adjacent weights in a column, if they have the same sign.
 
@@ -95,6 +97,7 @@ def _convert_to_float16(constants: _Arrays) -> list[Any]:
 def _convert_to_int8(nodes: list[Any], constants: _Arrays) -> list[Any]:
     """Return the nodes with products by weight matrices in int8. Add the quantized weights to `constants`."""
     matrices = {name: value for name, value in _floats(constants).items() if value.ndim == 2}
+    # The transpose of a weight matrix is a weight matrix too. Its node is dropped below if nothing else reads it.
     all_transposes = [node for node in nodes if node.op_type == "Transpose"]
     transposes = [node for node in all_transposes if node.input[0] in matrices]
     matrices |= {node.output[0]: matrices[node.input[0]].T for node in transposes}
@@ -116,7 +119,8 @@ def _convert_to_int8(nodes: list[Any], constants: _Arrays) -> list[Any]:
         if attributes_of(node).get("transB"):
             weights = weights.T
         constants[f"{result}.weights"], constants[f"{result}.scales"] = quantize_columns(weights)
-        new_nodes += _int8_matmul(source, result, *node.input[2:])
+        optional_bias = node.input[2:]
+        new_nodes += _int8_matmul(source, result, *optional_bias)
     used = _inputs(new_nodes)
     unused = [node for node in transposes if node.output[0] not in used]
     return [node for node in new_nodes if node not in unused]
@@ -160,7 +164,7 @@ def quantize_columns(weights: NDArray[np.float32]) -> tuple[NDArray[np.int8], ND
 
 
 def _quantize_block(columns: NDArray[np.float32]) -> tuple[NDArray[np.int8], NDArray[np.float32]]:
-    """Quantize columns of a weight matrix, given as rows [n, inputs]."""
+    """Quantize columns, given as rows [n, inputs]. For each, keep the scale with the least squared error."""
     columns = np.ascontiguousarray(columns)
     largest = np.maximum(np.abs(columns).max(1), _SMALLEST_SCALE)
     values = np.zeros(columns.shape, np.int8)
@@ -193,14 +197,16 @@ def _limit_pairs(rounded: NDArray[np.float32]) -> None:
 
 
 def _quantize_rows(source: str, maker: str, constants: _Arrays) -> list[Any]:
-    """Return nodes that quantize activations to bytes, with a scale for each row, and divide them by this scale.
+    """Return nodes that divide each row of the activations `source` by a scale of its own, and round it to bytes.
 
-    `maker` is the operator that computes the activations.
+    The nodes compute `SOURCE.rounded` and `SOURCE.scale`, which `_int8_matmul` reads. Their constants are added to
+    `constants`. `maker` is the type of the operator that computes the activations, such as "Relu".
     """
     size, largest, step, scale, scaled = (f"{source}.{name}" for name in ("size", "largest", "step", "scale", "scaled"))
     least, zero = _LEAST_RESULTS.get(maker, (None, _ZERO_POINT))
     kind = maker if least is not None else "any"
-    # The bytes below the one for zero have to reach the least result.
+    # The scale maps a row's largest value to `_MAX_BYTE`. But the byte 0 stands for -zero * scale, and has to reach
+    # down to the operator's least result, which gives the scale a lower limit.
     smallest = max(-least / zero, _SMALLEST_SCALE) if least else _SMALLEST_SCALE
     constants |= {
         f"bytes.{kind}.zero": np.array(zero, np.uint8),

@@ -28,6 +28,8 @@ _NOISE_FLOOR = 1e-3
 class TorchReference:
     """The model, and the trained parameters after some steps.
 
+    The constructor takes the flat vector of initial parameters as `start`, and the names of its tensors as `order`.
+
     Attributes:
         parameters: the trained parameters, float32 [n]. Their last values can be running statistics of batch norms.
         comparable: False for parameters that a comparison should leave out; see `_NOISE_FLOOR`. bool [n].
@@ -48,10 +50,12 @@ class TorchReference:
         self._options = options
         self._start = start.clone()
         self._full_names = _full_names(model)
-        count = self.layout.learned
-        rows = STATE_ROWS[options.optimizer]
-        self._state = torch.zeros(rows, count) if rows else None
-        self._anchor = start[:count].clone() if options.proximal else None
+        # The optimizer changes only the first values of the vector. The running statistics after them have no gradient.
+        learned_count = self.layout.learned
+        state_vectors = STATE_ROWS[options.optimizer]
+        self._state = torch.zeros(state_vectors, learned_count) if state_vectors else None
+        # FedProx's proximal term pulls the parameters towards this anchor.
+        self._anchor = start[:learned_count].clone() if options.proximal else None
         self._rate = torch.tensor(options.learning_rate)
         self._steps = 0
 
@@ -63,6 +67,7 @@ class TorchReference:
             if not outputs.isfinite().all():
                 origin = find_origin(lambda: [self._call(tensors, inputs)])
                 if origin is None:
+                    # `find_origin` has repeated the same call, and its outputs were finite this time.
                     origin = Origin("the cause is random", "check whether the model computes with random numbers")
                 raise SelfCheckError(f"the model's outputs are not finite: {origin.cause}", hint=origin.hint)
         return outputs
@@ -76,12 +81,12 @@ class TorchReference:
         tensors = self._copies(self.parameters)
         loss, *gradients = self._results(tensors, inputs, targets)
         gradient = torch.cat([part.reshape(-1) for part in gradients])
-        count = self.layout.learned
+        learned_count = self.layout.learned
         if self._options.optimizer == "adamw":
-            self.comparable[:count] &= gradient.abs() > _NOISE_FLOOR * gradient.square().mean().sqrt()
+            self.comparable[:learned_count] &= gradient.abs() > _NOISE_FLOOR * gradient.square().mean().sqrt()
         self._steps += 1
         step = torch.tensor(float(self._steps))
-        update_inputs = UpdateInputs(self.parameters[:count], self._rate, self._state, step, self._anchor)
+        update_inputs = UpdateInputs(self.parameters[:learned_count], self._rate, self._state, step, self._anchor)
         updated, self._state = apply_update(update_inputs, gradient, self._options)
         statistics = [tensors[name].detach().reshape(-1) for name in self.layout.statistics]
         self.parameters = torch.cat([updated, *statistics])
@@ -98,21 +103,26 @@ class TorchReference:
         self, tensors: dict[str, torch.Tensor], inputs: torch.Tensor, targets: torch.Tensor
     ) -> list[torch.Tensor]:
         """Return the loss and the gradients. Running statistics in `tensors` are updated in place, as torch does."""
-        owners = [
+        # The model is in eval mode. Only the batch norms whose statistics are learned switch to training mode.
+        batch_norms = [
             self._model.get_submodule(self._full_names[name].rpartition(".")[0]) for name in self.layout.statistics
         ]
-        for owner in owners:
-            owner.training = True
+        for batch_norm in batch_norms:
+            batch_norm.training = True
         try:
             loss = self._loss(self._call(tensors, inputs), targets)
         finally:
-            for owner in owners:
-                owner.training = False
+            for batch_norm in batch_norms:
+                batch_norm.training = False
         learned = [value for name, value in tensors.items() if name not in self.layout.statistics]
         return [loss.detach(), *torch.autograd.grad(loss, learned, allow_unused=True, materialize_grads=True)]
 
     def _explain(self, inputs: torch.Tensor, targets: torch.Tensor) -> SelfCheckError:
-        """Return the error for a step that is not finite: it already fails with the first parameters, or diverges."""
+        """Return the error for a step that is not finite.
+
+        If the batch also fails with the initial parameters, the error names the operation at fault. Otherwise, the
+        updates have caused the failure, so it blames the learning rate.
+        """
         origin = find_origin(lambda: self._results(self._copies(self._start), inputs, targets))
         if origin:
             return SelfCheckError(
@@ -124,6 +134,7 @@ class TorchReference:
         )
 
     def _call(self, tensors: dict[str, torch.Tensor], inputs: torch.Tensor) -> torch.Tensor:
+        """Run the model with these tensors in place of its own."""
         by_full_name = {self._full_names[name]: value for name, value in tensors.items()}
         outputs: torch.Tensor = torch.func.functional_call(self._model, by_full_name, (inputs,))
         return outputs

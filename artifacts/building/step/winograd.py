@@ -25,7 +25,7 @@ from torch.nn.functional import pad
 from fedbus.artifacts.building.step.windows import extract_windows
 
 _POINTS = (0.0, 0.5**0.5, -(0.5**0.5), 2**0.5, -(2**0.5))
-"""The points beside infinity. Their powers stay near 1, which keeps the rounding errors small, also in float16."""
+"""Five of the six points; the sixth is infinity. Their powers stay near 1, which keeps rounding errors small."""
 _WINDOW = len(_POINTS) + 1
 _FEWEST_CHANNELS = 16
 _FEWEST_PIXELS = 7
@@ -49,26 +49,27 @@ def gradients(gradient: Tensor, images: Tensor, weight: Tensor, padding: Sequenc
     tiles = [ceil(extent / side) for extent in gradient.shape[2:]]
 
     def windows(values: Tensor, extent: int, edges: Sequence[int]) -> Tensor:
-        """Return a window for each tile of the results, [pixels of a window, tiles * n * channels]."""
+        """Cut a square of `extent` pixels for each tile, after padding by `edges`: [extent², tiles * n * channels]."""
         # With the pixels as first axis, a window consists of long contiguous blocks.
         pixels = values.reshape(-1, values.shape[2:].numel()).T.reshape(1, *values.shape[2:], -1)
         return extract_windows(pixels, (extent, extent), (side, side), edges, (1, 1), tiles).reshape(extent**2, -1)
 
     # 1. Evaluate each tile of the results' gradient at the points. Both gradients need these values.
-    tile_values = _on_both_axes(_powers(side))
-    kernel_values = _on_both_axes(_powers(size))
+    evaluate_tile = _on_both_axes(_powers(side))
+    evaluate_kernel = _on_both_axes(_powers(size))
     interpolation = _on_both_axes(np.linalg.inv(_powers(_WINDOW)))
-    results = (tile_values @ windows(gradient, side, (0, 0))).reshape(points, -1, outputs)
+    tile_values = (evaluate_tile @ windows(gradient, side, (0, 0))).reshape(points, -1, outputs)
 
-    # 2. The gradient of the weight: at each point, multiply them by the transformed windows, and sum over all tiles.
+    # 2. The gradient of the weight: at each point, multiply the tiles' values by the transformed windows of the images,
+    # and sum over all tiles. The products are [points, channels, outputs].
     inputs = windows(images, _WINDOW, padding).reshape(points, -1, channels).transpose(1, 2).reshape(points, -1)
-    products = torch.bmm((interpolation.T @ inputs).reshape(points, channels, -1), results)
-    weight_gradient = (kernel_values.T @ products.reshape(points, -1)).reshape(size**2, channels, outputs)
+    products = torch.bmm((interpolation.T @ inputs).reshape(points, channels, -1), tile_values)
+    weight_gradient = (evaluate_kernel.T @ products.reshape(points, -1)).reshape(size**2, channels, outputs)
 
-    # 3. The gradient of the images: multiply them by the kernel's values, interpolate each window, and add up the
-    # windows where they overlap. The padding adds the row of zeros that `_overlaps` uses for missing windows.
-    kernels = (kernel_values @ weight.reshape(-1, size**2).T).reshape(points, outputs, channels)
-    in_windows = pad(interpolation, (0, 0, 0, 1)) @ torch.bmm(results, kernels).reshape(points, -1)
+    # 3. The gradient of the images: multiply the tiles' values by the kernel's, interpolate each window, and add up the
+    # windows where they overlap. `pad` adds the row of zeros that `_overlaps` uses for missing windows.
+    kernels = (evaluate_kernel @ weight.reshape(-1, size**2).T).reshape(points, outputs, channels)
+    in_windows = pad(interpolation, (0, 0, 0, 1)) @ torch.bmm(tile_values, kernels).reshape(points, -1)
     in_windows = in_windows.reshape((points + 1) * prod(tiles), -1)
     first, *others = (in_windows.index_select(0, rows) for rows in _overlaps(images.shape[2:], padding, tiles, side))
     images_gradient = sum(others, first).T.reshape(images.shape)
@@ -76,9 +77,10 @@ def gradients(gradient: Tensor, images: Tensor, weight: Tensor, padding: Sequenc
 
 
 def _overlaps(extents: Sequence[int], padding: Sequence[int], tiles: Sequence[int], side: int) -> Iterator[Tensor]:
-    """Yield for each pixel of an image its place in one of the windows that overlap there, int64 [pixels].
+    """Yield index tensors int64 [pixels] that together list, for each pixel of an image, all windows that cover it.
 
-    A place is an index into [pixels of a window + 1, tiles]. The last of these rows is for a window that is not there.
+    Each entry is a pixel's place in one window, as a flat index into [pixels of a window + 1, tiles]. A pixel that has
+    fewer windows than others gets the index `nowhere` instead, which points to the additional row of zeros.
     """
     nowhere = _WINDOW**2 * prod(tiles)
     # The flat index has the axes [row in the window, column in the window, row of tiles, column of tiles].
@@ -96,11 +98,15 @@ def _overlaps(extents: Sequence[int], padding: Sequence[int], tiles: Sequence[in
             yield torch.tensor(np.where(exists, places, nowhere).tolist())
 
     for rows, columns in product(along(0), along(1)):
+        # If the window is missing along either axis, the sum is at least `nowhere`.
         yield (rows[:, None] + columns).clamp(max=nowhere).flatten()
 
 
 def _powers(count: int) -> NDArray[np.float64]:
-    """Return the matrix [points, count] that evaluates a polynomial with so many coefficients at the points."""
+    """Return the matrix [points, count] that evaluates a polynomial with so many coefficients at the points.
+
+    The last row is for infinity, where the value of a polynomial is defined as its leading coefficient.
+    """
     return np.vstack([np.vander(_POINTS, count, increasing=True), np.eye(count)[-1]])
 
 

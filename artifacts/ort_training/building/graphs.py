@@ -2,6 +2,8 @@
 
 It takes four files: an eval model with the forward pass and the loss, a training model that adds the gradient, a
 checkpoint with the parameters, and an optimizer model that updates them.
+
+A model may be split into its frozen first layers, the prefix or backbone, and the trained rest, the suffix.
 """
 
 from __future__ import annotations
@@ -50,7 +52,7 @@ _PASSED_LEARNING_RATE = 1e-3
 # epsilon restores g. Its moments never influence the next step.
 _STATELESS_EPSILON = 1e8
 NamedParameters = Mapping[str, torch.nn.Parameter]
-"""The parameters that a model uses, frozen or trained, by their `plain_name`."""
+"""The parameters that a model uses, frozen or trained, by their names without the parts that wrapper modules add."""
 
 
 def export_forward(model: torch.nn.Module, named: NamedParameters, example: torch.Tensor, *, source: str) -> Any:
@@ -134,7 +136,9 @@ def write_training_graphs(
 ) -> dict[str, NDArray[np.float32]]:
     """Write training model, eval model and checkpoint for a result of `export_forward`.
 
-    With `suffix`, it is the trained part of the model, whose files have other keys in `paths`.
+    `paths` has the target files by their keys in the manifest. Set `suffix` if `forward` is only the trained part of a
+    split model; the keys then begin with "suffix_".
+
     Both models compute the logits and the mean cross-entropy. The training model also accumulates the gradients. Label
     smoothing e turns a one-hot target into (1 - e) onehot + e / classes (Szegedy et al. 2016, arXiv 1512.00567).
 
@@ -170,6 +174,7 @@ def _add_loss(graph: Any, smoothing: float) -> None:
     hard = "loss.hard" if smoothing else LOSS
     node("SoftmaxCrossEntropyLoss", [LOGITS, LABELS], hard, "loss.log_prob", reduction="mean")
     if smoothing:
+        # loss = (1 - smoothing) * cross-entropy - smoothing * mean of all log-probabilities
         for name, value in (("loss.hard_share", 1.0 - smoothing), ("loss.soft_share", -smoothing)):
             graph.initializer.append(numpy_helper.from_array(np.array(value, np.float32), name))
         node("LogSoftmax", [LOGITS], "loss.log_softmax", axis=-1)
@@ -188,6 +193,7 @@ def _move_parameters_to_inputs(graph: Any, names: Set[str]) -> None:
 
 
 def _training_model(forward: Any, trainable: Set[str]) -> Any:
+    """Return the forward pass with the gradients of the `trainable` parameters, which onnxruntime derives."""
     options = SessionOptions()
     # At lower severities, onnxruntime logs every graph transformation to standard error.
     options.log_severity_level = _ERROR_SEVERITY
@@ -237,6 +243,8 @@ def build_optimizer(
     gradient before the step. The learning rate is an initializer, so that engines can replace it.
     """
     stateless = kind == "sgd"
+    # The graph's rate is the passed rate * gain * the wanted rate. So the gain cancels the passed rate, and for plain
+    # SGD also AdamW's division by epsilon.
     gain = (_STATELESS_EPSILON if stateless else 1.0) / _PASSED_LEARNING_RATE
     gradients = "gradients"
     nodes = [
@@ -258,12 +266,14 @@ def build_optimizer(
             ["updated"],
             name="update",
             domain="com.microsoft",
+            # The operator calls Adam's two betas alpha and beta.
             alpha=0.0 if stateless else BETAS[0],
             beta=0.0 if stateless else BETAS[1],
             epsilon=_STATELESS_EPSILON if stateless else EPSILON,
             # The kernel multiplies the decay by the learning rate, which contains the factor epsilon for plain SGD.
             weight_decay=weight_decay / _STATELESS_EPSILON if stateless else weight_decay,
             correct_bias=0 if stateless else 1,
+            # Mode 1 applies the weight decay after the update.
             adam_mode=1,
         )
     )

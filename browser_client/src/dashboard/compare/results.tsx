@@ -1,4 +1,10 @@
-/** The table that compares the results of runs: what their models score, and what that has cost. */
+/**
+ * The table that compares the results of runs: what their models score, and what that has cost.
+ *
+ * A criterion is the key of a measure, such as `loss` or `auc`, and a run chooses its best round by the one in
+ * `best_by`. `DEFAULT_CRITERION` is the main metric of the run's task type (`kind`): accuracy, or R² for regression.
+ * `keptRounds` lists a run's evaluated models in order, beginning with the base model from before the first round.
+ */
 import type { ComponentChildren, JSX } from 'preact';
 import { areComparable, bestRound, isIndependent, keptRounds, resultOf, type ScoredRound } from '../../runs/best';
 import { valueIn } from '../../runs/criterion';
@@ -19,7 +25,8 @@ export function Results({ names, runs }: Compared): JSX.Element {
   const views = runs.map(({ playback }) => playback.view);
   const status = { name: 'status', cells: views.map((view) => view.status) };
   let rows: ComparedRow[] = [status, ...scoreRows(views), ...costRows(views)];
-  // A run with places may have no evaluations, which would leave several rows empty.
+  // With `has.places`, any visitor of a web page may take a task of a round. Such a run may have no evaluations, so
+  // the rows that are empty for all runs are dropped.
   if (views[0]!.has.places) rows = rows.filter(({ cells }) => cells.some((cell) => cell !== NONE));
   return (
     <Card title="Results" id="results">
@@ -33,11 +40,13 @@ export function Results({ names, runs }: Compared): JSX.Element {
   );
 }
 
+/** Yield the rows with the latest scores, the gain over the base model, and the best model. */
 function* scoreRows(views: readonly RunView[]): Generator<ComparedRow> {
   const metricName = sharedName(views.map(({ kind }) => kind));
   const latest = (criterion: string): string[] => views.map((view) => latestText(view, criterion));
   if (views.some(isMeasuredOnHalf)) yield { name: 'measured on', cells: views.map(examplesText) };
   yield { name: `latest ${metricName}`, cells: latest(DEFAULT_CRITERION).map(emphasised) };
+  // The name is "score" if the runs have different main metrics. Their changes then have no common unit.
   const unit = metricName === 'score' ? 'change' : metricOf(views[0]!.kind).unitOfChange;
   yield { name: `${unit} vs. base model`, cells: views.map(gainText) };
 
@@ -53,6 +62,7 @@ function* scoreRows(views: readonly RunView[]): Generator<ComparedRow> {
   };
 }
 
+/** Yield the rows with what the runs have spent: a budget of differential privacy, if any, traffic and time. */
 function* costRows(views: readonly RunView[]): Generator<ComparedRow> {
   if (views.some(({ has }) => has.budget)) yield { name: 'privacy', cells: views.map(privacyText) };
   yield { name: 'rounds completed', cells: views.map(roundsText) };
@@ -80,8 +90,9 @@ function latestText(view: RunView, criterion: string): string {
   return metricBy(criterion, view.kind).text(value);
 }
 
-/** Format the change from the base model to the latest one, if the two can be compared. */
+/** Format the change from the base model (round 0) to the latest one, if both were scored on the same users' data. */
 function gainText(view: RunView): string {
+  // Some runs solve a statistical model step by step. Only their last model is a result, so there is no gain.
   if (!view.has.interim_models) return NONE;
   const models = keptRounds(view);
   const base = valueOf(view, models[0], DEFAULT_CRITERION);

@@ -1,8 +1,10 @@
 /**
- * Applies a person's choices to the options with which the gateway reads uploaded data.
+ * Applies a person's choices to the options with which the gateway, the dashboard's server, reads uploaded data.
  *
  * The options are those of `fedbus data prepare`. The inputs of a model are given in one of two ways: `column` lists
  * all of them, or `without` lists the columns to leave out of the gateway's own choice.
+ * `user` names the column with the person to whom each row belongs. `split` and `latest` choose the rows that are held
+ * out for evaluation: by user, or the latest ones in time.
  */
 
 import { type DataSummary, NOT_WANTED } from '../../schemas/generated/uploads';
@@ -14,9 +16,9 @@ const LIST_OPTIONS = ['without', 'gap_code', 'column'];
 /** Return the options with a new value. An empty one leaves the choice to the gateway. */
 export function withOption(options: Options, name: string, value: string): Options {
   const { [name]: _, ...others } = options;
-  // With another label, other columns are useful.
+  // The inputs were chosen for the previous label, so the gateway chooses them again.
   if (name === 'label') delete (others as Record<string, unknown>).column;
-  // The field for the split is hidden without users, so its value could not be reset.
+  // The form hides the field `split` while there is no column of users, so nobody could remove an outdated value.
   if (name === 'user') delete (others as Record<string, unknown>).split;
   return value === '' ? others : { ...others, [name]: value };
 }
@@ -25,13 +27,16 @@ export function withOption(options: Options, name: string, value: string): Optio
 export function withArguments(options: Options, [flag, ...rest]: readonly string[]): Options {
   if (flag === undefined) return options;
   const name = flag.slice(2).replaceAll('-', '_');
+  // `--distinct` takes no value. Every other advised option takes one.
   if (name === 'distinct') return withArguments({ ...options, [name]: true }, rest);
   const [value, ...later] = rest;
   return withArguments(withArgument(options, name, value!), later);
 }
 
+/** Return the options with one advised argument. A value of one of the `LIST_OPTIONS` is added to its list. */
 function withArgument(options: Options, name: string, value: string): Options {
-  // An upload has a fixed fraction. Its own parts are merged as soon as an option says how to divide it.
+  // `--held-out FRACTION` is advised to merge a dataset's own training and test parts, and to divide them anew. Uploads
+  // lack that option, because their fraction is fixed. But `latest` or `split` also makes the gateway merge the parts.
   if (name === 'held_out') return options.latest ? options : { ...options, split: 'by-user' };
   const othersIn = (list: string): string[] => {
     const items = (options[list] ?? []) as string[];
@@ -42,6 +47,7 @@ function withArgument(options: Options, name: string, value: string): Options {
     const others = othersIn(name);
     next[name] = others.concat(value);
   }
+  // A column that is left out, or that names the users, cannot stay in an explicit list of inputs.
   const removesInput = name === 'without' || name === 'user';
   if (next.column && removesInput) next.column = othersIn('column');
   return next;
@@ -54,20 +60,21 @@ function withArgument(options: Options, name: string, value: string): Options {
 export function usedColumns(options: Options, summary: DataSummary): readonly string[] {
   if (options.column !== undefined) return options.column as readonly string[];
   const without = (options.without ?? []) as readonly string[];
-  // A column that was just taken back is still among those that were left out.
-  const back = summary.left_out.filter(({ reason }) => reason === NOT_WANTED).map(({ name }) => name);
-  return [...summary.columns.map(({ name }) => name), ...back].filter((name) => !without.includes(name));
+  // `NOT_WANTED` marks the columns that the summary's `without` has excluded. They count again unless it still does.
+  const excludedEarlier = summary.left_out.filter(({ reason }) => reason === NOT_WANTED).map(({ name }) => name);
+  return [...summary.columns.map(({ name }) => name), ...excludedEarlier].filter((name) => !without.includes(name));
 }
 
 /** Return the options with one more or one less column as input of the model. */
 export function withColumn(options: Options, summary: DataSummary, column: string, isUsed: boolean): Options {
   const { without = [], column: chosen, ...others } = options;
-  const left = without as readonly string[];
-  if (chosen !== undefined || (isUsed && !left.includes(column))) {
-    // The gateway takes a column that it has left out by itself only if all columns are named.
+  const excluded = without as readonly string[];
+  if (chosen !== undefined || (isUsed && !excluded.includes(column))) {
+    // `without` cannot bring back a column that the gateway has rejected by itself. That takes an explicit list of all
+    // inputs in `column`, and once there is such a list, every change goes into it.
     const used = usedColumns(options, summary).filter((name) => name !== column);
     return { ...others, column: isUsed ? [...used, column] : used };
   }
-  const next = isUsed ? left.filter((name) => name !== column) : [...left, column];
+  const next = isUsed ? excluded.filter((name) => name !== column) : [...excluded, column];
   return next.length === 0 ? others : { ...others, without: next };
 }
