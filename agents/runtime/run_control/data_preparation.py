@@ -2,7 +2,8 @@
 
 The steps are: unpack archives, read the source, encode and split its examples, check them, and write them. The result
 has one or two *parts*: the examples for the users, and held-out ones. A model (``--artifacts``) or an *earlier* dataset
-(``--like``) can prescribe their form. Images take their own path after reading, in ``image_preparation.py``.
+(``--like``) can prescribe their *form*: the type and shape of one example. Images take their own path after reading, in
+``image_preparation.py``. *Findings* are the warnings of the data check, and *notes* are other sentences for the user.
 """
 
 from __future__ import annotations
@@ -81,7 +82,7 @@ def prepare_data(request: Preparation, *, progress: Progress = lambda label, don
 
 
 def _without_unpacked_path(text: str) -> str:
-    """Replace advice that names an unpacked file, because these files are deleted."""
+    """Replace advice that names a file from an archive, because the unpacked files are gone when the user reads it."""
     match = _ADVICE_WITH_PATH.search(text)
     if match is None:
         return text
@@ -114,23 +115,25 @@ def _prepare(request: Preparation, progress: Progress) -> PreparedData:
     """Prepare a source that is no archive."""
     # The held-out examples are either a share of the source, or another source.
     share = request.held_out if isinstance(request.held_out, float) else None
-    other = None if isinstance(request.held_out, float) else request.held_out
+    held_out_source = None if isinstance(request.held_out, float) else request.held_out
     earlier = None if request.like is None else read_earlier(request.like)
     _check_options(request, earlier)
     # A dict keeps each note once, in order.
     notes: dict[str, None] = {}
     contents = read_sources(
         request.source,
-        other,
+        held_out_source,
         request,
         leave_out=request.out,
         has_schema=earlier is not None and earlier.table is not None,
+        # A source can come divided into training and test data. That division stays unless an option asks for another.
         own_parts=share is None and not (request.split or request.latest),
         note=notes.setdefault,
     )
     if share is None and len(contents) == 1:
         share = request.default_share
         request = replace(request, held_out=share)
+    # Images are read as a list of their files. All other content has a class of its own.
     images = [content for content in contents if isinstance(content, list)]
     if len(images) == len(contents):
         prepared = prepare_images(request, images, share, earlier, progress, notes.setdefault)
@@ -139,9 +142,12 @@ def _prepare(request: Preparation, progress: Progress) -> PreparedData:
     else:
         examples = [content for content in contents if not isinstance(content, list)]
         prepared = _prepare_examples(request, examples, share, earlier, notes.setdefault)
+    # A user in both parts makes the scores too good. Add a note, unless the data check has reported that already.
     if len(contents) > 1 and all(finding.kind != "users" for finding in prepared.manifests[0].findings):
-        training = (entry.user for entry in prepared.manifests[0].images)
-        held_out = (entry.user for entry in prepared.manifests[1].images)
+        # Despite its name, ``images`` lists examples of any type.
+        training_manifest, held_out_manifest = prepared.manifests
+        training = (entry.user for entry in training_manifest.images)
+        held_out = (entry.user for entry in held_out_manifest.images)
         note_common_users(training, held_out, notes.setdefault)
     return replace(prepared, notes=(*notes, *prepared.notes))
 
@@ -165,7 +171,12 @@ def _prepare_examples(
     earlier: EarlierDataset | None,
     note: Note,
 ) -> PreparedData:
-    """Prepare tables, texts or arrays. ``contents`` is the source, followed by a held-out source if there is one."""
+    """Prepare tables, texts or arrays.
+
+    Args:
+        contents: the source, followed by a held-out source if there is one.
+        share: the fraction of the source to hold out, or None to leave it undivided.
+    """
     model = None
     expected = None
     vector_length = None
@@ -194,7 +205,7 @@ def _prepare_examples(
         note=note,
     )
     has_schema = earlier is not None and earlier.table is not None
-    # An earlier schema may have been edited since, so its form may differ.
+    # The schema of an earlier table may have been edited since. It then overrides the form of that dataset's manifest.
     if expected not in (None, parts[0].form) and not has_schema:
         owner = "the model takes" if model is not None else "the earlier dataset has"
         raise PreparationError(
@@ -226,6 +237,7 @@ def _keys_of(part: Examples) -> list[tuple[bytes, str | None]]:
 
 
 def _input_names(examples: Examples) -> str:
+    """List the model's inputs for a note, or only the table's columns if categories make the inputs too many."""
     columns = examples.table.columns if examples.table else ()
     has_categories = any(column.type == "category" for column in columns)
     if has_categories and len(examples.columns) > _SHOWN_INPUTS:

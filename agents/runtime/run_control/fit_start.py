@@ -24,7 +24,10 @@ from fedbus.data.dataset import DatasetManifest
 
 
 def planned_fit(name: FitName, dataset: DatasetManifest) -> tuple[Study, Solved]:
-    """Return the study of a dataset and its base model. Raise FedbusError if the fit cannot take such data."""
+    """Return the study of a dataset and its base model. Raise FedbusError if the fit cannot take such data.
+
+    ``Solved`` contains the model as JSON (``model``), and the number of values that each user sends for it (``sums``).
+    """
     if dataset.table is None:
         raise DataMismatchError(
             f"the {name} model needs a table, and the data are {dataset.form}",
@@ -38,6 +41,7 @@ def write_fit(name: FitName, dataset: DatasetManifest, folder: Path) -> FitManif
     """Write the base model into a folder, and return its manifest. Raise as ``planned_fit`` does."""
     fit = fit_named(name)
     study, base = planned_fit(name, dataset)
+    # The rows can add coefficients, such as the knots of curves. So the manifest has those that the schema demands.
     coefficients = fit.fewest_coefficients(study)
     digest = hashlib.sha256(base.model).hexdigest()
     file = ArtifactFile(path="model.json", size=len(base.model), sha256=digest, media_type=JSON_TYPE)

@@ -34,11 +34,16 @@ from fedbus.data.tokens import open_tokenizer
 
 
 async def with_first_head(objects: Objects, started: RunStarted) -> RunStarted:
-    """Store the first head and its sums, and return the start with them. Raise NoLinearHeadError for other models."""
+    """Store the first head and its sums, and return the run's first event with that head as its base model.
+
+    Raises:
+        NoLinearHeadError: the trained part of the model is not a linear head.
+    """
     manifest = ArtifactManifest.model_validate_json(await objects.get(started.artifacts))
     dataset = RunDataset.model_validate_json(await objects.get(started.dataset))
     shape = head_shape(started.config, manifest)
     trusted = await objects.get(dataset.trusted) if dataset.trusted else None
+    # A manifest lists its files by role. Fetch only the tokenizer, and the files of the engine that this machine uses.
     roles = {*choose(offered=manifest.offered).files(manifest), TOKENIZER}
     with temporary_folder("model") as folder:
         files = {role: path for role, path in artifact_paths(manifest, folder).items() if role in roles}
@@ -51,6 +56,7 @@ async def with_first_head(objects: Objects, started: RunStarted) -> RunStarted:
             "base_model": await objects.put(model.tobytes(), media_type=started.base_model.media_type),
             "server_state": await objects.put(memory.to_bytes()),
             "head": FirstHead(**memory.counts.model_dump(), **shape._asdict()),
+            # This is the number of values that each update of round 1 must have.
             "fit": FitProgress(sums=sums_in_update(started.config, shape)),
         }
     )
@@ -59,7 +65,12 @@ async def with_first_head(objects: Objects, started: RunStarted) -> RunStarted:
 def first_memory(
     manifest: ArtifactManifest, files: Mapping[str, Path], shape: HeadShape, trusted: bytes | None = None
 ) -> HeadMemory:
-    """Return what a run knows before its first update. The same encoder as in clients computes the features."""
+    """Return the server's memory before the first update. The same encoder as in clients computes the features.
+
+    Args:
+        files: the files of the model, by their roles in the manifest.
+        trusted: the encoded trusted examples with their labels.
+    """
     engine = open_remembering(manifest, files, choice=choose(offered=manifest.offered))
     task_type = open_task_type(manifest.kind, manifest.model)
 
@@ -67,6 +78,7 @@ def first_memory(
         return UserFeatures(task_type, engine, examples).at(slice(None)).astype(np.float64)
 
     names = None
+    # The key is false if the model was built with a random head, instead of one that starts from the class names.
     if isinstance(manifest.model, TextClassifierSpec) and manifest.base.get(FROM_NAMES_KEY, True):
         tokenizer = open_tokenizer(files.get(TOKENIZER))
         names = features_of(tokenizer.encode_texts(class_texts(manifest), manifest.model.tokens))

@@ -12,9 +12,10 @@ def manifest_in(folder: Path) -> DatasetManifest:
     """Return the manifest of a dataset, or raise DatasetError. It is read again if the file has changed."""
     path = folder / MANIFEST_NAME
     if not path.is_file():
+        # This raises the DatasetError for a missing dataset.
         return read_manifest(path)
-    changed = path.stat()
-    return _manifest(path, changed.st_mtime_ns, changed.st_size)
+    status = path.stat()
+    return _manifest(path, status.st_mtime_ns, status.st_size)
 
 
 @lru_cache(maxsize=16)

@@ -31,7 +31,7 @@ FROZEN_DTYPE: Final = "int8"
 LEARNING_RATE = 0.05
 """Default for a model that keeps its own head. With higher rates, it forgets more of what it knows."""
 _BUILD = 4
-"""Number of this way to build. Increase it if later versions have to build such artifacts again."""
+"""Version of the build, which is part of each folder's name. Increase it to make cached artifacts outdated."""
 
 
 def build_pretrained(
@@ -72,10 +72,12 @@ def build_pretrained(
         raise missing_package_error(error) from error
     stage(f"loading {model}")
     rate = LEARNING_RATE if classes is None else BuildOptions.learning_rate
+    # The engines need only standard ONNX operators. ``STEP_HALF`` is the variant for GPUs that compute in float16.
     options = BuildOptions(TRAINED_PART, backbone_dtype=FROZEN_DTYPE, engines=(STEP, STEP_HALF), learning_rate=rate)
     command = f"fedbus artifacts build --model {model} --train {TRAINED_PART} --backbone-dtype {FROZEN_DTYPE}"
     base: Buildable
     if model == FEW_PHOTOS_MODEL:
+        # This small MobileNet is published in the format of timm, so it has a loader of its own.
         base = load_mobilenet(classes, stage=stage)
     else:
         source = prepare_model_folder(model, cache_folder(), report=report)
@@ -109,7 +111,11 @@ def all_pretrained() -> list[Path]:
 
 
 def _is_built(folder: Path) -> bool:
-    """Return whether a folder has current artifacts. Earlier versions gave each text encoder a random head."""
+    """Return whether a folder has artifacts that can be reused.
+
+    Earlier versions gave each text encoder a random head, and not one that starts from the class names. Their manifests
+    lack ``FROM_NAMES_KEY``, and such artifacts are built again.
+    """
     if not (folder / MANIFEST_NAME).exists():
         return False
     about = load_manifest(folder, verify=False).base

@@ -1,7 +1,7 @@
 """Read the datasets of a run on the server, check that they suit its model, and divide them among its users.
 
 ``stored_sources.py`` puts the result into the object store. An *edge site* keeps its users' examples itself, and only a
-file that describes them is read here.
+file that describes them is read here. All other users are *simulated*: they get parts of the dataset ``sources.users``.
 """
 
 from __future__ import annotations
@@ -38,7 +38,11 @@ if TYPE_CHECKING:
 class ReadData:
     """A run's data.
 
-    ``owned`` are the indices of each simulated user's examples. ``at_edges`` are the users of edge sites.
+    Attributes:
+        users: the dataset that the simulated users share.
+        owned: for each simulated user, the indices of that user's examples in ``users``.
+        at_edges: the users of edge sites.
+        findings: the warnings of the data check that make the run's scores doubtful.
     """
 
     users: Dataset
@@ -69,7 +73,8 @@ def read_sources(config: RunConfig, sources: RunSources, manifest: ArtifactManif
     knows_classes = manifest is not None
     if manifest is None:
         manifest = load_manifest(sources.artifacts)
-        knows_classes = "source" in manifest.base and not manifest.base.get("fresh_head")
+        is_pretrained = "source" in manifest.base
+        knows_classes = is_pretrained and not manifest.base.get("fresh_head")
     if manifest.kind != config.kind:
         raise DataMismatchError(f"{sources.artifacts} is for the task type {manifest.kind}, not {config.kind}")
     check_protected_start(config, manifest.trainable_count, has_edges=bool(sources.edges))
@@ -99,7 +104,7 @@ def read_data(
     """Read and partition the data. Raise DataMismatchError if they do not suit the model or each other.
 
     Args:
-        manifest: None if the model has no artifacts, as with a fit or the model of own code.
+        manifest: None if the model has no training artifacts, because it is solved from sums or defined by own code.
         knows_classes: whether the model may be evaluated on classes of which no user has an example.
     """
     if config.users > MAX_USERS:
@@ -109,7 +114,8 @@ def read_data(
         )
     evaluated_on = sources.evaluated_on
     if sources.edges and config.users == sum(len(read_edge(path).users) for path in sources.edges):
-        # Only edge sites train, so the users' dataset, which has a default, takes no part.
+        # All users are at edge sites, so ``sources.users`` may be a default that does not suit the model. The held-out
+        # dataset takes its place in the checks.
         sources = replace(sources, users=evaluated_on, held_out=evaluated_on)
     users = load_dataset(sources.users)
     held_out = _load_held_out(sources)
@@ -126,6 +132,7 @@ def read_data(
     if not knows_classes and not at_edges:
         check_classes_trained(users, sources.users, held_out, evaluated_on)
     if config.labelling.provider == "truth":
+        # This labeller passes on the dataset's own labels.
         used = [index for indices in owned for index in indices]
         check_labelled(users, sources.users, used, "the labeller 'truth' needs")
     findings = doubtful_findings(config, users.manifest, held_out.manifest)

@@ -33,8 +33,10 @@ class RunSources:
         held_out: dataset for evaluation. Default: the folder ``held_out`` next to ``users``, where ``fedbus data
             prepare`` writes it.
         partition: scheme that assigns examples to users, such as ``in-order`` or ``iid``.
-        edges: files ``site.json`` of edge sites, whose users also take part. ``RunConfig.users`` includes them.
-        code: own code, with which a simulation trains. If it has a model, ``artifacts`` has no meaning.
+        edges: files ``site.json`` that describe edge sites, which keep their users' examples behind a broker of their
+            own. These users also take part, and ``RunConfig.users`` includes them.
+        code: the Python code of ``--code``, with which a simulation trains. If it defines the model, ``artifacts`` is
+            not used.
     """
 
     artifacts: Path = DEFAULT_ARTIFACTS
@@ -89,13 +91,14 @@ def objects_of(started: RunStarted) -> RunObjects:
 
 @dataclass(frozen=True)
 class SiteSources:
-    """The model of a run with sites or visitors, which keep their data.
+    """The model of a run whose participants keep their data: sites such as hospitals, or the visitors of a website.
 
     Attributes:
         fields: the fields of ``RunDataset`` that tell sites how to read their data.
         code, python: own code and its interpreter, with which a simulation trains. Neither is stored.
         held_out: examples on which the server measures the models of visitors.
-        trusted: the operator's examples, from which a head of class sums starts.
+        trusted: examples that the operator has labelled. If the run solves a linear head from the sums of each class's
+            features, they give its first head.
     """
 
     artifacts: Path
@@ -113,7 +116,13 @@ AnySources = RunSources | RunObjects | DataForModel | SiteSources
 
 @dataclass(frozen=True)
 class StoredSources:
-    """A run's data and model in the object store."""
+    """A run's data and model in the object store.
+
+    Attributes:
+        partition: the scheme that has assigned the examples to users, if any.
+        forked_from: the earlier run and round that this run continues as a fork.
+        findings: the warnings of the data check that make the run's scores doubtful.
+    """
 
     dataset: Ref
     artifacts: Ref

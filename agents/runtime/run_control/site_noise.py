@@ -1,6 +1,7 @@
-"""Find out whether a new run needs noise for differential privacy, because it asks for that or a site has a budget.
+"""Find out whether the sites of a new run must add noise for differential privacy.
 
-Every live start calls this. Only if the run needs noise does it load ``site_budgets.py``, which chooses how much.
+They must if the run sets ``row_epsilon``, an ε for each row, or if one of them has a privacy budget of its own. Every
+live start calls this. Only if the run needs noise does it load ``site_budgets.py``, which chooses how much.
 """
 
 from __future__ import annotations
@@ -13,9 +14,14 @@ from fedbus.bus.interface import EventBus
 
 
 async def with_needed_noise(bus: EventBus, run: PreparedRun) -> tuple[PreparedRun, list[Notice]]:
-    """Return a run with the noise that its sites need, and what that costs. Raise FedbusError if one would refuse."""
+    """Return the run with the noise that its sites need, and notices on what it costs of their budgets.
+
+    Raises:
+        FedbusError: a site would refuse the run.
+    """
     if not run.config.sites:
         return run, []
+    # A live start has the broker or a gateway, and both can list the sites.
     assert isinstance(bus, Bus | SiteDirectory)
     states = [state for state in await site_states(bus) if state.site in run.config.sites]
     if not (run.config.row_epsilon or any(state.budget for state in states)):

@@ -1,7 +1,7 @@
 """Read from the bus why the score of a model may mean little.
 
 A *doubt* is a sentence that commands print beside a score or an exported model, such as a finding of the data check.
-The views word these sentences. This module reads the few events that they need, instead of following the whole run.
+``agents/core/views`` words these sentences. This module reads the few events that they need, and not the whole run.
 """
 
 from __future__ import annotations
@@ -23,22 +23,24 @@ from fedbus.bus.schemas.subjects import filter_of
 
 
 async def find_doubts(bus: EventBus, started: RunStarted, number: int) -> tuple[str, ...]:
-    """Return ``model_doubts`` for a round, and the sites' doubts. The details of its evaluation may have expired."""
+    """Return the doubts about the model of round ``number``, followed by those about the sites that trained it."""
     stored = await bus.find(filter_of(ModelEvaluated, run=started.run, round=str(number)))
     evaluation = None
     if stored and isinstance(stored.event.data, ModelEvaluated):
         evaluation = stored.event.data
     details = None
     if evaluation and evaluation.details:
+        # The results by class may have expired in the object store. The other doubts do not need them.
         with suppress(FedbusError, ValueError):
             details = EvaluationDetails.model_validate_json(await bus.objects.get(evaluation.details))
-    sites = [await _latest_answer(bus, started.run, site) for site in started.config.sites]
+    sites = [await _site_view(bus, started.run, site) for site in started.config.sites]
+    # A site that has withdrawn is a doubt too, if the model still contains its updates.
     withdrawn = sorted(await withdrawn_sites_in(bus, started, number))
     sites += [RealUserView(site, is_withdrawn=True) for site in withdrawn]
     return model_doubts(started, evaluation, details) + doubts_of_users(sites)
 
 
-async def _latest_answer(bus: EventBus, run: str, site: str) -> RealUserView:
+async def _site_view(bus: EventBus, run: str, site: str) -> RealUserView:
     """Return the view of a site with what it reported about its data when it joined the run."""
     view = RealUserView(site)
     stored = await bus.find(filter_of(UserJoined, run=run, user=site))

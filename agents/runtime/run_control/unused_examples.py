@@ -17,7 +17,7 @@ from fedbus.data.partition import Partition, by_user, partition
 from fedbus.data.wording import listed
 
 _MANY_OWNERS = 1_000
-"""With a user for each of more owners, a round takes minutes."""
+"""Number of owners above which the advice is to group them. With one user for each, a round would take minutes."""
 _SHOWN_LABELS = 3
 """Labels that a sentence names, so that it stays short."""
 
@@ -33,6 +33,7 @@ def unused_in(folder: Path, chosen: UserExamples, seed: int) -> str:
 
 @lru_cache(maxsize=256)
 def _unused_in(folder: Path, changed_ns: int, chosen: UserExamples, seed: int) -> str:
+    """Partition the dataset, and describe the rest. ``changed_ns`` only renews the cache after a change of the data."""
     dataset = Dataset(folder, manifest_in(folder))
     owned = partition(dataset, *chosen, seed=seed) if chosen.users else []
     return describe_unused(dataset, owned, chosen, "The run")
@@ -42,8 +43,9 @@ def describe_unused(dataset: Dataset, owned: Partition, chosen: UserExamples, su
     """Return a sentence on the examples and classes that no user gets, or an empty text if all are used.
 
     Args:
-        owned: the result of the partition ``chosen``.
-        subject: the beginning of the sentence.
+        owned: the indices of each user's examples.
+        chosen: the settings that gave ``owned``: the number of users, the examples of each, and the scheme.
+        subject: the beginning of the sentence, such as "The run".
     """
     manifest = dataset.manifest
     used = {index for indices in owned for index in indices}
@@ -52,7 +54,7 @@ def describe_unused(dataset: Dataset, owned: Partition, chosen: UserExamples, su
     text = f"{subject} uses {len(used):,} of the {len(dataset):,} training examples of {manifest.name}"
     lost = {entry.label for entry in manifest.images} - {manifest.images[index].label for index in used}
     lost_labels = sorted(filter(None, lost))
-    # The labels of running text are tokens, and those of a quantity are numbers.
+    # The labels of running text (windows) are tokens, and those of a regression (quantity) are numbers.
     labels_are_classes = not (manifest.has_windows or manifest.quantity)
     if used and labels_are_classes and lost_labels:
         text += f", and none with the label {listed(lost_labels, _SHOWN_LABELS)}"
@@ -60,6 +62,7 @@ def describe_unused(dataset: Dataset, owned: Partition, chosen: UserExamples, su
 
 
 def _remedy(dataset: Dataset, chosen: UserExamples, *, uses_any: bool) -> str:
+    """Return advice on settings that use more examples. ``uses_any`` is false if the users get none at all."""
     if chosen.partition == BY_USER:
         owners = len(users_in(dataset.manifest))
         owners_per_user = owners // chosen.users if chosen.users else 0
@@ -67,7 +70,8 @@ def _remedy(dataset: Dataset, chosen: UserExamples, *, uses_any: bool) -> str:
             return _group_owners(dataset, chosen.users, owners_per_user)
         larger = partition_for(dataset.manifest, users=owners, partition=BY_USER)
     elif chosen.partition.startswith("by-") or not uses_any:
-        # Other schemes with owners do not fill their users, so an average cannot be recommended.
+        # In the other schemes with owners, users differ in size. The average would cut off the large ones, so the
+        # advice names no numbers.
         larger = chosen
     else:
         larger = chosen._replace(examples=min(len(dataset) // chosen.users, MAX_IMAGES_PER_USER))

@@ -1,7 +1,8 @@
 """Convert the model of a fit, which is a linear or additive model of a table, into an ONNX graph.
 
-The graph takes encoded rows, float32 [n, positions]. A number has one *position* and its own unit, and is NaN if it is
-missing (a *gap*). A column of words has a position for each category.
+The graph takes encoded rows, float32 [n, positions]. A numeric column has one *position*, with the unscaled value, or
+NaN if that is missing (a *gap*). A column of words has a position for each category (one-hot). The model's *study*
+describes the columns and the label, and its *basis* lists the terms with the span of each one's coefficients.
 
 The model has a *term* for each column: a ``Slope``, the effects of its ``Levels`` (categories), or a ``Curve`` that is
 straight between its knots. Each of them is a sum of *pieces* of the form ``slope * clip(value, low, high)``. So the
@@ -67,11 +68,14 @@ class _Pieces:
                     self._add_curve(term, coefficients[span], positions[term.input].start)
 
     def _add_slope(self, term: Slope, coefficient: Floats, position: int) -> None:
+        """Add ``coefficient * (value - centre) / spread``, because the fit has standardised the value."""
         self.pieces.append(_Piece(position, coefficient / term.spread))
         self.constant -= coefficient * term.centre / term.spread
 
     def _add_levels(self, term: Levels, coefficients: Floats, positions: slice) -> None:
-        # The last row is for an empty cell, which sets no position.
+        """Add the effect of each category. One without a coefficient has the effect 0."""
+        # The last row is for an empty cell, which sets no position. So its effect goes into the constant, and the piece
+        # of each category adds only the difference from it.
         effects = np.zeros((positions.stop - positions.start + 1, len(self.constant)))
         effects[list(term.levels)] = coefficients
         self.constant += effects[-1]
@@ -85,6 +89,7 @@ class _Pieces:
         self.of_gaps[position] = heights[-1] * (1.0 if term.has_flag else 0.0)
         # Limits of 1 make this piece a constant: the height at the first knot.
         self.pieces.append(_Piece(position, heights[0], 1.0, 1.0))
+        # Each segment adds ``slopes * (clip(value, low, high) - low)``: nothing below it, and its whole rise above it.
         for index, (low, high) in enumerate(pairwise(term.knots)):
             slopes = (heights[index + 1] - heights[index]) / (high - low)
             self.pieces.append(_Piece(position, slopes, low, high))
@@ -99,6 +104,7 @@ def _in_output_units(model: TableModel) -> Floats:
         # The first class is the reference, whose logit is 0.
         return np.insert(coefficients, 0, 0.0, axis=1)
     if study.family == "quantity":
+        # The label of a regression was standardised for the fit. Undo that; row 0 is the intercept.
         coefficients *= study.label.spread
         coefficients[0] += study.label.centre
     return coefficients
@@ -137,7 +143,8 @@ def graph_of(model: TableModel) -> ModelProto:
     total = graph.add("Sum", graph.add("MatMul", limited, slopes), graph.add("MatMul", gaps, parts.of_gaps))
     total = graph.add("Add", total, parts.constant)
     if fit_named(model.fit).is_for_estimates:
-        # Such a model knows only complete rows. Each has no gap, and one known category in each column of words.
+        # The linear model was fitted only on complete rows, so the graph returns NaN for others. ``filled`` counts a
+        # row's known categories minus its gaps. Only a complete row reaches the number of columns of words.
         word_columns = sum(bool(variable.levels) for variable in model.study.inputs)
         filled = graph.add("Sub", graph.add("MatMul", values, parts.is_known), graph.add("ReduceSum", gaps, [1]))
         total = graph.add("Where", graph.add("Less", filled, float(word_columns)), np.nan, total)

@@ -77,6 +77,7 @@ def check_model_outputs(out: Path) -> None:
     Raises:
         OutputTakenError: a file of one of these names exists, and fedbus did not write it.
     """
+    # Each pattern matches the beginning of the file as fedbus writes it. ONNX names the producer in its first bytes.
     check_output(out / INFERENCE, r".{0,16}fedbus")
     check_output(out / SCHEMA_NAME, r'\{.*"columns":')
     check_output(out / MODEL_INFO, MODEL_INFO_START)
@@ -165,6 +166,7 @@ def write_model(
 def _write_code_model(
     model: RunModel, manifest: CodeManifest, out: Path, forms: Collection[ExportFormat], about: str
 ) -> list[Path]:
+    """Write the tensors of a model that own code defines, and a README.md that begins with ``about``."""
     if others := sorted(set(forms) - set(CODE_FORMS)):
         raise ModelExportError(
             f"only the sites' own code knows this model, so it has no format {others[0]}",
@@ -173,6 +175,7 @@ def _write_code_model(
     out.mkdir(parents=True, exist_ok=True)
     paths = [write_tensors(out, manifest, model.trained)] if ExportFormat.SAFETENSORS in forms else []
     sections = [f"# {markdown_text(manifest.name)}", about]
+    # These sections explain how to load the tensors, and how the rows of a table become inputs.
     if paths:
         sections.append(USAGE)
     if model.table:
@@ -184,6 +187,7 @@ def _write_code_model(
 def _write_fit(
     model: RunModel, manifest: FitManifest, out: Path, forms: Collection[ExportFormat], about: str
 ) -> list[Path]:
+    """Write a statistical model as a graph and as a table of coefficients, with a README.md that has ``about``."""
     # Imported here, because onnx loads slowly.
     from fedbus.agents.tools.analysis.fit_export import readme_of, write_graph
 
@@ -197,6 +201,7 @@ def _write_fit(
     out.mkdir(parents=True, exist_ok=True)
     coefficients = write_coefficients(model.fitted, out)
     properties = {"run": model.run, "round": str(model.round), "sha256": model.sha256}
+    # In place of parameters, the bytes of ``trained`` hold the model as JSON.
     write_graph(read_model(model.trained.tobytes()), manifest, out / INFERENCE, properties)
     write_atomically(out / CARD, readme_of(model.fitted, model.table, about, INFERENCE).encode())
     return [out / INFERENCE, coefficients, *_write_raw_and_schema(model, out, forms), out / CARD]

@@ -56,7 +56,7 @@ def opened_held_out(started: RunStarted, objects: Objects) -> Iterator[HeldOut]:
     """
     dataset = RunDataset.model_validate_json(find_object(objects, started.dataset))
     if started.config.fit:
-        # A statistical model of a table needs no engine.
+        # A fit is a linear or additive model of a table. Unlike a neural network, it needs no engine to run a graph.
         of_fit = FitManifest.model_validate_json(find_object(objects, started.artifacts))
         yield FitScorer(of_fit, dataset, find_object(objects, on_server(dataset.held_out))).scores_now
         return
@@ -75,6 +75,7 @@ def opened_held_out(started: RunStarted, objects: Objects) -> Iterator[HeldOut]:
         )
     with temporary_folder("replay") as folder:
         paths = {}
+        # An engine opens files, so write those that this machine's engine needs.
         choice = choose(offered=manifest.offered)
         for role, file in choice.files(manifest).items():
             paths[role] = folder / file.sha256

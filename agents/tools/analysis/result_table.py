@@ -65,6 +65,7 @@ def _csv_cell(cell: Any) -> Any:
     if isinstance(cell, datetime):
         return cell.isoformat()
     if isinstance(cell, str) and cell.startswith(_FORMULA_STARTS):
+        # A number such as "-1.5" also starts like a formula, but is harmless.
         try:
             float(cell)
         except ValueError:

@@ -52,7 +52,7 @@ def ruled_table(
 
 
 def plain_table(headings: Sequence[str], sides: str = "<", **options: Any) -> Table:
-    """Return an empty list for the terminal, in which long texts wrap. The arguments are as for ``ruled_table``."""
+    """Return a terminal table without rules or rows, in which long texts wrap. ``ruled_table`` has the arguments."""
     return _filled(Table(box=None, pad_edge=False, header_style="dim", **options), headings, (), sides, "fold")
 
 
@@ -67,7 +67,7 @@ def _filled(
 
 
 def as_html(table: TextTable) -> str:
-    """Return the table as HTML, for notebooks. Its texts stay text."""
+    """Return the table as HTML, for notebooks. Markup in its texts is escaped."""
     head = "".join(f"<th>{escape(heading)}</th>" for heading in table.headings)
     body = "".join(f"<tr>{''.join(f'<td>{escape(cell)}</td>' for cell in row)}</tr>" for row in table.rows)
     caption = f"<caption>{escape(table.caption)}</caption>"
@@ -75,8 +75,9 @@ def as_html(table: TextTable) -> str:
 
 
 def as_markdown(table: TextTable) -> str:
-    """Return the table as Markdown. Its texts stay text."""
+    """Return the table as Markdown. Markup in its texts is escaped."""
     lines = [[markdown_text(cell) for cell in row] for row in (table.headings, *table.rows)]
+    # The rule below a heading needs three characters.
     widths = [max(3, *map(len, column)) for column in zip(*lines, strict=True)]
     columns = []
     for index, (cells, width) in enumerate(zip(zip(*lines, strict=True), widths, strict=True)):
@@ -92,7 +93,7 @@ def as_markdown(table: TextTable) -> str:
 
 
 def as_latex(table: TextTable) -> str:
-    """Return the table as LaTeX, for the package booktabs. Its texts stay text."""
+    """Return the table as LaTeX, for the package booktabs. Special characters in its texts are escaped."""
     header, *rows = [_latex_row(row) for row in (table.headings, *table.rows)]
     columns = "".join("l" if index < table.labels else "r" for index in range(len(table.headings)))
     lines = [
@@ -115,5 +116,5 @@ def _latex(text: str) -> str:
 
 def _latex_row(cells: Sequence[str]) -> str:
     text = " & ".join(map(_latex, cells))
-    # After the end of a row or a rule, LaTeX would read these characters as an option of that command.
+    # LaTeX would read a leading [ or * as an option of the line break or rule before it. Braces prevent that.
     return _LATEX_OPTION.sub(r"{\1}", text) + r" \\"

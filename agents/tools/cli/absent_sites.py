@@ -21,6 +21,7 @@ async def absent_users(bus: Bus | SiteDirectory, view: RunView) -> list[str]:
     if view.started is None or not view.awaited_users:
         return []
     states = {site.site: site.state for site in await site_states(bus)}
+    # A site that is not listed has no valid token.
     reasons = {name: _why_absent(view, name, states.get(name, "revoked")) for name in view.awaited_users}
     absent = [name for name, reason in reasons.items() if reason]
     if not absent:
@@ -37,7 +38,11 @@ async def absent_users(bus: Bus | SiteDirectory, view: RunView) -> list[str]:
 
 
 def _why_absent(view: RunView, name: str, state: str) -> str:
-    """Return why a site with this state of its connection cannot answer and what helps, or "" if it can answer."""
+    """Return why a site cannot answer and what helps, or "" if it can answer.
+
+    ``state`` is "revoked" for a site without a valid token, and "away" for one that is not connected.
+    """
+    # A site responds to a run with this event. It has a ``problem`` if the site does not take part.
     joined = view.real_users[name].joined
     if state == "revoked":
         return f"{PROBLEMS['revoked']}; for a new one: fedbus site invite {name}"
@@ -58,6 +63,6 @@ def _command_to_continue(view: RunView, sites: Sequence[str]) -> str:
     command = f"fedbus run start --from {view.run} --sites {','.join(sites)} --start-round"
     done = sum(round_.published_at is not None for round_ in view.rounds.values())
     if 0 < done < (config.planned_rounds or 0):
-        # A new run would begin again with the first, higher rate.
+        # The learning rate can decay over the rounds, and a new run would begin again with the first, higher one.
         command += f" --rounds {config.rounds - done} --learning-rate {learning_rate_of(config, done + 1):.3g}"
     return command

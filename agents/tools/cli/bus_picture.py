@@ -45,9 +45,13 @@ class BusPicture:
         return frame(console, options, self.height, self._head(), [agents, runs, queues, clients])
 
     def _head(self) -> Iterator[RenderableType]:
+        """Yield a line with the broker and its events, and a line for each warning."""
         view = self.view
         rate = view.events_per_s()
-        count = number_of(view.counts[-1][1], "events") if view.counts else ""
+        count = ""
+        if view.counts:
+            _, events_so_far = view.counts[-1]
+            count = number_of(events_so_far, "events")
         speed = "" if rate is None else f"{rate:.3g}/s"
         yield one_line((view.broker, "bold"), *(f"  {text}" for text in (count, speed) if text))
         if not view.connected:
@@ -58,6 +62,7 @@ class BusPicture:
             yield one_line((line, "yellow"), wraps=True)
 
     def _listings(self) -> tuple[Listing, Listing, Listing, Listing]:
+        """Return the tables of agents, queues, open runs and clients, in this order."""
         view = self.view
         now = self.now
         agents = [
@@ -80,6 +85,7 @@ class BusPicture:
 
     def _runs(self) -> Listing:
         runs = self.view.open_runs()
+        # ``spent`` is the ε that a run has used, as text. It is empty for a run without a privacy budget.
         has_epsilon = any(run.spent for run in runs)
         rows = []
         for run in runs:
@@ -106,7 +112,8 @@ class BusPicture:
             )
             for client in clients or ()
         ]
-        # Use the note of the open runs if they agree on one.
+        # The advice without clients depends on the run: nobody can start the visitors of a website. Use that of the
+        # open runs if they agree on one.
         notes_of_runs = {run.wording.no_client for run in self.view.open_runs()}
         none_connected = notes_of_runs.pop() if len(notes_of_runs) == 1 else DEFAULT_WORDING.no_client
         notes = _unless(rows, "clients unknown: the gateway does not answer" if clients is None else none_connected)
@@ -132,10 +139,16 @@ def _listing(
     *,
     least: int = 2,
 ) -> Listing:
-    """Return a table with the number of rows in its heading and notes below it."""
+    """Return a table with the number of rows in its first heading, and notes below it.
+
+    Args:
+        sides: ``<`` for each left-aligned column, and ``>`` for each right-aligned one.
+        least: the number of lines without which the table is useless.
+    """
     counted = (number_of(len(rows), headings[0]), *headings[1:])
 
     def draw(height: int) -> RenderableType:
+        # The heading and the notes get their lines first, and the rows get the rest.
         heading, *lines = columns([counted, *rows[: max(0, height - 1 - len(notes))]], sides)
         table = [(heading, "dim"), *((line, "") for line in lines)] if rows else []
         return Group(*map(one_line, [*table, *notes][:height]))

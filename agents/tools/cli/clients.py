@@ -106,8 +106,10 @@ def client(
         min_users=min_users,
         max_epsilon=max_epsilon,
     )
-    if browser and demands != DemandSettings.model_construct():
+    no_demands = DemandSettings.model_construct()
+    if browser and demands != no_demands:
         raise typer.BadParameter("only --native clients check these demands of protection; omit --browser")
+    # These two calls only raise an error for a missing engine or browser, before any process starts.
     if native and engine:
         choose(engine)
     if browser:
@@ -133,6 +135,7 @@ async def _train(
     demands: Mapping[str, str],
 ) -> None:
     """Keep the clients running until cancelled. ``demands`` are environment variables for their processes."""
+    # The names of the clients begin with the host and the process, to keep those of several commands apart.
     prefix = f"{os.uname().nodename.split('.')[0][:20]}-{os.getpid()}-"
     find = partial(find_gateway, gateway, token)
     while True:

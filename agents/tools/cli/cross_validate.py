@@ -58,17 +58,19 @@ def cross_validate(
     """
     wanted = measures_of(metric)
     speed = Speed(together, engine, device)
-    file = prepare_in_terminal(request_of(options, config_file))
+    prepared = prepare_in_terminal(request_of(options, config_file))
+    # Fail before the simulations if the results would overwrite files that fedbus did not write.
     check_methods(out)
     check_tables(out)
     with temporary_folder("folds") as folder:
         with progress_bar("writing folds") as show:
             planned = plan_folds(
-                file, folds, folder, devices=devices or "", speed=speed, central=central, progress=show
+                prepared, folds, folder, devices=devices or "", speed=speed, central=central, progress=show
             )
         count = sum(len(fold.held_out) for fold in planned)
         print_progress(f"{len(planned)} folds hold out each of the {count:,} users once")
         runs = runs_of(planned)
+        # This only checks that the runs will have the wanted measures.
         choose_measure(wanted or [FINAL], [runs], print_progress)
         state, interrupted = simulate_and_show(
             runs,
@@ -79,10 +81,13 @@ def cross_validate(
         )
     results = FoldResults(planned, state.scores, wanted)
     if state.scores:
+        # From this file, ``fedbus plot`` learns which runs belong together.
         write_methods(out, results.methods, "folds")
         table = results.text_table()
-        # The summaries say more than the rows with the means.
-        print_table(table._replace(caption="", rows=table.rows[: -len(results.trainings)]))
+        # The table ends with a row of means for the federated runs, and one for any central baselines. Leave these
+        # out, because the summaries below say more.
+        rows_of_means = len(results.trainings)
+        print_table(table._replace(caption="", rows=table.rows[:-rows_of_means]))
         for line in (*results.summaries, *write_files(out, table, results=results.table())):
             console.print(str(line), soft_wrap=True)
     if interrupted:

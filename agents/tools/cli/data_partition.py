@@ -33,6 +33,7 @@ def partition_command(
     ] = None,
 ) -> None:
     """Show how a partition scheme distributes classes across users."""
+    # An existing file is replaced only if it begins like one that this command writes.
     if out is not None:
         check_output(out, r'\{\s*"scheme": "[^"]*",\s*"seed":')
     if picture is not None:
@@ -44,6 +45,7 @@ def partition_command(
     counts = class_counts(owned, loaded.labels, len(loaded.classes))
     console.print(counts_table(counts, names, loaded.classes))
     unused = len(loaded.labels) - sum(map(len, owned))
+    # These schemes give each user the examples of one person or folder, so ``--examples`` cuts off the large ones.
     has_reached_limit = examples in map(len, owned)
     if unused and scheme.startswith(("by-user", "by-folder")) and has_reached_limit:
         print_line(f"{unused:,} examples are not used: a user has at most {examples:,} of them (--examples)")

@@ -28,20 +28,21 @@ NEWEST_FOLDER = "newest"
 
 
 def written_models(view: RunView) -> dict[Path, tuple[int, str]]:
-    """Return the round of each model that the demo writes, with a description, by the folder below that of the demo.
+    """Return the round and a description of each model to write, by its folder relative to that of the demo.
 
-    The first one is the best model that a round produced, even if the base model is better. The newest follows, if it
-    is another one.
+    The demo's folder itself gets the best model that a round produced, even if the base model is better. If the newest
+    model is another one, it goes into ``NEWEST_FOLDER``.
     """
     rounds = {round_.number: round_.evaluation for round_ in view.rounds.values() if round_.published_at}
     if not rounds:
         return {}
     newest = max(rounds)
-    best = best_round(rounds_in(evaluation)[1] for evaluation in rounds.values() if evaluation)
+    scored_pairs = (rounds_in(evaluation) for evaluation in rounds.values() if evaluation)
+    best = best_round(trained for _base, trained in scored_pairs)
     if best is None:
         return {Path(): (newest, f"the model of round {newest}")}
-    is_worse = view.best is not None and view.best.round == 0
-    rank = "the best that was trained" if is_worse else "the best one"
+    is_base_better = view.best is not None and view.best.round == 0
+    rank = "the best that was trained" if is_base_better else "the best one"
     models = {Path(): (best.round, f"the model of round {best.round}, {rank}")}
     if best.round != newest:
         models[Path(NEWEST_FOLDER)] = (newest, f"the newest model (round {newest})")
@@ -71,7 +72,8 @@ async def export_round(bus: Bus, started: RunStarted, number: int, out: Path, fo
 async def record_demo(bus: Bus, view: RunView, path: Path) -> None:
     """Record the run. Large updates are left out, because they would take minutes and gigabytes."""
     assert view.started is not None
-    update_size = encoded_size(view.started.config.encoding, view.started.base_model.size // 4)
+    parameters = view.started.base_model.size // 4  # A parameter is a float32.
+    update_size = encoded_size(view.started.config.encoding, parameters)
     size = update_size * sum(round_.submitted for round_ in view.rounds.values())
     is_large = size > MOST_RECORDED_BYTES
     with busy_with(f"writing {path.name}"):

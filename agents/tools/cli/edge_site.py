@@ -1,7 +1,7 @@
 """Set up and run an edge site: ``fedbus site prepare`` and ``fedbus site up``.
 
 An *edge* keeps its users' examples, and runs its own broker, labeller and gateway. Its broker is a NATS leaf node of
-the *hub*, the main fedbus. The sites of ``fedbus site join`` are something else, and replace edges.
+the *hub*, the main fedbus. Edges are superseded by ``fedbus site join``, whose sites need no broker and send no labels.
 """
 
 from __future__ import annotations
@@ -102,7 +102,7 @@ def up(
     mix = given_clients(clients)
     check_clients(mix)
     configure("site")
-    # The edge's labeller publishes the labels of an open run as soon as it has joined.
+    # Warn before connecting, because the edge's labeller publishes the labels of an open run as soon as it has joined.
     print_notice(SEEN_BY_EDGES)
     print_notice(REPLACED)
     store = folder / DEFAULT_STORE
@@ -120,6 +120,7 @@ def up(
 
 
 async def _up(running: AbstractAsyncContextManager[System], mix: ClientMix, threads: int | None) -> None:
+    """Start the edge and its clients, and keep them running until cancelled."""
     async with running as system:
         system.connection.write(system.store)
         console.print(f"dashboard  {dashboard_url(system.connection.env())}", soft_wrap=True)

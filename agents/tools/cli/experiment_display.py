@@ -45,9 +45,12 @@ def simulate_and_show(
     Args:
         summary: returns a text about the results so far, such as the best settings. It is called again only after a
             run has ended, because it can take long in a large sweep.
+        after_step: called with the progress of all runs after each report of one.
+        cluster: the address of a Dask scheduler whose workers simulate. By default, this machine does.
     """
     print_notices(notices_of(runs))
     display = ExperimentDisplay(runs, summary)
+    # The warnings of the data checks are printed at the end, beside the results that they concern.
     findings = findings_of(runs)
     live = Live(display, console=errors, refresh_per_second=PER_SECOND, transient=True)
     is_live = errors.is_terminal and runs
@@ -71,14 +74,14 @@ class ExperimentDisplay:
         """The number of ended runs when ``_summary_text`` was computed."""
 
     def apply(self, step: RunProgress) -> None:
-        """Show a step."""
+        """Record what a run has reported. Print a line if it has failed, or if it has ended and the output is a log."""
         self.progress.apply(step)
         if isinstance(step, RunElsewhere):
             errors.print(
                 "another command simulates the same runs in this folder, so both share the work", soft_wrap=True
             )
         if isinstance(step, RunDone) and (step.problem or not errors.is_terminal):
-            # Many runs can fail with the same traceback. Print it whole only once.
+            # Many runs can fail with the same traceback. Print it whole once, and then only its first and last line.
             lines = self.progress.line(step).splitlines()
             is_repeated = [*self.progress.problems.values()].count(step.problem) > 1
             if is_repeated:

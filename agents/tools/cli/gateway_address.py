@@ -59,6 +59,7 @@ def find_gateway(gateway: str, token: str, store: Path = DEFAULT_STORE) -> Insta
     url = (gateway or _local_url(stored)).rstrip("/")
     # Never send this folder's token to another gateway.
     stored_token = stored.join_token if stored and stored.gateway_url == url else ""
+    # ``InstanceInfo`` requires a broker's address, but the callers connect only to the gateway.
     return InstanceInfo(nats_url="nats://unused", gateway_url=url, join_token=token or stored_token)
 
 
@@ -78,5 +79,5 @@ def address_of(target: InstanceInfo) -> Address:
 
 
 def http_client(gateway: Address, timeout_s: float) -> httpx.AsyncClient:
-    """Return an HTTP client with the gateway's certificate authority, and without a proxy for this machine."""
+    """Return an HTTP client that trusts the gateway's certificate authority. It uses no proxy for a local gateway."""
     return httpx.AsyncClient(timeout=timeout_s, verify=gateway.http_tls(), trust_env=uses_proxy(gateway.url))

@@ -2,6 +2,7 @@
 
 A model *answers* for each image with a free text. The label file has the answers that were *matched* to a class, and
 those that were *set aside* as ambiguous or unknown. A review *settles* these by choosing their classes.
+``match`` and ``run`` first read any *earlier* label file at their output path, so that its reviewed labels survive.
 """
 
 from __future__ import annotations
@@ -218,6 +219,7 @@ def apply(
 
 
 def _digests(dataset: Dataset) -> dict[str, str]:
+    """Return a hash of each image by its id. With it, a run finds the label of an image by the image's content."""
     return {entry.id: image_digest(image) for entry, image in zip(dataset.manifest.images, dataset.images, strict=True)}
 
 
@@ -246,12 +248,13 @@ def _class_names(file: Path | None, dataset: Dataset | None = None) -> Sequence[
 async def _run(
     dataset: Dataset, classes: Sequence[str], spec: LabellingSpec, settings: LabellerSettings, *, dry_run: bool
 ) -> LabelFile | None:
-    """Print the expected cost of an API, and label the images unless this is a dry run. Exit after Ctrl-C."""
+    """Print the expected cost of an API, and label the images. Return None for a dry run, and exit after Ctrl-C."""
     from fedbus.agents.labeller.label_images import estimate_images, label_images
     from fedbus.agents.tools.cli.interruption import INTERRUPTED, until_interrupted
 
     total = len(dataset)
     if spec.provider == "openai":
+        # Warn if OpenAI has announced the end of this model.
         if notice := shutdown_notice(spec.model, settings):
             typer.echo(f"{notice} (--model)", err=True)
         estimated = estimate_images(dataset.images, classes, spec, settings)
@@ -260,6 +263,7 @@ async def _run(
             f"{estimated.prompt_tokens} + {estimated.completion_tokens} tokens, "
             f"{_cost(estimated.cost, read_models(settings.prices).facts(spec.model).as_of)}"
         )
+        # Images with a cached answer need no request, so the bar does not count them.
         total = estimated.images
     if dry_run:
         return None

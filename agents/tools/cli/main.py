@@ -89,6 +89,7 @@ OVERVIEW = {
         "replay": "Repeat a recorded run, and compare its decisions.",
         "simulate": "Simulate a run in one process, without broker and clients.",
     },
+    # The first heading of ``COMMANDS`` has its descriptions above. Each other one gets a line with only the names.
     "More commands": {topic: ", ".join(names) for topic, names in list(COMMANDS.items())[1:]},
     "Terms": {
         "user": "one participant's dataset, which FL papers usually call a client",
@@ -165,6 +166,7 @@ def main() -> None:
     Errors that an operator can correct are printed as one line: wrong usage, invalid settings, unusable files, and
     each ``FedbusError``. Others keep their traceback.
     """
+    # Run the garbage collector less often, and escape characters that the output's encoding lacks.
     collect_rarely()
     escape_unprintable()
     try:
@@ -204,6 +206,7 @@ def main() -> None:
 
 
 def _check_variables() -> None:
+    """Warn of environment variables that look like misspelt settings of fedbus."""
     # Loading the settings takes long. Skip it for shell completion, and if no variable can be misspelt.
     variables = {name for name in os.environ if name.upper().startswith(("FEDBUS_", "NATS_"))}
     if "_FEDBUS_COMPLETE" in os.environ or variables <= LOGIN_VARIABLES:

@@ -33,6 +33,7 @@ NO_FIRST_ACCOUNT = (
 )
 """nats-server (2.15) enables JetStream for applications without an account only as long as no account is configured."""
 HELPER_FILE = "helper.env"
+"""File with the token of the operator's own helper, a process that takes part in secure aggregation."""
 
 
 class ConfigExistsError(FedbusError):
@@ -93,7 +94,7 @@ def write_logins(folder: Path, *, cluster: Sequence[str] = (), account_name: str
     """
     config = folder / (ACCOUNT_CONFIG if account_name else CONFIG)
     if not force:
-        # Both config files share the environment files.
+        # Either config file has the passwords of the files ROLE.env, so new passwords would break both.
         for path in (folder / CONFIG, folder / ACCOUNT_CONFIG):
             if path.exists():
                 hint = "--force replaces it. All agents then need their new passwords"

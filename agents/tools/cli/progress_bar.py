@@ -12,7 +12,7 @@ from fedbus.agents.tools.cli.console import errors, print_progress
 from fedbus.artifacts.progress import repeating
 
 LINE_EVERY_S = 5.0
-"""Seconds between lines in a log, so that long commands show that they run and do not fill it."""
+"""Seconds between two lines in a log: often enough to show that a command is running, without flooding the log."""
 
 
 class ShownProgress:
@@ -57,7 +57,7 @@ def stages() -> Iterator[Callable[[str], None]]:
 
 @contextmanager
 def busy_with(work: str) -> Iterator[None]:
-    """Name work that has no countable items, and repeat that every few seconds."""
+    """Show the name of work that has no countable items, and repeat it every few seconds until the block ends."""
     with stages() as stage, repeating(stage) as begin:
         begin(work)
         yield

@@ -39,11 +39,13 @@ def print_what_if(
     """Print how another aggregation changes the models of a recording, and write the table to a CSV file.
 
     Args:
-        other: the aggregation. If it is without ``each``, the influence of each user on one round is printed.
-        number: that round. Default: the last one.
+        other: the aggregation to try. ``other.without`` lists users to leave out. If it contains ``EACH``, the table
+            shows the influence of each user's update on one round, instead of all rounds.
+        number: the round for ``EACH``. Default: the last one.
         out: the CSV file. Default: none.
     """
     if out is not None:
+        # Replace an existing file only if it begins like one of these tables.
         check_output(out, "round,")
     what_if = WhatIf(recording)
     metric = metric_of(what_if.started.config.kind)
@@ -61,6 +63,7 @@ def print_what_if(
     console.print(f"{recording.run}: {_described(what_if, other)}", soft_wrap=True)
     console.print(table)
     if what_if.first_round > 1:
+        # The objects of the earlier rounds had expired, so the table lacks these rounds.
         console.print(KEPT_FROM.format(what_if.first_round), soft_wrap=True)
     console.print(NOTE, soft_wrap=True)
     if out is not None:
@@ -75,6 +78,7 @@ def _described(what_if: WhatIf, other: OtherAggregation) -> str:
     recorded = what_if.started.config.strategy
     parts = [strategy if strategy == recorded else f"{strategy} instead of {recorded}"]
     parts += [f"{name}={value}" for name, value in other.settings.items()]
+    # None keeps the recorded clipping, and 0 switches it off.
     if other.clip_to_median:
         parts.append(f"clipped to {other.clip_to_median:g} times the median norm")
     elif other.clip_to_median == 0:
@@ -104,6 +108,7 @@ def _rounds_table(rounds: Sequence[OtherRound], metric: Measure) -> Table:
 
 
 def _users_table(users: Sequence[Influence], metric: Measure) -> Table:
+    """Return a table of both ends of ``users``, which is sorted from the most helpful update to the most harmful."""
     table = _table("user", f"{metric.name} without", "effect of the update", "loss without", "effect of the update")
     most = 2 * SHOWN_USERS
     shown = users if len(users) <= most else [*users[:SHOWN_USERS], *users[-SHOWN_USERS:]]

@@ -1,7 +1,7 @@
 """Prepare a run from the command line, in the same way for ``run start``, ``simulate``, ``demo`` and others.
 
-The settings come from options, from the run file of ``--config``, or from the earlier run of ``--from``. The choices
-that the preparation makes are printed.
+The settings come from options, from the run file of ``--config``, or from the earlier run of ``--from``. A ``Draft``
+holds only those that the user gave. The preparation fills in the others, and this module prints its choices.
 """
 
 from __future__ import annotations
@@ -68,6 +68,8 @@ def request_of(
 ) -> RunRequest:
     """Return the request in the options of a command, or in its run file.
 
+    ``conventions`` selects the defaults that differ between the ways to start a run, such as options and the demo.
+
     Raises:
         typer.BadParameter: an option has an invalid value, or is given together with a run file.
         RunFileError: the file cannot be read.
@@ -86,6 +88,7 @@ def request_of(
 
 def prepare_in_terminal(request: RunRequest) -> PreparedRun:
     """Prepare a run with progress bars, and print the choices. This raises the errors of ``RunPreparer.prepare``."""
+    # The notes on a run file go to standard error.
     listener = TerminalListener(print_progress) if request.conventions is RUN_FILE else TerminalListener()
     return RunPreparer(listener).prepare(request, print_defaults)
 
@@ -103,8 +106,11 @@ async def successor_of_options(
     bus: EventBus, earlier: RunStarted, choice: RoundChoice, options: Mapping[str, Any]
 ) -> Successor:
     """Return the run that starts from a model of an earlier one, with the changes that the options describe."""
+    # A run at sites keeps them unless the options name others. Their invitations must still be valid.
     changes = await with_sites_of(bus, earlier, Draft(given_settings(options)))
+    # Add the users of edge sites to ``--users``, and turn a quorum that counts updates into a fraction.
     changes = convert_counts(changes, earlier.config.users)
+    # ``--masked`` is short for several settings of secure aggregation.
     successor = await successor_with(bus, earlier, choice, with_masks_expanded(changes))
     print_defaults(successor.file)
     return successor
@@ -119,7 +125,7 @@ def check_labeller(draft: Draft) -> LabellingSpec:
 
 
 def print_notices(notices: Iterable[Notice]) -> None:
-    """Print the notices of a run that is about to start, with the warnings in yellow."""
+    """Print the notices of a new run, with warnings in yellow, and with settings ``spelled`` as options."""
     for notice in notices:
         show = print_notice if notice.is_warning else print_progress
         show(spelled(notice.text))

@@ -1,6 +1,10 @@
 """Start work on a running fedbus: a run with ``fedbus run start``, or one of its rounds with ``fedbus round start``.
 
 The operator reaches the broker directly. A *researcher* reaches only the gateway, and may start runs at invited sites.
+``@for_researchers`` marks the commands that work for both, and ``reached`` opens whichever connection applies.
+
+A run trains with simulated users, with *sites* that keep their data (``--sites``), or with the *visitors* of a website.
+*Edge sites* (``--site``) are an older kind of site with a broker of their own, whose users join the simulated ones.
 """
 
 from __future__ import annotations
@@ -52,7 +56,7 @@ from fedbus.bus.schemas.subjects import valid_token
 from fedbus.bus.schemas.values import MAX_USERS
 
 _QUORUM = all_settings()["quorum.fraction"]
-"""The option of a single round takes only a fraction, as this setting does."""
+"""The setting whose help and limits ``round start --quorum`` uses. Unlike ``run start``, it takes only a fraction."""
 round_app = typer.Typer(no_args_is_help=True, help="Start rounds of a run.")
 
 
@@ -91,6 +95,7 @@ def run_start(
     has_sites = request.draft.is_on(fields.SITES)
     if researchers_address() and not has_sites:
         raise typer.BadParameter("a researcher starts only runs at sites; add --sites")
+    # Connect early if unprepared data make the preparation slow, or if it depends on a live bus.
     if is_raw(request.source(fields.DATA)) or has_sites or fields.VISITORS in request.draft:
         request = asyncio.run(_checked(run, request))
     asyncio.run(_run_start(run, prepare_in_terminal(request), start_round))
@@ -104,7 +109,10 @@ def _check_is_edge_file(path: Path) -> None:
 
 
 async def _checked(run: str, request: RunRequest) -> RunRequest:
-    """Find a missing broker, a taken name or an unknown site before a preparation of minutes."""
+    """Return the request as one for a live run, with the final names of its sites.
+
+    This finds a missing broker, a taken name or an uninvited site before a preparation that can take minutes.
+    """
     async with reached("cli", writes=True) as bus:
         await check_free(bus, run)
         await warn_of_restore(bus)
@@ -127,13 +135,14 @@ async def _start_from(
 async def _begin(
     bus: EventBus, run: str, file: PreparedRun, start_round: bool, *, successor: Successor | None = None
 ) -> None:
-    """Start a prepared run, and print what it is and what to do next."""
+    """Start a prepared run, and print what it is and what to do next. ``successor`` is set for ``--from``."""
     file, noise_notices = await with_needed_noise(bus, file)
     config = file.config
     print_notices(noise_notices + await start_notices(file, bus.objects))
     started = await begin_run(bus, run, config, file.sources, first_round=start_round)
     if successor:
         await _print_origin(bus, run, successor)
+    # A fit is a linear or additive model that the server solves from sums, so it has no strategy.
     method = f"{config.fit} model from sums" if config.fit else config.strategy
     console.print(f"{run}: {await _describe_users(bus, started)}, {config.rounds_in_words}, {method}")
     if config.visitors:
@@ -182,7 +191,7 @@ async def _describe_users(bus: EventBus, started: RunStarted) -> str:
 
 
 async def _report_if_stalled(bus: EventBus, run: str) -> None:
-    """Tell the operator what the run is waiting for. A researcher gets no heartbeats of agents."""
+    """Print what the run is waiting for. That needs the agents' heartbeats, which only the broker (``Bus``) has."""
     if isinstance(bus, Bus):
         await report_if_not_started(bus, run)
 
@@ -223,6 +232,7 @@ async def round_start(
     request = RoundStarted(run=run, round=number, quorum=quorum, deadline_s=deadline, fraction=fraction)
     async with reached("cli", writes=True) as bus:
         has_settings = request != RoundStarted(run=run, round=1)
+        # ``--without`` and ``--from`` repair a run with visitors, instead of starting a round in the usual way.
         if without:
             if has_settings or from_round is not None:
                 raise typer.BadParameter("--without takes no other option")

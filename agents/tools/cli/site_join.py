@@ -1,8 +1,9 @@
 """``fedbus site join``: run a site, which trains on its own data for a coordinator's runs, until Ctrl-C.
 
 This module checks the options and collects them in a ``SiteSetup``. ``agents/tools/sites`` does the work. The site's
-*summary* describes its data to the coordinator. Its *budget* is an ε for all studies, which a *ledger* in its folder
-tracks. To *pin* a helper is to take part only in runs whose updates that helper masks.
+*summary* describes its data to the coordinator. Its *budget* is an ε for all runs (*studies*), which a *ledger* in its
+folder tracks. *Helpers* are the parties of secure aggregation whose masks hide each update from the coordinator. To
+*pin* one with ``--helper`` is to take part only in runs that use it.
 """
 
 from __future__ import annotations
@@ -134,9 +135,11 @@ def join(
     budget = _budget(out, epsilon, share_noise)
     if budget and code:
         raise typer.BadParameter("noise cannot protect what --code sends, and this site has a privacy budget")
+    # With shared noise, this site's part is too small to protect its rows. So masks must hide all but the total.
     if share_noise > 1 and not (budget and policy.pins):
         raise typer.BadParameter("--share-noise needs --epsilon, and --helper NAME:KEY with a helper whom you trust")
     _print_logs()
+    # Tests can make the site crash at named points. This rejects a misspelt name.
     check_crash_points()
     setup = SiteSetup(
         data,
@@ -153,6 +156,7 @@ def join(
     if mapping:
         setup = _with_mapping(setup, tuple(mapping))
     if address is None:
+        # This is ``--show``, which does not connect.
         typer.echo(first_summary(setup) or "Your own code reads the data, so the site sends no summary of them.")
         errors.print(_what_runs_send(setup), soft_wrap=True)
         return
@@ -174,7 +178,7 @@ def _what_runs_send(setup: SiteSetup) -> str:
 
 
 def _budget(folder: Path, epsilon: float | None, share_noise: int) -> Budget | None:
-    """Return the site's budget. A folder that has one keeps it, even if the option is forgotten."""
+    """Return the site's budget, or None. Without ``--epsilon``, the budget stored in the folder still applies."""
     if epsilon is None:
         ledger = Ledger.of_site(folder)
         return Budget(folder, ledger.epsilon, share_noise) if ledger else None
@@ -215,6 +219,7 @@ def _plain_value(text: str) -> bool | int | float | str:
 
 
 def _address(url: str, token: str) -> Address:
+    """Return the coordinator's address with the token. Refuse an unencrypted remote URL, and a malformed token."""
     if not keeps_secrets(url):
         raise typer.BadParameter(
             "name the coordinator as in https://fl.example; plain HTTP works only on this machine, because others on "
@@ -227,7 +232,7 @@ def _address(url: str, token: str) -> Address:
 
 
 class _Lines(logging.Formatter):
-    """Writes the time and the message. Texts of the coordinator cannot control the terminal."""
+    """Writes the time and the message. It escapes control characters, because messages can quote the coordinator."""
 
     def format(self, record: logging.LogRecord) -> str:
         return "\n".join(map(escaped, super().format(record).splitlines()))

@@ -33,7 +33,7 @@ log = logging.getLogger(__name__)
 
 
 class _StalledRuns:
-    """Find out why open runs do not advance. ``diagnosis`` counts the progress of every run."""
+    """Finds out why open runs do not advance. All share one ``diagnosis``, which gets the view of each in turn."""
 
     def __init__(self, bus: Bus, diagnosis: StallDiagnosis) -> None:
         self._bus = bus
@@ -41,6 +41,7 @@ class _StalledRuns:
         self._shown_delays: list[str] = []
         self._update_delays_at = 0.0
         self._open: dict[str, None] = {}
+        """The names of the open runs, as a set that keeps the oldest first."""
 
     async def follow(self) -> None:
         """Keep the list of open runs up to date, until cancelled."""
@@ -74,13 +75,13 @@ class _StalledRuns:
             lines = [*self._delays(), *missing]
             for line in lines:
                 if line not in reported:
-                    # The output of `fedbus up` can be a file on the disk that is full.
+                    # The reason can be a full disk, and the output of `fedbus up` can be a file on that disk.
                     with contextlib.suppress(OSError):
                         report(line)
             reported = set(lines)
 
     def _delays(self) -> list[str]:
-        """Return why labelling is delayed.
+        """Return why labellers are waiting for their API, as their heartbeats report it.
 
         The texts may contain a countdown, so they are renewed only every ``REPORT_S`` seconds.
         """
@@ -92,8 +93,10 @@ class _StalledRuns:
         return self._shown_delays
 
     async def _missing(self, run: str) -> list[str]:
+        """Return a line for each thing that a run lacks to go on, such as an agent, a client or a site."""
         view = RunView.of(await events_so_far(self._bus, run, RunStarted, HelperJoined))
-        # A run without a pace is quiet most of the time, and can have very many rounds. The newest one suffices.
+        # A run with the visitors of a website has no pace: it is quiet most of the time, and can have very many rounds.
+        # So add only the events since its newest round was planned. Read any other run again from its start.
         plan = None if view.has.pace else await self._bus.newest(events_of_type(RoundPlanned.TYPE, run))
         if plan is None:
             view = RunView(run)
@@ -109,11 +112,17 @@ class _StalledRuns:
 
 
 async def report_stalled_runs(settings: BusSettings, no_client: str, logs: Path, report: Callable[[str], None]) -> None:
-    """Report why open runs do not advance, until cancelled. After a ``FedbusError``, log it and connect again."""
+    """Report why open runs do not advance, until cancelled. After a ``FedbusError``, log it and connect again.
+
+    Args:
+        no_client: the line to report if no client is connected.
+        logs: the folder of the agents' logs, for the line about an agent that has ended.
+    """
     while True:
         try:
             async with (
                 Bus.connect(settings, name="up") as bus,
+                # The empty view is a placeholder until ``_missing`` sets that of a run.
                 stall_diagnosis(bus, RunView(""), no_client, logs) as diagnosis,
             ):
                 stalled = _StalledRuns(bus, diagnosis)

@@ -40,7 +40,10 @@ _BY_HAND_ADVICE = f"add the option to the following command, and then use `sourc
 
 
 class TerminalListener(PreparationListener):
-    """The listener of commands. ``say`` prints its notes."""
+    """Shows the steps of a preparation, which calls these methods as it reaches them.
+
+    ``say`` prints the notes. They name settings as run files do, and ``spelled`` turns these names into options.
+    """
 
     def __init__(self, say: Callable[[str], None] = print_line) -> None:
         super().__init__(lambda line: say(spelled(line)))
@@ -50,22 +53,26 @@ class TerminalListener(PreparationListener):
         print_notice(spelled(line))
 
     def building(self) -> AbstractContextManager[Callable[[str], None]]:
-        """Show each stage beside a spinner."""
+        """Enclose the build of a model, and show each stage beside a spinner."""
         return stages()
 
     @contextmanager
     def reading(self, preparation: Preparation) -> Iterator[Progress]:
-        """Show a bar for each step. If a hint names an option of ``data prepare``, add that command."""
+        """Enclose the conversion of files into datasets, and show a bar for each step."""
         try:
             with progress_of_steps() as show:
                 yield show
         except FedbusError as error:
+            # An option in a hint without a command is one of ``data prepare``, so add that command.
             if re.search(r"(^| )--\w", error.hint) and "fedbus " not in error.hint:
                 error.hint += f"; {_BY_HAND_ADVICE} {_command_by_hand(preparation)}"
             raise
 
     def prepared(self, preparation: Preparation, data: PreparedData, *, has_labels: bool) -> None:
-        """Print the datasets, and the command that takes the options which findings or notes on the split name."""
+        """Print the new datasets, and the command by hand if a warning or a note on the split suggests an option.
+
+        ``has_labels`` is false if a labeller still has to label the examples. Nothing about labels is printed then.
+        """
         notes = [note for note in data.notes if re.search("--split|--user ", note)]
         findings = list(data.manifests[0].findings)
         if has_labels:
@@ -83,7 +90,7 @@ class TerminalListener(PreparationListener):
             self.note(f"  {_command_by_hand(preparation)}")
 
     def run_labeller(self, work: Callable[[Callable[[int, int], None]], Coroutine[Any, Any, T]]) -> T:
-        """Show a bar. Raise ``typer.Exit`` after Ctrl-C."""
+        """Run ``work``, which labels the held-out examples and reports (done, total) to a bar. Exit after Ctrl-C."""
         # An image classifier may have to be downloaded first.
         with progress_of_steps(at_first="starting the labeller") as show:
             result = asyncio.run(until_interrupted(work(partial(show, f"labelling {HELD_OUT}"))))
@@ -94,6 +101,8 @@ class TerminalListener(PreparationListener):
 
 
 def _command_by_hand(preparation: Preparation) -> str:
+    """Return the ``fedbus data prepare`` command that repeats a preparation, with the placeholder DIR as output."""
+    # This option keeps the size and the colours of photos, so only a folder gets it.
     for_new_model = preparation.for_new_model and Path(str(preparation.source)).is_dir()
     held_out = preparation.held_out or HELD_OUT_SHARE
     return prepare_command(replace(preparation, out=Path("DIR"), held_out=held_out, for_new_model=for_new_model))

@@ -79,6 +79,7 @@ async def _show(monitor: _BusMonitor, as_json: bool) -> None:
         await monitor.first_answers()
         with Live(console=console, auto_refresh=False) as live:
             await keep_drawing(live, lambda height: BusPicture(view, datetime.now(UTC), height))
+    # A live display does not get here, because it only ends by being cancelled.
     await monitor.complete()
     if as_json:
         typer.echo(json.dumps(bus_json(view, datetime.now(UTC))))
@@ -105,6 +106,7 @@ class _BusMonitor:
         self._gateway = gateway
         self._token = token
         self._pending = {"runs", "clients", "queues"}
+        """The parts of ``view`` whose first answer has not arrived."""
 
     async def complete(self) -> None:
         """Wait for the first answers of broker and gateway, and for heartbeats of all agents.
@@ -133,6 +135,7 @@ class _BusMonitor:
                 self.view.beats[beat.role, beat.id] = beat, datetime.now(UTC)
 
     async def _follow(self) -> None:
+        """Keep the summary of each run up to date. ``CaughtUp`` marks the end of the stored events."""
         subjects = [events_of_type(event.TYPE) for event in (*SUMMARISED_EVENTS, *BEFORE_TRAINING)]
         async with self._bus.follow(subjects) as items:
             async for item in items:
@@ -159,6 +162,7 @@ class _BusMonitor:
             with contextlib.suppress(
                 GatewayRefusedError, GatewayUnreachableError, BrokerUnavailableError, PermissionDeniedError
             ):
+                # Without ``--token``, this creates a temporary one. ``is_fresh`` retries until the gateway knows it.
                 async with administrators_token(self._token, lasts_s=2 * TOKEN_S) as token:
                     renew = time.monotonic() + TOKEN_S
                     while time.monotonic() < renew:

@@ -2,6 +2,7 @@
 
 ``follow_to_the_end`` reads the run's events, the clients' progress and the reasons for a stall from the bus. It passes
 them to a ``RunDisplay``, which keeps the run's *view*: its state so far. ``fedbus demo`` shows its run in the same way.
+Output that goes to no terminal is called a *log* here. A *researcher* has no login at the broker, and uses the gateway.
 """
 
 from __future__ import annotations
@@ -110,7 +111,10 @@ async def follow_to_the_end(
     """Show a run's events, its live progress, and what it is waiting for, until it has finished.
 
     If it finished earlier, all its events are shown: the last evaluation can follow the end of a cancelled run.
-    ``StallDiagnosis`` explains ``no_client`` and ``logs``.
+
+    Args:
+        no_client: the line to show if no client is connected.
+        logs: the folder of the agents' logs, if the caller runs the agents itself.
     """
     run = display.view.run
     caught_up = asyncio.Event()
@@ -159,7 +163,7 @@ async def _show_absent(bus: GatewayBus, display: RunDisplay) -> None:
         before = display.view.sequence
         await asyncio.sleep(QUIET_S)
         is_quiet = display.view.sequence == before
-        # The feed of events reports a gateway that is away.
+        # The subscription to the events already reports an unreachable gateway.
         with contextlib.suppress(GatewayUnreachableError):
             display.show_missing(await absent_users(bus, display.view) if is_quiet else ())
 
@@ -178,6 +182,7 @@ class RunDisplay:
         self._missing: Sequence[str] = ()
         self._printed = set[str]()
         self._printed_at = self._news_at = time.monotonic()
+        """When the log got its latest line, and when the latest event or progress of a client arrived."""
 
     def add_event(self, stored: Stored) -> None:
         """Apply the run's next event, and show its line."""
@@ -190,6 +195,7 @@ class RunDisplay:
         self._print(stored.time, line)
 
     def _print(self, moment: datetime, line: str) -> None:
+        """Print a line to the log, or keep it for the next frame of a live display."""
         timed = f"{moment.astimezone():%H:%M:%S}  {line}"
         if self._live is None:
             console.print(timed, soft_wrap=True)
@@ -219,7 +225,8 @@ class RunDisplay:
         while True:
             await asyncio.sleep(LOG_CHECK_S)
             now = time.monotonic()
-            # A run without a pace can wait for months, so its log says that once.
+            # A run with the visitors of a website has no pace, and can wait for months. So its progress is not
+            # printed again until something has happened.
             would_repeat = not self.view.has.pace and progress_at > self._news_at
             if not would_repeat and now - self._printed_at >= longest_silence(now - self._news_at):
                 progress_at = now
@@ -234,6 +241,7 @@ class RunDisplay:
 
 def longest_silence(still_s: float) -> float:
     """Return after how many seconds a log needs another line if the run has had no news for ``still_s`` seconds."""
+    # The pause grows with the standstill, so that a stalled run does not fill its log.
     return min(LONGEST_SILENCE_S, max(SHORTEST_SILENCE_S, still_s / 5))
 
 

@@ -20,12 +20,14 @@ def print_table(table: TextTable) -> None:
     columns = list(zip(table.headings, *table.rows, strict=True))
     widths = [max(map(cell_len, column)) for column in columns]
 
-    def fit(places: Sequence[int]) -> bool:
-        return sum(widths[index] + GAP for index in places) - 1 <= console.width
+    def fit(indices: Sequence[int]) -> bool:
+        # A column takes a space on each side and a divider, except that the last one has no divider.
+        return sum(widths[index] + GAP for index in indices) - 1 <= console.width
 
     if not fit(range(len(columns))):
         widths = [min(width, _wrapped_width(column)) for width, column in zip(widths, columns, strict=True)]
-    # Each part has the indices of the columns that name the rows, and of as many further ones as fit.
+    # Each part is printed as a table. It repeats the first ``table.labels`` columns, which name the rows, and has as
+    # many further ones as fit, but at least one.
     parts = [[*range(table.labels)]]
     for index in range(table.labels, len(columns)):
         if len(parts[-1]) > table.labels and not fit([*parts[-1], index]):

@@ -25,11 +25,11 @@ SOURCE = "source"
 SUMMARY_FILE = "summary.json"
 """The summary of the prepared data."""
 PREPARED_FOLDER = "prepared"
-"""Their datasets."""
+"""Folder with the prepared datasets."""
 MODEL = "model"
-"""A link to the folder of their model."""
+"""A link to the folder of the model for these data."""
 UNLABELLED_FILE = "unlabelled"
-"""Name of an empty file in that folder while the held-out photos still need labels of the run's labeller."""
+"""An empty file that exists while the held-out photos still need labels from the run's labeller."""
 log = logging.getLogger(__name__)
 LONGEST_S = 3_600.0
 """Seconds after which a preparation is stopped. One of a hundred thousand photos takes some minutes."""
@@ -90,7 +90,8 @@ class Job:
     """One preparation.
 
     Attributes:
-        work: carries it out.
+        id: names the upload, or the run, that the job prepares.
+        work: the function that runs the job's processes.
         report: the latest report of its processes.
         is_over: whether the last process has ended.
         is_stopped: whether the job was stopped because its result is not needed.
@@ -106,6 +107,7 @@ class Job:
 
 
 async def _prepare_upload(job: Job) -> None:
+    """Prepare the data and their model. Then label the held-out photos, if the first process has left that open."""
     await run_process(job, PREPARE_PROGRAM)
     needs_labels = (job.request.folder / UNLABELLED_FILE).exists()
     if needs_labels and job.report.problem is None and not job.is_stopped:
@@ -178,6 +180,7 @@ async def run_process(job: Job, program: str, also: tuple[str, ...] = ()) -> Non
 
     environment = {name: value for name, value in os.environ.items() if is_passed(name)}
     process = await asyncio.create_subprocess_exec(
+        # -P keeps the current folder out of the import path.
         *(sys.executable, "-P", "-m", program),
         env=environment,
         stdin=asyncio.subprocess.PIPE,
@@ -189,7 +192,7 @@ async def run_process(job: Job, program: str, also: tuple[str, ...] = ()) -> Non
     assert process.stdout is not None
     try:
         if job.is_stopped:
-            # That happened while the process was being created.
+            # ``stop`` was called while the process was being created, and could not kill it. ``finally`` does.
             return
         with contextlib.suppress(ConnectionError, ProcessLookupError):
             os.setpriority(os.PRIO_PROCESS, process.pid, os.getpriority(os.PRIO_PROCESS, 0) + NICENESS)

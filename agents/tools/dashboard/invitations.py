@@ -48,6 +48,7 @@ class Invitations:
         token, record = new_token(
             "train", note="invited in the dashboard", limits=TokenLimits(clients=INVITED_CLIENTS), expires=until
         )
+        # Only the operator's login at the broker may store tokens. ``GRANT`` describes the token of this request.
         await self._runs.as_operator(lambda bus: store_token(bus, record, request.scope[GRANT].person))
         return JSONResponse(
             {"url": f"{address}#/train?token={token}", "hours": INVITED_H, "clients": INVITED_CLIENTS}, 201
@@ -55,7 +56,11 @@ class Invitations:
 
 
 def reachable(address: str, listens_on: str) -> str:
-    """Return the dashboard's URL for other devices.
+    """Return the dashboard's URL for other devices. A loopback host is replaced by this machine's network address.
+
+    Args:
+        address: the URL at which the administrator sees the dashboard.
+        listens_on: the IP address to which the gateway is bound.
 
     Raises:
         InvalidRequestError: other devices cannot reach the gateway, or ``address`` is not a URL.

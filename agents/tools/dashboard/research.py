@@ -1,6 +1,7 @@
 """The paths below ``/research``: researchers see the sites, and start and cancel their own runs.
 
-The name of a researcher comes only from the token. No request has a path or code that the server would open.
+The name of a researcher comes only from the token, which ``request.scope[GRANT]`` describes. A *study* is the upload
+that starts a run: its settings, followed by its objects. No request has a path or code that the server would open.
 """
 
 from __future__ import annotations
@@ -29,7 +30,7 @@ from fedbus.bus.interface import JSON_TYPE
 from fedbus.bus.process.files import temporary_folder
 
 MAX_OPEN_RUNS = 8
-"""Most open runs of a researcher. A site follows 16, so one person cannot keep out all others."""
+"""Most open runs of a researcher. A site takes part in at most 16 at a time, so one person cannot block it."""
 
 
 class Research:
@@ -39,19 +40,20 @@ class Research:
         self._driver = driver
         self._control = control
         self._starting: set[str] = set()
-        """The researchers whose upload is under way. One for each limits the temporary files."""
+        """The researchers whose upload is under way. Each may have only one, which limits the temporary files."""
 
     def for_owner(self, handler: Handler) -> Handler:
-        """Wrap a handler so that it serves only researchers, and of the path's run only its owner."""
+        """Wrap a handler so that it serves only researchers. If the path names a run, it must be their own."""
 
         async def handled(request: Request) -> Response:
             if (researcher := request.scope[GRANT].researcher) is None:
-                # A gateway without tokens lets everybody in.
+                # A gateway without tokens lets everybody get this far, but nobody has a name there.
                 return PlainTextResponse("this gateway has no researchers [role]\n", 403)
             run = request.path_params.get("run")
             if run is not None and await self._driver.documents.owner_of(run) != researcher:
                 raise RunUnknownError(f"you have no run {run!r}", hint="fedbus run list")
             try:
+                # After its start, the gateway needs a moment to read the finished runs from the broker.
                 await self._driver.wait_for_recall()
             except TimeoutError:
                 return PlainTextResponse("the gateway is still reading the runs\n", 503, {"Retry-After": "1"})
@@ -91,11 +93,13 @@ class Research:
             await asyncio.to_thread(asyncio.run, work)
 
     async def _check(self, study: Study, researcher: str) -> None:
+        """Refuse a study that cannot start, before its large objects are received."""
         bus = self._driver.bus
         config = study.config
         if not config.sites or config.visitors:
             raise InvalidRequestError("a researcher starts only runs at sites", hint="add `sites`")
         check_settings(config)
+        # This raises an error for a site that is not invited, and returns the names sorted and without repeats.
         if await invited_names(bus, config.sites) != config.sites:
             raise InvalidRequestError("a run names each of its sites once, in alphabetical order")
         await check_free(bus, study.run)
@@ -105,6 +109,7 @@ class Research:
 
 
 async def _begin(study: Study, folder: Path, researcher: str, bus: Bus) -> None:
+    """Copy the uploaded objects from ``folder`` into the object store, and start the run in the researcher's name."""
     for ref in study.objects:
         await bus.objects.put_file(folder / ref.sha256, ref.media_type)
     sources = RunObjects(dataset=study.dataset.name, artifacts=study.artifacts.name, base_model=study.base_model.name)

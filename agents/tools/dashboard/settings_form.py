@@ -3,6 +3,9 @@
 The form has a field for each setting that has an option, except those with paths. All its values are texts.
 ``fields`` describes it to the page, and ``read_form`` turns the entered texts into a run. ``as_command`` and
 ``as_file`` show how to start the same run from a terminal.
+
+A *table* is a group of settings, as in a TOML run file. Some tables are optional, such as ``protection`` for secure
+aggregation. The form always shows their fields, so it has to infer from the texts whether the run has the table.
 """
 
 from __future__ import annotations
@@ -116,10 +119,13 @@ def fields(basis: Basis = None) -> tuple[Field, ...]:
         DatasetError: ``basis`` names a folder without a dataset.
     """
     settings = [setting for setting in settings_with_options() if not setting.why_no_form]
+    # ``first_screen`` is the position among the main fields, from 1. Advanced settings have 0, and come last.
     settings.sort(key=lambda setting: (not setting.first_screen, setting.first_screen))
     if isinstance(basis, RunStarted):
         config = basis.config.model_dump(mode="json")
+        # A field shows either one value or a whole table, so offer both by their paths.
         values = {**dict(flat(config)), **config}
+        # The earlier run's examples are already divided among its users.
         return tuple(_field(setting, values) for setting in settings if setting.path not in PARTITION_PATHS)
     if basis is None:
         return tuple(_field(setting, {}) for setting in settings)
@@ -156,7 +162,8 @@ def _field(setting: Setting, values: Mapping[str, Any]) -> Field:
     if setting.is_repeated:
         help_text += f" Write {setting.metavar}, with spaces between several."
     if choices and value not in choices:
-        # Such a default is by-user, a class of the operator, or empty if the model decides.
+        # A default can be missing from the list: the partition by-user, the operator's own strategy, or an empty text
+        # if the model decides.
         choices = (value, *choices)
     kind: Literal["number", "choice", "text"] = "text"
     if choices:
@@ -177,7 +184,7 @@ def _text(setting: Setting, value: Any) -> str:
         words = [f"{name}={json.dumps(inner)}" for name, inner in value.items() if inner is not None]
         if not setting.is_table:
             return shlex.join(words)
-        # The text of a table begins with its first value, as that of an attack begins with its kind.
+        # A table is written as its bare first value, and then NAME=VALUE pairs. For an attack, that value is its kind.
         return ",".join([next(iter(value.values())), *words[1:]])
     if isinstance(value, list):
         return shlex.join(value)
@@ -223,12 +230,12 @@ def read_form(texts: Mapping[str, str], basis: Basis = None) -> FormResult:
 
 
 def _chosen(shown: Sequence[Field], texts: Mapping[str, str], basis: Basis) -> dict[Field, str]:
-    """Return the texts that become settings."""
+    """Return the texts that become settings: all filled fields, or only the changes from an earlier run."""
     entered = _entered(shown, texts)
     if not isinstance(basis, RunStarted):
         return {field: text for field, text in entered.items() if text}
-    # Only changes count, because some of the earlier run's settings have to change with them. Entered settings of a
-    # strategy always count, because they can be the same for another strategy.
+    # Unchanged fields are left out, so that settings which depend on a changed one can follow it. The strategy's
+    # settings are passed even if unchanged, because the same text may now be meant for another strategy.
     always = texts.keys() & {"strategy_settings"}
     changes = {}
     for field, text in entered.items():
@@ -244,7 +251,8 @@ def _run_of_form(draft: Draft, basis: RunStarted | RunSources) -> PreparedRun:
     draft = draft.changed(ARTIFACTS.to(basis.artifacts), DATA.to(basis.users))
     run = RunPreparer().prepare(RunRequest(draft, FORM))
     config = run.config
-    # The run's notices reuse this result, so the gateway's event loop does not partition the data.
+    # This can raise PartitionError. It also caches its result for the run's notices, so that the gateway's event loop
+    # need not partition the data.
     unused_in(basis.users, UserExamples(config.users, config.images_per_user, run.files.partition), config.seed)
     return run
 
@@ -269,7 +277,7 @@ def _entered(shown: Sequence[Field], texts: Mapping[str, str]) -> dict[Field, st
     """Return the text of each field that has an effect."""
     unused = _unused_tables(shown, texts)
     entered = {field: _text_of(field, texts) for field in shown if all_settings()[field.name].table not in unused}
-    # The other settings of protection imply the switch, as their options do.
+    # Drop a switch that is off. It would contradict other settings of protection, which imply it as their options do.
     return {field: text for field, text in entered.items() if (field.name, text) != (_PROTECT, _NO)}
 
 
@@ -284,9 +292,10 @@ def _unused_tables(shown: Sequence[Field], texts: Mapping[str, str]) -> set[str]
 
 
 def _is_used(table: Sequence[Field], texts: Mapping[str, str]) -> bool:
-    """Return whether an optional table has a text for a setting without a default, such as buffer or period.
+    """Return whether the run gets the optional table that has these fields.
 
-    Protection has a switch. It is used if that is on, or if the switch was left off and another field was changed.
+    It does if a setting without a default is filled in, such as the buffer of ``asynchronous``. Protection has a switch
+    instead. It is used if the switch is on, or if that was off from the start and another field was changed.
     """
     switch = next((field for field in table if field.name == _PROTECT), None)
     if switch is None:
@@ -328,6 +337,7 @@ def as_command(name: str, texts: Mapping[str, str], basis: Basis = None) -> str:
     words = ["fedbus", "run", "start", "--start-round", *(["--name", name] if name else [])]
     if isinstance(basis, RunStarted):
         return shlex.join([*words, "--config", "run.toml"])
+    # The command omits each option that has its default. An empty default here makes it name the option in any case.
     defaults = {field.name: field.value for field in fields()}
     if basis is not None:
         words += ["--data", str(basis.users), "--artifacts", str(basis.artifacts)]

@@ -60,6 +60,7 @@ class VisitorRuns:
         return JSONResponse({"phase": phase, "detail": detail})
 
     def _phase(self, run: str) -> tuple[str, str]:
+        """Return one of the phases building, starting, started and failed, and a detail that can be empty."""
         job = self._jobs.find(_job_id(run))
         if job is None:
             if run in self._driver.runs:
@@ -67,6 +68,7 @@ class VisitorRuns:
             raise RunUnknownError(f"this gateway is not preparing {run}", hint="it may have restarted; start again")
         problem = job.report.problem
         if job.is_over and problem:
+            # ``as_labels`` replaces the names of settings by their labels in the form.
             return "failed", as_labels(f"{problem.message} ({problem.hint})" if problem.hint else problem.message)
         if job.is_over:
             return "started", ""
@@ -77,6 +79,7 @@ class VisitorRuns:
         return "building", job.report.stage
 
     def _problems(self, form: VisitorForm) -> dict[str, str]:
+        """Return the problems of a form by field, including a name that a run or an unfinished job has taken."""
         problems = form.problems()
         if problem := self._runs.problem_of_name(form.name):
             problems["name"] = problem
@@ -85,12 +88,13 @@ class VisitorRuns:
         return problems
 
     def _job_request(self, form: VisitorForm) -> JobRequest:
+        """Return the input of the job's process: the form, and the broker's login with which it starts the run."""
         settings = self._runs.operators_login()
-        # A dump hides the secrets.
+        # ``model_dump`` replaces the token and the password by asterisks, so put the real ones back.
         broker = settings.model_dump(mode="json") | {key: settings.login[key] for key in ("token", "password")}
         return JobRequest(folder=cache_folder(), name=form.name, options={"form": form.model_dump(), "broker": broker})
 
 
 def _job_id(run: str) -> str:
-    """Return an ID that no upload has."""
+    """Return the ID of a run's job. The prefix keeps it apart from the jobs of uploads, which share the queue."""
     return f"run/{run}"

@@ -42,18 +42,23 @@ _FEDERATED_SETTINGS: dict[str, Any] = {
     **dict.fromkeys(("max_update_norm", "over_norm", "clip_to_median", "attack", "protection"), True),
     "training": {"proximal", "personal", "ditto", "encoding", "time_limit_s", "stragglers"},
 }
-"""Settings that only federated training has. A baseline has their defaults."""
+"""Settings that only federated training has, in the form of pydantic's ``exclude``. A baseline has their defaults."""
 
 
 def central_run(run: PlannedRun, label: str = CENTRAL) -> PlannedRun:
-    """Return the baseline of a run. Runs that differ only in federated settings get baselines with the same digest."""
+    """Return the baseline of a run.
+
+    Runs that differ only in federated settings get baselines with the same digest, so one simulation serves them all.
+    """
     if not run.sources.datasets:
         raise RunFileError(
             "a central baseline pools the examples, which only the code's load reads", hint="omit central"
         )
     settings = run.config.model_dump(exclude=_FEDERATED_SETTINGS)
+    # Train on all examples, in batches, and without augmented copies.
     settings["training"] |= Steps("all", run.config.steps.batch_size or DEFAULT_BATCH_SIZE, 0)._asdict()
     config = RunConfig.model_validate(settings)
+    # ``together`` trains many users in one call, which has no meaning for a single one.
     speed = run.speed._replace(together=False)
     return with_digest(replace(run, label=label, config=config, devices="", speed=speed, is_central=True))
 
@@ -69,7 +74,7 @@ def simulate_central(name: str, run: PlannedRun, options: SimulationOptions) -> 
     started = run_to_end(start_and_label(bus, name, run.config, run.sources, Simulated(), options.labels))
     events = list(bus.log)
     pooled = _pooled(started, events, objects)
-    # 2. Describe a run with one user. Its shard is empty, because the examples are passed as an option.
+    # 2. Describe a run with one user. Its stored examples (shard) are empty, because the option ``pooled`` has them.
     one_user = {
         "users": (UserShard(user=CENTRAL, shard=objects.add(b"", MEDIA_TYPE)),),
         "truth": None,
@@ -79,8 +84,10 @@ def simulate_central(name: str, run: PlannedRun, options: SimulationOptions) -> 
     stored = objects.add(dataset.model_dump_json().encode(), JSON_TYPE)
     changes = {
         "users": 1,
+        # ``pooled`` already lacks the examples that the users keep out of training for their own evaluation.
         "held_back": 0.0,
-        # With equal weights, the aggregator needs no bound for the number of examples.
+        # The one user can have more examples than ``images_per_user`` allows as a weight, so give it the weight 1.
+        # A fit is solved from sums, and does not take this setting.
         "equal_weights": not run.config.fit,
         "images_per_user": min(len(pooled.examples), MAX_IMAGES_PER_USER),
     }
@@ -100,6 +107,7 @@ def _pooled(started: RunStarted, events: Sequence[Stored], objects: MemoryObject
     for stored in events:
         data = stored.event.data
         if isinstance(data, ImagesLabelled):
+            # An example that the user does not train on has the label None here.
             task_labels = with_task_labels(started, data).labels
             labels_by_row = {row: label for row, label in enumerate(task_labels) if label is not None}
             examples, _ = decode_examples(objects.read(data.shard), None)

@@ -33,7 +33,7 @@ HOST = "127.0.0.1"
 """Only programs on this machine reach the server, because it asks for no token."""
 HEADERS = {"Cache-Control": "no-store", "X-Content-Type-Options": "nosniff", "X-Frame-Options": "DENY"}
 END_ANSWER_S = 60.0
-"""Longest time in seconds that a request for changes waits for its answer. Firefox gives up after 300."""
+"""Seconds after which a waiting request for ``/end`` gets an empty answer. Firefox would give up after 300."""
 _RECORDING = re.compile(r"[A-Za-z0-9][A-Za-z0-9_-]*\.jsonl\.gz")
 _POLICY = "default-src 'none';"
 """Beginning of the viewer's Content-Security-Policy, which allows no connections at all."""
@@ -47,9 +47,9 @@ def page_of(folder: Path) -> str:
     """
     if not VIEWER.is_file():
         raise PageMissingError("the dashboard is not built", hint="build it with: make setup")
-    # The file works without a server otherwise, so it may not connect to any.
+    # The viewer is normally opened as a file, so its policy forbids all connections. Allow those to this server.
     page = VIEWER.read_text(encoding="utf-8").replace(_POLICY, f"{_POLICY} connect-src 'self';", 1)
-    # The page shows commands with the folder.
+    # The page puts the folder into the shell commands that it suggests.
     mark = f'<meta name="fedbus-sweep" content="{escape(shlex.quote(str(folder)))}" />'
     return page.replace("<title>", f"{mark}\n    <title>", 1)
 
@@ -59,8 +59,8 @@ def application(folder: Path, page: str, ending: asyncio.Event) -> Starlette:
 
     Args:
         page: the result of ``page_of``.
-        ending: set when the server is about to end. Open pages then get the last state. They cannot rely on asking for
-            it in time, because browsers slow down the timers of hidden pages to one call a minute.
+        ending: set when the server is about to end. The requests that wait at ``/end`` then get the last state. Polling
+            could miss it, because browsers slow down the timers of hidden pages to one call a minute.
     """
 
     def dashboard(_: Request) -> Response:
@@ -86,7 +86,7 @@ def application(folder: Path, page: str, ending: asyncio.Event) -> Starlette:
         Route("/end", end),
         Route(f"/{RUNS}/{{name}}", recording),
     ]
-    # Otherwise, a foreign page could read the results through a name that resolves to this machine.
+    # Without a check of the Host header, a foreign page could read the results through DNS rebinding.
     hosts = Middleware(TrustedHostMiddleware, allowed_hosts=[HOST, "localhost"], www_redirect=False)
     return Starlette(routes=routes, middleware=[hosts])
 
@@ -99,6 +99,7 @@ def dashboard_of(folder: Path) -> Iterator[str]:
         PageMissingError: the dashboard has not been built.
     """
     page = page_of(folder)
+    # The child has its own copy of the socket, so this process closes its copy at once.
     with listening(HOST, 0, hint="close another program") as listener:
         process = start_child(_serve, folder, page, listener, daemon=True)
         url = listener.url

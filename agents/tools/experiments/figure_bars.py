@@ -1,6 +1,7 @@
 """Draw how evenly a model serves its users, as bars from the worst accuracy to the best (``--metric users``).
 
-Central baselines, which train on the examples of all users in one place, are drawn in black over the bars.
+A *method* is a group of runs with the same settings, one for each seed or fold. Central baselines, which train on the
+examples of all users in one place, are drawn in black over the bars.
 """
 
 from __future__ import annotations
@@ -48,9 +49,11 @@ def draw_fold_bars(methods: Sequence[Method]) -> Figure:
     if not runs or not all(run.fold for run in runs):
         raise PlotError("the folder has no results of named folds", hint="run fedbus cross-validate again")
     metric = common_metric(runs)
+    # The factor turns an accuracy into percent.
     factor = FINAL.unit(metric).factor
     places = {run.fold: place for place, run in enumerate(runs, 1)}
     style: Style = {"color": "k", "linestyle": "", "marker": "_"}
+    # A run that can stop early decides that on one half of the held-out examples, and is scored on the other.
     half = "one half of " if runs[0].is_on_half(FINAL) else ""
     notes = [f"Each bar is the last model of one fold, on {half}the examples of the users that it holds out."]
     labels = ("held-out users, from worst to best", FINAL.heading(metric).removeprefix("final "))
@@ -74,7 +77,10 @@ class _UserPanel(NamedTuple):
 
 
 def draw_user_bars(panels: Mapping[str, Sequence[Method]]) -> Figure:
-    """Draw a panel for each federated method, with its users from the worst to the best."""
+    """Draw a panel for each federated method, with its users from the worst to the best.
+
+    ``panels`` has groups of methods by title. The baselines of a group are drawn over each of its federated methods.
+    """
     cells = _user_panels(panels)
     if not cells:
         raise PlotError("a central run has no users", hint="add a federated run")
@@ -110,6 +116,7 @@ def _user_panels(panels: Mapping[str, Sequence[Method]]) -> dict[str, _UserPanel
 
 
 def _measured_on(method: Method) -> str:
+    """Return for the caption how the accuracy of each user was measured."""
     if values_of(method.runs, USERS):
         return "the examples held back from each user"
     return "the held-out examples, weighted by each user's classes"
@@ -124,6 +131,7 @@ def _draw_users(axes: Axes, panel: _UserPanel, styles: Mapping[str, Style]) -> N
     axes.bar(ranks, mean, bar_width, color=_BARS, edgecolor=_BARS, linewidth=0.3)
     if seeds > 1:
         deviation = values.std(0, ddof=1)
+        # In points. With more than 50 users, the whiskers get thinner like the bars.
         whisker_width = min(0.8, 40 / users)
         axes.vlines(ranks, mean - deviation, mean + deviation, COLOURS[0], linewidth=whisker_width)
     for baseline in panel.baselines:
@@ -140,6 +148,10 @@ def _has_users(method: Method) -> bool:
 
 
 def _by_rank(runs: Sequence[RunScores]) -> Any:
-    """Return the accuracies in percent, [runs, users], each run's in ascending order. Another seed has other users."""
+    """Return the accuracies in percent, [runs, users], each run's in ascending order.
+
+    Each seed gives the users other examples, so runs are compared by rank and not by name. Quantiles stretch a run with
+    fewer users to the same length.
+    """
     ranks = np.linspace(0, 1, max(len(run.by_user) for run in runs))
     return 100 * np.array([np.quantile(run.by_user, ranks) for run in runs])

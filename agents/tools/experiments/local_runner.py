@@ -38,7 +38,10 @@ class _Running:
 
 
 class LocalRunner:
-    """A ``Runner`` with a process for each run. Use it as a context manager, which ends them."""
+    """A ``Runner`` with a process for each run. Use it as a context manager, which ends them.
+
+    An experiment asks ``share`` whether the next run can begin, calls ``start`` if so, and reads ``steps`` in between.
+    """
 
     def __init__(self, workers: int) -> None:
         self._workers = workers
@@ -57,7 +60,7 @@ class LocalRunner:
             end_child(running.process)
 
     def share(self, waiting: int) -> int:
-        """Return the number of workers for the next run, or 0 if it has to wait.
+        """Return the number of workers for the next of ``waiting`` runs, or 0 if it cannot begin yet.
 
         The first run shows how much memory the others need, so they wait for its first model.
         """
@@ -77,7 +80,11 @@ class LocalRunner:
         self._running[receiver] = _Running(run, process, workers)
 
     def steps(self) -> Iterator[tuple[PlannedRun, Step | str]]:
-        """Wait for the next messages of the processes, at most ``STOP_CHECK_S``, and yield what they report."""
+        """Wait for the next messages of the processes, at most ``STOP_CHECK_S``, and yield each with its run.
+
+        A ``Step`` is a round and its score. A text means that the run has ended: it is the reason of a failure, or
+        empty after a success.
+        """
         for connection in wait(list(self._running), STOP_CHECK_S):
             assert isinstance(connection, Connection)
             running = self._running[connection]
@@ -116,7 +123,7 @@ def _reason(process: BaseProcess) -> str:
 
 
 def _run_in_process(connection: Connection, run: PlannedRun, path: Path, workers: int) -> None:
-    """Simulate a run. Send each step with the largest use of memory in bytes, and then the result of ``record``."""
+    """Simulate a run. Send (round, score, peak bytes) for each model, and at last why the run failed, or ""."""
     use_one_thread()
     options = SimulationOptions(workers)
     connection.send(record(run, path, options, lambda step: connection.send((*step, _memory(workers)))))
@@ -126,6 +133,7 @@ def _memory(workers: int) -> int:
     """Return the largest use of memory so far. Each worker process is counted like this one."""
     bytes_per_unit = 1 if sys.platform == "darwin" else 1024
     used = resource.getrusage(resource.RUSAGE_SELF).ru_maxrss * bytes_per_unit
+    # A single worker is this process itself.
     processes = 1 + workers if workers > 1 else 1
     return used * processes
 
@@ -141,7 +149,8 @@ def available_memory(proc: Path = Path("/proc/meminfo"), group: Path = Path("/sy
     with contextlib.suppress(OSError):
         if match := _AVAILABLE.search(proc.read_text()):
             found.append(int(match[1]) * 1024)
-    # Without a limit, memory.max has the text "max". The system frees cached files when needed.
+    # Without a limit, memory.max has the text "max", which raises the ValueError. Cached files count as available,
+    # because the system frees them when needed.
     with contextlib.suppress(OSError, ValueError):
         limit = int((group / "memory.max").read_text())
         used = int((group / "memory.current").read_text())

@@ -1,6 +1,7 @@
 """Plan one run of an experiment: its settings, its data, and the digest by which its recording is found again.
 
 The digest includes the source of the strategy, so that a run is simulated again after its strategy has changed.
+``devices`` are the users' simulated phones, while ``Speed.device`` is the processor on which torch trains.
 """
 
 from __future__ import annotations
@@ -45,7 +46,10 @@ attack or training step. Experiments then simulate all runs again. They notice c
 
 
 class Speed(NamedTuple):
-    """The ``SimulationOptions`` that make a run faster. They change its rounding, so they are part of its digest."""
+    """The ``SimulationOptions`` that make a run faster. They change its rounding, so they are part of its digest.
+
+    ``together`` trains many users in one call, which the torch engine always does.
+    """
 
     together: bool = False
     engine: str | None = None
@@ -56,10 +60,14 @@ class Speed(NamedTuple):
         return {name: value for name, value in self._asdict().items() if value}
 
     def checked(self, devices: str) -> Speed:
-        """Return the same choice in one spelling. Raise FedbusError if it is invalid, also beside these devices."""
+        """Return these options in a canonical form, so that equivalent ones give the same digest.
+
+        Raises:
+            FedbusError: an option is invalid, or ``device`` and ``devices`` were confused.
+        """
         if not isinstance(self.together, bool):
             raise RunFileError(f"together is true or false, not {self.together!r}")
-        # A process that has opened a GPU cannot fork, so only the runs check that it exists.
+        # A process that has opened a GPU cannot fork. So check with the CPU here, and let each run open the GPU.
         is_gpu = re.fullmatch(r"mps|cuda(:\d+)?", str(self.device))
         device = torch_device(self.engine, "cpu" if is_gpu else self.device, devices)
         if device:
@@ -129,6 +137,7 @@ def checked_run(label: str, config: RunConfig, sources: RunSources, devices: str
     run = with_digest(PlannedRun(label, config, sources, devices, speed.checked(devices)))
     if sources.code and run.speed.given():
         raise RunFileError("own code replaces the engine", hint="omit together, engine and device")
+    # Only a model with training artifacts has a manifest to compare with the data and the settings.
     if config.has_graph:
         check_model(config, sources)
     return run
@@ -188,7 +197,7 @@ def _data_of(sources: RunSources) -> dict[str, object]:
     if not (sources.code and sources.code.data):
         users, held_out = sources.datasets
         return {"data": _digest_of_manifest(users), "held_out": _digest_of_manifest(held_out)}
-    # The user's own code reads these files, and divides them itself.
+    # The user's own code reads these files, and divides them itself. ``unseen`` names the users that only evaluate.
     files = {name: cached_sha256_of(path) for name, path in files_below(sources.users).items()}
     return {"data": files, "held_out": (files, sources.code.unseen)}
 

@@ -2,6 +2,7 @@
 
 A sweep has an entry for each combination of the settings that it varies (its dimensions), and an entry has a run for
 each seed. A measure is one number of a run, such as its final accuracy. A criterion is a score that every round has.
+A *central* entry is a baseline that trains on the examples of all users in one place.
 """
 
 from __future__ import annotations
@@ -49,6 +50,7 @@ class SweepResults:
     lead: RunMeasure = FINAL
 
     def __post_init__(self) -> None:
+        # If any run is scored on one half of the held-out examples because it can stop early, all must be.
         object.__setattr__(self, "scores", comparable(self.scores))
 
     @cached_property
@@ -68,12 +70,15 @@ class SweepResults:
         if self.sweep.measures:
             return list(self.sweep.measures)
         runs = self.scores.values()
+        # These are the criteria by which the runs choose their best round, and the scores of a rare class.
         further = further_measures(runs)
         if self.sweep.columns:
+            # The columns show a dimension, so each measure needs a whole block of rows. Keep them few.
             return [*further, self.lead]
         measures = [*further, FINAL]
         if any(scores.users is not None for scores in runs):
             measures.insert(0, USERS)
+        # The scores of a rare class take the place of these two.
         if not for_rare_class(runs):
             measures += [BEST, LOSS]
         return list(dict.fromkeys(measures))
@@ -86,7 +91,7 @@ class SweepResults:
 
     @cached_property
     def _criteria(self) -> list[Criterion]:
-        """The scores in the CSV files. Single classes have their own only if they are few, or in the table."""
+        """The scores in the CSV files. Those of single classes are included if the classes are few, or are shown."""
         runs = self.scores.values()
         criteria = []
         for criterion in map(Criterion, CRITERIA):
@@ -101,6 +106,7 @@ class SweepResults:
     @cached_property
     def _further(self) -> list[RunMeasure]:
         """The measures that follow ``BASIC_MEASURES`` in the CSV files."""
+        # The moments are the last round, the best one, and the mean of the last ten.
         scores = [RunMeasure(moment, criterion) for moment in MOMENTS for criterion in self._criteria]
         measures = dict.fromkeys([*map(RunMeasure, COSTS), *self.shown, *scores])
         return [measure for measure in measures if measure not in BASIC_MEASURES.values()]
@@ -111,6 +117,7 @@ class SweepResults:
 
     def best_so_far(self) -> str:
         """Return a text with the federated settings that have the best mean, or an empty text without any result."""
+        # Without a choice of measures, rank by one that suits the runs, such as the F1 of a rare class.
         is_chosen = self.sweep.measures or self.lead != FINAL
         measure = self.lead if is_chosen else deciding_measure(self.scores.values())
         federated = [entry for entry in self.sweep.entries if not entry.is_central]
@@ -132,6 +139,7 @@ class SweepResults:
         return columns
 
     def _settings(self, entry: SweepEntry, *, typed: bool) -> Sequence[Any]:
+        """Return the entry's value in each dimension. ``entry.labels`` has these values as texts."""
         if not typed:
             return entry.labels
         return [dimension.value_of(label) for dimension, label in zip(self.sweep.dimensions, entry.labels, strict=True)]
@@ -140,7 +148,7 @@ class SweepResults:
         """Return a row for each combination of settings. Accuracies are fractions of 1.
 
         Args:
-            typed: whether the settings keep their types. Otherwise, they are texts, as in ``text_table``.
+            typed: whether the settings keep their types, such as float. Otherwise, they are texts.
             only: the measures that get columns. Default: all.
         """
         columns = self._setting_columns(typed=typed) | {"seeds": int}
@@ -198,7 +206,10 @@ class SweepResults:
 
 
 def _summary_cells(runs: Sequence[RunScores], measure: RunMeasure) -> list[float | None]:
-    """Return mean and standard deviation. For a cost until a target, add the number of runs that never reached it."""
+    """Return mean and standard deviation. For a cost until a target, add the number of runs that never reached it.
+
+    The cost of such a run is infinite, and leaves the first two cells empty.
+    """
     values = values_of(runs, measure)
     spread = spread_of(values)
     cells: list[float | None] = [None, None]

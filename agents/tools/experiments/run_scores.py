@@ -2,6 +2,9 @@
 
 ``scores.py`` reads them from recordings. The held-out examples have two halves. The selection half chooses the best
 round and decides when a run stops. A round that was chosen in this way is scored on the other, the report half.
+
+A *criterion* is a score that every round has, such as the loss. A *measure* reduces its curve to one number. The
+measure's ``kind`` is "final", "best", "late", "users", or a cost such as the rounds until a target.
 """
 
 from __future__ import annotations
@@ -42,18 +45,19 @@ class RunScores:
         held_out: the number of held-out examples.
         curves: the scores on all held-out examples.
         best_round: the round that the run's criterion has chosen.
-        reported: the scores on the half that does not choose a round.
-        selection: the scores on the other half, which chooses.
-        stops_by: the criteria at whose target the run stops, or one that it is compared with.
+        reported: the scores on the report half.
+        selection: the scores on the selection half.
+        stops_by: the criteria with a target that stops this run, or any run that it is compared with.
         costs: the rounds, megabytes and seconds until each model. A central run has only rounds.
         classes: the number of held-out examples of each class.
-        users: the mean accuracy of the users on their held-back examples, if it was measured. Each user counts with the
-            personal model, if the run trained one.
+        users: the mean accuracy of the users on the examples that each has kept out of training, if it was measured.
+            Each user counts with the personal model, if the run trained one.
         by_user: the accuracies of up to ``MAX_USERS`` users in ascending order. Without ``users``, they are those on
             the held-out examples, weighted by each user's classes.
         has_personal: whether the run trained personal models. The other scores are those of the shared model.
         size: the numbers of users, of examples of each, and of planned rounds.
         has_stop_rule: whether the run can stop early, or is compared with one that can (``comparable``).
+        is_central: whether the run is a baseline that trains on the examples of all users in one place.
         is_virtual: whether the seconds are those of simulated devices.
         method: a text that runs share if their settings differ only in the seed.
         recording: the file that the scores are from.
@@ -123,6 +127,7 @@ class RunScores:
             return _mean(curve[-1:])
         if measure.kind == "best":
             return _mean(curve[[self.best_round]])
+        # The kind is "late". The base model counts only if no round has a model.
         trained = curve[1:] if self.rounds else curve
         return _mean(trained[-LATE_ROUNDS:])
 
@@ -134,7 +139,7 @@ class RunScores:
         if measure.target is None:
             return _mean(costs[-1:])
         if measure.criterion in self.stops_by:
-            # A run that stops at a target may end before it reaches that on all examples.
+            # The run stops once the selection half reaches the target, which all examples together may not have yet.
             curve = self.selection.get(measure.criterion, curve)
         gap = np.round(curve - measure.target, _EXACT_DIGITS)
         reached = gap >= 0 if measure.criterion.is_more_better else gap <= 0
@@ -153,10 +158,10 @@ def _mean(values: Curve) -> float | None:
 
 
 def comparable(runs: Mapping[K, RunScores]) -> dict[K, RunScores]:
-    """Return the runs so that all take a score from the same held-out examples.
+    """Return the runs with the stop rules of all of them, so that all take a score from the same held-out examples.
 
-    The report half is easier or harder than all examples, by about the same amount with every seed. A comparison would
-    take that for a difference between the methods.
+    A run with a stop rule is scored on the report half. That half is easier or harder than all examples, by about the
+    same amount with every seed. Beside a run without such a rule, this would look like a difference of the methods.
     """
     has_stop_rule = any(run.has_stop_rule for run in runs.values())
     stops_by = frozenset(criterion for run in runs.values() for criterion in run.stops_by)

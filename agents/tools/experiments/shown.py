@@ -2,7 +2,9 @@
 
 A measure is one number of a run, such as its final accuracy (``measures.py``). Those that the user asks for are checked
 before anything is simulated. The defaults add others where the accuracy would mislead: with personal models, and with
-a rare class.
+a rare class. ``FINAL`` is the accuracy of the last shared model. ``USERS`` is the mean accuracy of the users, each with
+any personal model, on examples that they keep out of training (``held_back``). A measure's *criterion* is the score
+that it takes from each round, such as the loss or the recall of one class.
 """
 
 from __future__ import annotations
@@ -21,6 +23,7 @@ from fedbus.artifacts.manifest import load_manifest
 from fedbus.artifacts.task_type_names import OWN_CODE
 
 AnyRun = PlannedRun | RunScores
+"""A run that is still to be simulated, or the scores of a finished one."""
 
 
 def choose_measure(
@@ -67,14 +70,17 @@ def _problem(criterion: Criterion, run: AnyRun) -> str:
             return ""
         if run.task_type == OWN_CODE:
             return "their code does not report it: choose another metric, such as loss"
+        # A wrong class, or a score that a regression (quantity) cannot have, is the more useful explanation.
         is_quantity = traits_of(run.task_type).quantity
         problem = ""
         if run.classes or is_quantity:
             problem = criterion.problem_with([*run.classes], is_quantity=is_quantity)
         return problem or "their recordings lack it: simulate them again, or choose another metric"
+    # The run is only planned, so its code or its model must show which scores it will have.
     if run.sources.code and "evaluate" in run.sources.code.source.functions:
         return "own code reports only means: omit the class" if criterion.class_name else ""
     classes = load_manifest(run.sources.artifacts, verify=False).model.classes
+    # With many classes, a run keeps the curve of a single class only if that is its own criterion.
     if criterion.class_name and len(classes) > MAX_CLASSES and criterion != run.config.criterion:
         return f'with more than {MAX_CLASSES} classes, a class needs the setting best_by = "{criterion}"'
     return criterion.problem_with(classes, is_quantity=traits_of(run.config.kind).quantity)

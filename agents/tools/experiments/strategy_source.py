@@ -43,13 +43,15 @@ def source_digests(strategy: type[AnyStrategy]) -> dict[str, str]:
 
 
 def _digest_of_module(name: str, module: ModuleType | None, strategy: type[AnyStrategy]) -> str:
+    """Return the SHA-256 of a module's source as this process has loaded it."""
     if _is_built_in(name):
         return _digest_of_built_in(name)
     if module is None or name == strategy.__module__:
-        # fedbus loads this module again after a change, but none that it imports.
+        # fedbus reloads the strategy's own module after a change, so its present source counts.
         return sha256_of_text(_source(module) or _source(strategy))
+    # The modules that it imports are not reloaded, so they keep their first digest even if their files change.
     loaded_spec, digest = _IMPORTED.get(name, (None, ""))
-    # A reload gives the module a new spec.
+    # If the user reloads one, it gets a new spec.
     if not digest or loaded_spec is not module.__spec__:
         digest = sha256_of_text(_source(module))
         _IMPORTED[name] = (module.__spec__, digest)
@@ -73,6 +75,7 @@ def _own_imports(module: ModuleType | None) -> Iterator[str]:
         return
     parent = module.__package__ or ""
     top_package = module.__name__.partition(".")[0]
+    # Go up one folder for each level of packages, to the folder from which the module was imported.
     depth = len(parent.split(".")) if parent else 0
     root = Path(str(module.__file__)).parents[depth]
     for name in imports_in(_source(module), parent):

@@ -31,7 +31,11 @@ log = logging.getLogger(__name__)
 
 
 class Export:
-    """Exports to a run of the MLflow experiment ``fedbus``. A later export of the same run continues it."""
+    """Exports to a run of the MLflow experiment ``fedbus``. A later export of the same run continues it.
+
+    As with every ``Exporter``, the caller calls ``begin`` once, ``take`` whenever rounds are complete, and ``end`` at
+    last. ``view`` is the state of the run so far, and ``hint`` tells the user how to open the result.
+    """
 
     def __init__(self, run: str, folder: Path) -> None:
         self._run = run
@@ -45,6 +49,7 @@ class Export:
         self._client = import_package("mlflow.tracking", EXTRA).MlflowClient
         self._limits = import_package("mlflow.utils.validation", EXTRA)
         self._requests = import_package("requests.exceptions", EXTRA)
+        # MLflow needs this for a database. Importing it here gives an error that names the extra to install.
         import_package("sqlalchemy", EXTRA)
         self._uri = os.environ.get("MLFLOW_TRACKING_URI") or f"sqlite:///{self._folder / 'mlflow.db'}"
         self._shown = without_login(self._uri)
@@ -64,7 +69,8 @@ class Export:
             self._api = self._client(tracking_uri=self._uri)
             tracked = self._open(self._experiment(), view)
             self._id = tracked.info.run_id
-            # Every round has the metric `updates_accepted`. The base model has `loss` instead.
+            # Find the rounds that an earlier export has logged. Every round has the metric `updates_accepted`, and the
+            # base model has `loss`.
             self._logged = {
                 metric.step
                 for name in ("loss", "updates_accepted")
@@ -132,6 +138,7 @@ class Export:
             self._api.log_batch(self._id, params=batch)
 
     def _errors(self) -> AbstractContextManager[None]:
+        """Return a context that turns MLflow's errors into TrackerUnavailableError or TrackerRefusedError."""
         unreachable = (self._requests.ConnectionError, self._requests.Timeout, self._requests.RetryError)
         hint = "check that MLFLOW_TRACKING_URI is a server (http://…) or a database (sqlite:///…)"
         return errors_of(f"MLflow at {self._shown}", hint, unreachable)

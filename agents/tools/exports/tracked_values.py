@@ -26,9 +26,9 @@ LONGEST_CLASS_NAME = 100
 def round_metrics(row: RoundReport, view: RunView) -> dict[str, float]:
     """Return the known metrics of a round by name. The base model has only those of its evaluation.
 
-    In runs that estimate a quantity, the accuracy is called "r2", because R² takes its place. The measures of
-    single classes have names such as "recall_by_class/fraud", for up to ``MAX_CLASSES`` classes. Those of real
-    users are called "accuracy_by_user/lyon" and "accuracy_alone/lyon".
+    In a regression, "r2" takes the place of the accuracy. The measures of single classes have names such as
+    "recall_by_class/fraud", for up to ``MAX_CLASSES`` classes. Those of a site (a *real user*) are called
+    "accuracy_by_user/lyon" and "accuracy_alone/lyon".
     """
     metrics = _table_metrics(row, view) | _site_metrics(row.round, view)
     metrics = {_accepted_name(name): value for name, value in metrics.items()}
@@ -41,11 +41,13 @@ def _accepted_name(name: str) -> str:
 
 
 def _table_metrics(row: RoundReport, view: RunView) -> dict[str, float]:
-    """Return the numbers in the round's row of the table ``rounds``."""
+    """Return the numbers that the exported table of rounds has for this round, by the names of its columns."""
     columns, (values,) = rounds_table(view, [row])
     if row.round:
         wanted = columns.keys() - {"round"}
     else:
+        # Round 0 is the base model, which has scores but no counts or times. ``of_class`` is the score of the class
+        # that the run's criterion names, and ``backdoor`` is the success of an attack.
         wanted = {"of_class", *(measure.key for measure in row.measures())} - {"backdoor"}
     cells = {name: value for name, value in zip(columns, values, strict=True) if name in wanted}
     return {name: float(value) for name, value in cells.items() if isinstance(value, int | float)}
@@ -71,7 +73,7 @@ def _class_metrics(number: int, view: RunView) -> dict[str, float]:
     if len(classes) > MAX_CLASSES:
         return {}
     metrics: dict[str, float] = {}
-    for index, (_, class_name, _, *measured) in enumerate(classes):
+    for index, (_round, class_name, _examples, *measured) in enumerate(classes):
         # Trackers reject many characters. The index keeps names apart that differ only in these.
         plain = re.sub(r"[^\w-]+", "_", class_name)[:LONGEST_CLASS_NAME]
         name = plain if plain == class_name else f"{plain}.{index}"
@@ -94,7 +96,7 @@ def settings(view: RunView) -> dict[str, Setting]:
     """Return the run's config with flat names such as ``training.epochs``, without null values and lists.
 
     The partition and the digests of dataset and artifacts are included, because two runs may differ only in these. So
-    are the helpers of a protected run.
+    are the helpers of a run with secure aggregation.
     """
     assert view.started is not None
     started = view.started
@@ -107,8 +109,10 @@ def settings(view: RunView) -> dict[str, Setting]:
         sources["sites"] = " ".join(view.real_users)
         sources["images_per_user"] = None
     if not view.has.labels:
+        # Sites and the visitors of a website label their examples themselves.
         sources["labelling"] = None
     if not view.has.pace and started.config.is_endless:
+        # A run without a pace waits for visitors. If it is endless, its number of rounds is only a placeholder.
         sources["rounds"] = None
     values = flat(started.config.model_dump(mode="json") | sources)
     return {

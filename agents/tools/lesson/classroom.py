@@ -60,13 +60,17 @@ class LessonError(FedbusError):
 
 @dataclass(eq=False)
 class Phone:
-    """A phone with a seat.
+    """A phone that has joined the lesson.
 
     Attributes:
-        token: ID of its token.
+        token: the ID of its access token, which identifies it.
+        animal: its name on the projector.
         seen: time of its latest request.
+        report: its latest status. ``report.photos`` is its number of photos of each thing.
         progress: how far it is in the round that has begun last.
+        sent: the number of updates that it has sent.
         is_stuck: a round has failed without its update, and it has sent none since. No round waits for it.
+        was_saboteur: whether it has ever been one, which the end of the lesson reveals.
     """
 
     token: str
@@ -103,7 +107,12 @@ class RoundModel:
     own_scores: dict[str, OwnScore] = field(default_factory=dict)
 
     def result(self, photos: dict[str, int], *, is_newest: bool) -> RoundResult:
-        """Return the model's result for test photos, given as their things by ID. Without any, use the phones'."""
+        """Return how many test photos the model gets right. Without any, add up the phones' scores on their own photos.
+
+        Args:
+            photos: the index of each test photo's thing, by the photo's ID.
+            is_newest: whether to add the single guesses and the sizes of the updates.
+        """
         guesses = tuple(self.guesses[photo] for photo in photos)
         if photos:
             right = sum(guess == thing for guess, thing in zip(guesses, photos.values(), strict=True))
@@ -111,6 +120,7 @@ class RoundModel:
         else:
             right = sum(min(score.right, score.of) for score in self.own_scores.values())
             total = sum(score.of for score in self.own_scores.values())
+        # Sorting by size hides which phone has sent which update.
         by_size = sorted(self.changes, key=self.changes.__getitem__) if is_newest else []
         return RoundResult(
             right=right,
@@ -131,10 +141,14 @@ class Classroom:
         code: the digits with which phones join.
         deleted: the counts of the previous lesson's deleted data.
         artifacts: manifest of the model; None until the lesson is open.
+        step: the part of the lesson that the pages show.
         phones: by the ID of their token.
         models: the untrained model, and that of each round.
         test_photos: the thing of each test photo, by ID.
+        training: whether no further round starts ("stopped"), one does ("once"), or one after the other ("on").
         failure: why the latest round has no model.
+        cheating: what saboteurs may do: nothing, swap their labels ("quiet"), or also shout ("loud").
+        is_forced: whether the teacher makes the saboteurs shout, instead of leaving that to the pupils.
         updates: the number of updates that have arrived.
     """
 
@@ -175,6 +189,7 @@ class Classroom:
         if len(things) != len(self.things):
             return False
         new_names = {new for old, new in zip(self.things, things, strict=True) if new != old}
+        # If a changed name is that of another thing, the order has changed, and the photos would get wrong labels.
         return new_names.isdisjoint(self.things)
 
     def open(self, things: Sequence[str], artifacts: Ref, untrained: RoundModel) -> None:
@@ -210,7 +225,7 @@ class Classroom:
     def set_cheating(self, cheating: Cheating, now: float, choice: random.Random, *, is_forced: bool = False) -> None:
         """Set what saboteurs may do. When the cheating begins, they are chosen at random from the ready phones.
 
-        With ``is_forced``, the teacher shouts for them. If none of them is ready then, others are chosen.
+        With ``is_forced``, the teacher makes them shout. If none of them is ready then, others are chosen.
 
         Raises:
             LessonError: too few phones are ready.
@@ -289,7 +304,7 @@ class Classroom:
         return ready
 
     def end_round(self, phones: Sequence[Phone], result: RoundModel | str) -> None:
-        """End a round with its model, or with the reason why it has none. Then the next round repeats it."""
+        """End a round of these phones with its model, or with the reason why it failed. A failed round is repeated."""
         self.is_in_round = False
         self.failure = result if isinstance(result, str) else ""
         for phone in phones:
@@ -298,7 +313,8 @@ class Classroom:
                 continue
             if self.failure:
                 phone.is_stuck = True
-            # The phone counts as away. If it is awake, it gets another view, and is back with its next request.
+            # A phone without an update counts as away. That changes its view, which answers its waiting request. So a
+            # phone that is awake sends the next request at once, and is back.
             phone.progress = None
             phone.seen = -inf
         if isinstance(result, RoundModel):
@@ -316,7 +332,7 @@ class Classroom:
             return "No phone is ready. Those with all their photos are still loading the model, or connecting."
         return "No phone is ready. A phone needs the page open, and a photo of each thing."
 
-    # The views
+    # The views. ``routes.py`` fills in their ``tag``, a hash with which a page waits for the next change.
 
     def phone_view(self, phone: Phone, now: float) -> PhoneView:
         """Return what a phone shows, with an empty tag."""
@@ -366,6 +382,7 @@ class Classroom:
             is_in_round=self.is_in_round,
             problem=problem,
             cheating=self.cheating,
+            # Before the cheating begins, show how many there would be.
             saboteurs=saboteurs or saboteurs_among(len(self.ready(now))),
             shouting=sum(self.cheats(phone) == "loud" for phone in phones),
             revealed=tuple(revealed),
@@ -380,7 +397,8 @@ class Classroom:
 def quorum_among(phones: Sequence[Phone], *, is_defended: bool) -> int:
     """Return how many updates close a round of these phones.
 
-    Rounding down lets even one of two phones be locked. The defence needs an honest majority among the updates.
+    The quorum is rounded down, so that even a round of two phones ends if one has its screen locked. The defence needs
+    an honest majority among the updates, so it waits for at least ``FEWEST_TO_CHEAT`` if there are so many phones.
     """
     awaited = sum(not phone.is_stuck for phone in phones)
     quorum = max(1, int(QUORUM * awaited))

@@ -1,4 +1,8 @@
-"""Predict the teacher's test photos with each model of a lesson. The frozen layers run once for each photo."""
+"""Predict the teacher's test photos with each model of a lesson, in which the phones of a class train together.
+
+The models differ only in their trained part. So the caller computes a photo's ``features`` once, and passes them to
+``guesses`` for each model.
+"""
 
 from __future__ import annotations
 
@@ -39,7 +43,7 @@ class PhotoPredictor:
             return self._engine.features(self._task_type.inputs(image[None]))
 
     def guesses(self, weights: bytes, features: Mapping[str, Tensor]) -> dict[str, int]:
-        """Return the class that the model with these trained parameters predicts for each photo."""
+        """Return the predicted class of each photo by its ID. ``weights`` are the trained parameters, as float32."""
         with self._lock:
             self._engine.begin(np.frombuffer(weights, np.float32), None)
             outputs = self._engine.predict(np.concatenate(list(features.values())))

@@ -64,10 +64,12 @@ async def serve_lessons(model: Path, host: str, port: int, on_ready: Callable[[s
             size = sum(path.stat().st_size for path in store.rglob("*") if path.is_file())
         if store.exists():
             raise LessonError(f"the lesson's folder {store} could not be deleted", hint="delete it yourself")
+        # Port 0 picks a free one. Later lessons keep it, so that the teacher's link stays valid.
         settings = settings.model_copy(update={"port": port})
         deleted = Deleted(
             phones=len(room.phones),
             updates=room.updates,
+            # The first model is the untrained one.
             models=len(room.models) - 1,
             test_photos=len(room.test_photos),
             bytes=size,
@@ -75,7 +77,7 @@ async def serve_lessons(model: Path, host: str, port: int, on_ready: Callable[[s
 
 
 def _new_code() -> str:
-    """Return the random digits with which phones join. The first is not 0, because a path has the code as a number."""
+    """Return the random digits with which phones join. The first is not 0, because the URL's code is read as an int."""
     smallest = 10 ** (CODE_DIGITS - 1)
     return str(smallest + secrets.randbelow(9 * smallest))
 
@@ -96,6 +98,7 @@ async def _serve(
         Bus.connect(system.connection.settings(GATEWAY), name=GATEWAY) as gateways_bus,
     ):
         lesson = Lesson(bus, room, model)
+        # The gateway runs in this process, so that it can serve the lesson's routes beside those for clients.
         async with running_gateway(
             gateways_bus, settings, lambda driver, usual: nullcontext(LessonRoutes(lesson, driver).among(usual))
         ) as url:
@@ -103,7 +106,7 @@ async def _serve(
             try:
                 await run_until(lesson.ended, lesson.train())
             finally:
-                # The phones also delete their photos after Ctrl-C.
+                # Phones delete their photos when they see that the lesson is over. Show that after Ctrl-C too.
                 room.is_over = True
                 lesson.notify()
                 await asyncio.sleep(GOODBYE_S)

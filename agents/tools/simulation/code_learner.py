@@ -1,7 +1,8 @@
-"""Train and evaluate simulated users with the user's own code (``--code``), in a child process as at a site.
+"""Train and evaluate simulated users with the researcher's own code (``--code``), in a child process as at a site.
 
 One child serves all users of this process, so each task first selects its user there. Code with ``load`` reads each
 user's file itself, and keeps the result. Other code gets the examples from fedbus before each task.
+A *state* is what the code passes on from one training of a user to the next.
 """
 
 from __future__ import annotations
@@ -63,10 +64,15 @@ _NO_USER = "held-out"
 
 
 class SimulatedCodeLearner(SimulatedLearner):
-    """Calls the code's ``train``, and its ``evaluate`` or else the engine of the model."""
+    """Calls the code's ``train``, and its ``evaluate`` or else the engine of the model.
+
+    A simulation calls ``train`` with tasks of each round, and ``scores`` for each model.
+    """
 
     forks = False
+    """Workers with this learner must be fresh processes, and not forked ones."""
     start_s = 8.0
+    """Estimated seconds until a fresh worker can train, because its child may have to import torch."""
 
     def __init__(self, data: RunData, code: OwnCode, config: RunConfig) -> None:
         super().__init__(data)
@@ -74,6 +80,7 @@ class SimulatedCodeLearner(SimulatedLearner):
         self._config = config
         self._metrics = MetricReader(code.source)
         self._graph = None if "evaluate" in code.source.functions else EngineLearner(data)
+        """The learner that evaluates with the model's ONNX graph, if the code has no ``evaluate``."""
 
     @property
     def engine(self) -> str:
@@ -83,6 +90,7 @@ class SimulatedCodeLearner(SimulatedLearner):
     @cached_property
     def _process(self) -> CodeProcess:
         process = self._code.process(self._config)
+        # This selects no user yet. It only gives the child the names and shapes of the trained tensors.
         process.call(Select(user="", layout=layout_of(self._data.manifest.trainable)))
         return process
 
@@ -92,6 +100,7 @@ class SimulatedCodeLearner(SimulatedLearner):
             yield self._update(task, shared)
 
     def _update(self, task: TaskAssigned, shared: RoundInputs) -> TrainedUpdate:
+        """Train one task. A user without examples gets an update of zeros, and keeps the state."""
         spec = shared.spec
         tensors = self._data.manifest.trainable
         state = shared.states.get(task.user)
@@ -120,7 +129,7 @@ class SimulatedCodeLearner(SimulatedLearner):
         return replace(update, state=state, training=self._metrics.of_training(trained.measured, examples))
 
     def _naming_tensor(self, refused: TrainedUpdate, delta: Vector, shared: RoundInputs) -> TrainedUpdate:
-        """Return a refused update with the name of the tensor in its problem, if a value is the reason."""
+        """Return the refused update, with a reason that names the tensor if a value is too large or not finite."""
         bound = shared.largest or LARGEST_FLOAT
         try:
             check_update(delta, self._data.manifest.trainable, bound, self._config.selected_users)
@@ -184,6 +193,7 @@ class SimulatedCodeLearner(SimulatedLearner):
         """Give the code a task's examples. Return their number, or None if a Flower app reports it only later."""
         if loaded := self._select(task.user):
             return loaded.training
+        # A central baseline has the examples of all users in ``pooled``.
         examples, labels = _labelled(self._data.pooled or self._decoded(task.shard), task.labels)
         call = Take(training=examples, training_labels=labels, held_out=examples[:0], held_out_labels=[])
         return self._process.call(call).training
@@ -199,7 +209,8 @@ class SimulatedCodeLearner(SimulatedLearner):
     def _select(self, user: str) -> Loaded | None:
         """Direct the next calls to a user, and let the code load their data. Return None if it has no ``load``."""
         if not self._process.is_alive:
-            # An earlier job of this worker has failed, and the caller may read this job's result first.
+            # The child has died in an earlier job of this worker. Drop the cached one to start another, or else this
+            # job's error could reach the caller first, and hide the real cause.
             del self._process
         selected = self._process.call(Select(user))
         path = self._code.data.get(user)

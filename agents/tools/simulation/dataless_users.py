@@ -1,7 +1,7 @@
 """Simulate a population: users for whom fedbus stores nothing, because the training function has its own data.
 
 The run's dataset names a single user without examples, who stands for all. So a population can be much larger than any
-dataset. A central baseline uses the same means for its one user, whose examples would not fit into an event.
+dataset. A central baseline, whose one user has all examples, also uses ``populate``: no event could list their labels.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ from fedbus.data.user_dataset import MEDIA_TYPE, encode_examples
 
 
 class _EqualUsers(dict[str, ImagesLabelled]):
-    """The labels of all users, which are the same for each of them."""
+    """Replaces the dispatcher's dict of labels by user. It returns the same event for any user, and stores no keys."""
 
     def __init__(self, labelled: ImagesLabelled) -> None:
         super().__init__()
@@ -42,10 +42,10 @@ class _EqualUsers(dict[str, ImagesLabelled]):
 
 
 def populate(state: RunState, dataset: RunDataset) -> None:
-    """Give the dispatcher's rules the names and the number of examples of users without stored examples."""
+    """Fill the dispatcher's state as if the labeller had labelled ``images_per_user`` examples for each user."""
     config = state.started.config
     state.users = tuple(user_name(index, config.users) for index in range(config.users))
-    # Only the training function knows the real labels.
+    # Only the number of labels matters, because the training function has the real ones.
     labels = (0,) * config.images_per_user
     only = dataset.users[0]
     state.labelled = _EqualUsers(

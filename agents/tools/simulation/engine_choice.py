@@ -45,6 +45,7 @@ def named_device(engine: str | None, device: object, devices: object = None) -> 
     if device is None and engine != "torch":
         return None
     name = "cpu" if device is None else str(device)
+    # A value of ``--devices`` names a built-in fleet of phones or a file, and can add NAME=VALUE after commas.
     has_settings_or_path = any(character in name for character in "=./")
     if name.partition(",")[0] in FLEETS or has_settings_or_path:
         raise EngineChoiceError(
@@ -68,7 +69,8 @@ def torch_device(engine: str | None, device: object, devices: object = None) -> 
     name = named_device(engine, device, devices)
     if name is None:
         return None
-    # After torch, onnxruntime's training build would load its own parts for torch, and configure the root logger.
+    # Import onnxruntime before torch. If its training build finds torch loaded, it loads its own parts for torch, and
+    # configures the root logger.
     importlib.import_module("fedbus.artifacts.engines.sessions")
     # By default, the threads of torch spin while they wait. That is many times slower if other programs use a core.
     os.environ.setdefault("OMP_WAIT_POLICY", "PASSIVE")

@@ -1,10 +1,12 @@
 """Simulate the helpers of a run with secure aggregation, with the rules of real ones.
 
-Each user adds one mask for each helper to the update, and seals the mask's seed for that helper. After a round, each
-helper publishes the sum of its masks with any noise, so that the aggregator can unmask only the total.
+Each user adds one mask for each helper to the update, and encrypts (*seals*) the mask's seed for that helper. After a
+round, each helper publishes the sum of its masks with any noise, so that the aggregator can unmask only the total. A
+helper's *statement* is what it signs when it joins: its public key, and the protection that it promises.
 
 Keys, masks and noise follow from the run's seed, so that a simulation can be repeated. Everybody who knows the seed can
-therefore remove them: a simulation shows the effect of protection, and protects nothing. Updates have no seals.
+therefore remove them: a simulation shows the effect of protection, and protects nothing. Simulated updates need no
+seals, because the helpers derive the same seeds.
 """
 
 from __future__ import annotations
@@ -44,12 +46,14 @@ def _derived(*parts: object) -> bytes:
 
 
 class SimulatedHelpers:
-    """All helpers of a run. A plain run has none.
+    """All helpers of a run. A run without secure aggregation has none.
+
+    The simulation publishes ``joined`` first, passes each event to ``fold``, and calls ``next`` whenever it waits.
 
     Args:
         objects: has the task specifications, and gets the helpers' sums.
-        has_masks: whether updates are masked and kept. Otherwise, only the sums of the current round are kept. Masks
-            cancel exactly, so the model is the same.
+        has_masks: whether updates really get masks, and all sums are kept for a recording. Otherwise, the sums contain
+            only noise, and only the latest are kept. Masks cancel exactly, so the model is the same.
     """
 
     def __init__(self, started: RunStarted, objects: MemoryObjects, *, has_masks: bool) -> None:
@@ -81,9 +85,10 @@ class SimulatedHelpers:
             run.fold(stored)
 
     def next(self) -> Payload | None:
-        """Return the next answer of a helper, or None if none is due."""
+        """Return the next event of a helper, or None if none is due. It reports checked seals, or a round's sum."""
         for statement, run in zip(self._statements, self._runs, strict=True):
             action = run.decide()
+            # The rules do no I/O, so they ask for the settings of a round that they have not read.
             while isinstance(action, ReadSpec):
                 run.read_spec(action.spec, self._objects.read(action.spec))
                 action = run.decide()
@@ -97,7 +102,7 @@ class SimulatedHelpers:
         return None
 
     def _forget_sum(self, helper: str) -> None:
-        """Free a helper's previous sum, unless all sums are kept, or another helper has one with the same bytes."""
+        """Free a helper's previous sum, unless all are kept. Equal sums of two helpers are one object, which stays."""
         previous = self._sums.pop(helper, None)
         if previous is None or self._has_masks:
             return
@@ -105,6 +110,7 @@ class SimulatedHelpers:
             del self._objects.contents[previous]
 
     def _seed_of(self, update: UpdateSubmitted, context: SealContext) -> bytes:
+        """Return the seed of a user's mask, where a real helper would open the seal. An empty one means no mask."""
         if not self._has_masks:
             return b""
         return mask_seed(self._started.config.seed, self._names.index(context.helper), context.round, context.user)

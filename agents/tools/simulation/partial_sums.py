@@ -26,20 +26,28 @@ _SUM_BYTES_PER_VALUE = 8
 
 
 def train_and_sum(learner: SimulatedLearner, tasks: Sequence[TaskAssigned], shared: RoundInputs) -> list[TrainedUpdate]:
-    """Return the updates of the tasks. Summed ones have no ``data``, and the last of these has the sum as ``total``."""
+    """Train the tasks, and return an entry for each one's update.
+
+    A summed update has only its size (``summed_bytes``) in place of its ``data``. The last of these carries the sum as
+    ``total``. ``shared.summing`` is the run's config, or None if the round needs each update separately.
+    """
     config = shared.summing
     size = len(shared.base)
+    # The sum is in int64, so a few updates are smaller than their sum.
     if config is None or len(tasks) * encoded_size(config.encoding, size) <= _SUM_BYTES_PER_VALUE * size:
         return list(learner.train(tasks, shared))
     total = FixedPointSum(size)
     updates: list[TrainedUpdate] = []
     last_summed = None
     trained = learner.train(tasks, shared)
+    # The updates are added in groups, which limits how many are in memory at a time.
     group_size = max(1, MAX_BATCHED_PARAMETERS // size)
     while group := list(islice(trained, group_size)):
         sure_to_count = []
         for update in group:
             norm = update.norm or 0.0
+            # A failed task has no metrics. No round drops a norm up to ``OUTLIER_NORM`` as an outlier, but the run can
+            # have a lower limit of its own.
             if update.metrics and norm <= OUTLIER_NORM and not norm_problem(norm, config):
                 weight = 1 if config.equal_weights else update.metrics.examples
                 sure_to_count.append((update.data, norm, weight))
@@ -57,6 +65,7 @@ def _add(total: FixedPointSum, updates: Sequence[tuple[bytes, float, int]], conf
     if len(updates) > 1 and config.encoding == "float32" and config.clip_norm is None:
         contents, _, weights = zip(*updates, strict=True)
         rows = np.frombuffer(b"".join(contents), "<f4").reshape(len(updates), -1)
+        # No value exceeds its update's norm. If this fast path declines, it has added nothing.
         if total.add_rows(rows, weights, OUTLIER_NORM):
             return
     for data, norm, weight in updates:

@@ -1,7 +1,9 @@
 """Simulate one run: apply the rules of the dispatcher, the gateway, the aggregator and the evaluator in one process.
 
 Each agent's state is computed by applying (folding) the events of the log. The main loop lets the dispatcher and the
-aggregator decide until neither has anything to do, and then takes the next update, score or answer of a helper.
+aggregator decide until neither has anything to do. It then takes the next update, the next score, or the next answer of
+a helper of secure aggregation. With simulated *devices*, time is *virtual*: updates arrive when these would send them,
+and deadlines apply. Without devices, each round waits for all its updates.
 
 The rules and their ``Driver`` are those of the agents, so a simulation ends with the same model as a live run.
 Nothing here depends on the order in which workers finish. Updates enter the log in the order of their tasks, or in that
@@ -86,15 +88,19 @@ class Restart:
 class SimulatedRun(Driver):
     """A run that has been started and labelled in ``log``, and that ``finish`` carries out.
 
+    ``dispatch`` and ``aggregate`` of the base class each carry out one decision, and return whether there was one. They
+    call back ``now``, ``assign``, ``decides_at``, ``add_updates`` and ``publish``.
+
     Args:
         log: the run's events so far. Its clock is that of ``arrivals``.
         objects: the run's objects.
         dataset: the run's dataset, which ``objects`` has too.
         arrivals: decides when updates arrive.
-        crew: trains the tasks.
+        crew: the workers that train the tasks.
+        evaluations: scores the models, and yields their events in order.
         keeps_updates: whether ``objects`` keeps the updates, for a recording that can be replayed.
         watch: called with each event.
-        has_data: whether the dataset has the users' examples. Otherwise, see ``populate``.
+        has_data: whether the dataset has the users' examples. Otherwise, the workers get them elsewhere.
         restarts: agents that crash and start again, to test that they need no state but the events. They need
             ``keeps_updates``.
     """
@@ -143,6 +149,7 @@ class SimulatedRun(Driver):
         """The updates whose partial sum is still to come."""
         first = [user.state for user in dataset.users if user.state is not None]
         self._states = KeptStates(objects, first, keeps_all=keeps_updates)
+        """What each user carries from one task to the next, such as a control variate or personal parameters."""
         self._adds_early = started.config.clip_to_median is None and started.config.asynchronous is None
         """Whether updates can be added before the round closes. Otherwise, its end decides which count, and how."""
         self._evaluations = evaluations
@@ -160,6 +167,7 @@ class SimulatedRun(Driver):
         for joined in self._helpers.joined():
             self._publish(joined)
         self._publish(RoundStarted(run=self._started.run, round=1))
+        # ``Driver`` is asynchronous for live agents. Here, nothing ever suspends, so no event loop is needed.
         return without_waiting(self._run())
 
     async def _run(self) -> RunFinished:
@@ -181,6 +189,7 @@ class SimulatedRun(Driver):
         elif agent == "aggregator":
             self._start_aggregator()
         elif self._arrivals.is_virtual:
+            # The agent is the gateway, which needs a state only to reject late updates.
             self._gateway = Runs()
             self._fold_log(partial(self._gateway.fold, dataset=self._dataset))
 
@@ -307,7 +316,7 @@ class SimulatedRun(Driver):
             self._reject(arrival, "aside-1", "refused", problem[:MAX_SHORT_TEXT])
             return
         if self._gateway:
-            reason = self._gateway.why_over((task.run, task.round, task.user), 0)
+            reason = self._gateway.why_over((task.run, task.round, task.user), sequence=0)
             if reason:
                 self._reject(arrival, "lease-1", "stale", reason)
                 return
@@ -328,7 +337,8 @@ class SimulatedRun(Driver):
         if self._keeps_updates:
             self._objects.contents[trained.sha256] = trained.data
         if not norm <= OUTLIER_NORM:
-            # The end of the round may leave such an update out, and the sum cannot give it back without its bytes.
+            # The end of the round may leave out an update with such a norm, or with NaN. It could not be subtracted
+            # once its bytes are dropped, so from now on all updates wait for the end of their round.
             self._adds_early = False
         if self._started.config.code_digest:
             self._training[task.user] = trained.training
@@ -346,7 +356,7 @@ class SimulatedRun(Driver):
             self._summed = []
 
     def _reject(self, arrival: Arrival, attempt: str, code: RejectionCode, reason: str) -> None:
-        """Publish a rejection. ``attempt`` only has to differ between the rejections of one task."""
+        """Publish a rejection. ``attempt`` is an arbitrary ID that keeps the rejections of one task apart."""
         task = arrival.task
         self._publish(
             UpdateRejected(
@@ -376,20 +386,25 @@ class SimulatedRun(Driver):
         return False
 
     async def add_updates(self, aggregation: RoundAggregation) -> bool:
-        """Add the updates that count and drop the others. Return False while they are few and no decision is due."""
+        """Add the waiting updates that count to the round's sum, and drop the others.
+
+        Return False, which postpones the decision on the round, while the updates are few and no decision is due.
+        """
         if aggregation.decide(self.decides_at()) is None and not self._has_full_batch:
             return False
         closed = aggregation.state.closed
         updates = self._updates
         if self._adds_early:
-            # ``wanted`` would look at all updates of the round each time.
+            # Look only at the new updates. ``aggregation.wanted`` would go through all of the round each time.
             new = [pending for pending in aggregation.newest(self._submitted) if pending.sequence in updates]
             self._updates = {}
             self._submitted = 0
         elif closed is not None:
             new = aggregation.wanted()
+            # ``through`` is the last sequence that the round counts. Later updates wait for the next one.
             self._updates = {sequence: data for sequence, data in updates.items() if sequence > closed.through}
         else:
+            # Nothing can be added before the round closes, so let the aggregator decide on that.
             return True
         self._waiting_bytes = sum(map(len, self._updates.values()))
         await self.add_batch(aggregation, [(pending, updates[pending.sequence]) for pending in new])
@@ -398,13 +413,13 @@ class SimulatedRun(Driver):
     async def publish(self, data: Payload, cause: Event | None) -> None:
         """Publish a decision. The scores of earlier models come before the end of a round."""
         if isinstance(data, RoundClosed):
-            # A fixed place in the log, whenever the evaluation ends.
+            # Waiting here gives the scores a fixed place in the log, however long the evaluation takes.
             while self._evaluations.are_waiting:
                 self._publish(self._evaluations.next())
         elif isinstance(data, ModelPublished):
             before = self._aggregator.rounds[data.round].required_plan().server_state
             if before is not None and before != data.server_state and not self._keeps_updates:
-                # Only this round needed these vectors.
+                # Free the strategy's previous state, such as its momentum. Only this round needed it.
                 self._objects.contents.pop(before.sha256, None)
             self._evaluations.begin(data.model, self._end_of(data.round))
         self._publish(data)

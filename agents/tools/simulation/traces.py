@@ -1,6 +1,7 @@
 """Give simulated users the properties of real devices, from a trace: a file with their speeds and available periods.
 
 ``traces_files.py`` reads the file. ``TracedFleet`` is the ``Fleet`` with which a simulation computes its virtual time.
+``at_s`` is such a time, in seconds.
 """
 
 from __future__ import annotations
@@ -42,12 +43,13 @@ class Trace:
     def index_of(self, user: str, draw: str) -> int:
         """Return the index of the user's device: the one of the same name, or else a random one.
 
-        ``draw`` names the random choice. Equal names give equal choices.
+        ``draw`` is the seed of the random choice, as a text. The same seed and user always give the same device.
         """
         named = self.names.get(user)
         if named is not None:
             return named
         random_32_bits = hashed(f"{draw}/{user}")[0]
+        # This scales the range of 32 bits down to that of the indices.
         return (random_32_bits * self.count) >> 32
 
 
@@ -57,8 +59,8 @@ class TracedFleet:
     Args:
         trace: the devices.
         spec: distributions for the properties that the devices lack.
-        seed: decides which devices the users get that the file does not name.
-        available: a file with the periods of availability, if it is another one.
+        seed: chooses a device for each user whom the file does not name.
+        available: a second file, whose periods of availability replace those of ``trace``.
     """
 
     def __init__(self, trace: Trace | None, spec: FleetSpec, seed: int, available: Trace | None = None) -> None:
@@ -66,6 +68,7 @@ class TracedFleet:
         self._draw = f"{seed}/trace"
         self._others = SimulatedFleet(spec, seed)
         self._available = available or trace
+        # With one file, a user's speeds and periods belong to the same device. A second file has a draw of its own.
         self._period_draw = f"{seed}/periods" if available else self._draw
         files = [file for file in (trace, available) if file]
         self.notes = tuple(note for file in files for note in file.notes)
@@ -103,6 +106,7 @@ class TracedFleet:
         if period is None:
             return at_s
         start, end = period
+        # The simulated clock may round the start of a period down, so ``EARLY_S`` before it counts as available.
         return at_s if start > at_s + EARLY_S else end
 
     def drops_out(self, user: str, round: int) -> bool:

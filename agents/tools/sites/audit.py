@@ -2,7 +2,8 @@
 
 The trail is a file of JSON lines. ``connection.py`` appends the sent messages, this module appends notes on requests
 and decisions, and ``fedbus site audit`` prints both in words. A note has an empty ``to`` and ``message``, so a program
-that reads only the messages can pass over it.
+that reads only the messages can pass over it. A *study* is a run, or the summary of the site's data, that the
+coordinator has asked for. The site *holds back* changed data that it cannot use, and sends nothing about them.
 """
 
 from __future__ import annotations
@@ -41,7 +42,13 @@ _ROUTINE_FRAMES = ("ready", "progress", "upload.commit")
 def write_note(
     folder: Path, kind: NoteKind, *, study: str = "", by: str = "", digest: str = "", lines: Sequence[str] = ()
 ) -> None:
-    """Add a note to the log. It takes one write, because the site and its operator's commands both append."""
+    """Add a note to the log. A single write keeps it whole if the site and a command append at the same time.
+
+    Args:
+        by: who has asked or decided.
+        digest: the hash of the request's content.
+        lines: details to print below the note.
+    """
     entry = {"time": datetime.now(UTC).isoformat(timespec="seconds"), "to": "", "message": {}}
     note = {"note": kind, "study": study, "by": by, "digest": digest, "lines": lines}
     with (folder / SENT_LOG).open("a+b") as file:
@@ -61,7 +68,7 @@ def check_site_folder(folder: Path) -> None:
 
 
 def has_answered(folder: Path) -> bool:
-    """Return whether the log has a summary or an evaluation."""
+    """Return whether the site has ever sent a summary of its data or an evaluation."""
     with (folder / SENT_LOG).open(encoding="utf-8", errors="replace") as lines:
         return any('"/site/summary"' in line or '"/site/evaluations"' in line for line in lines)
 
@@ -77,11 +84,13 @@ def audit_lines(folder: Path) -> Iterator[str]:
                 yield from map(one_line, _entry_lines(json.loads(line)))
             except (ValueError, KeyError, TypeError, AttributeError):
                 yield f"line {number} of {SENT_LOG} is damaged, or from a later version of fedbus"
+    # A site with a privacy budget ends with what it has spent.
     if ledger := Ledger.of_site(folder):
         yield from ledger.in_words()
 
 
 def _entry_lines(entry: dict[str, Any]) -> list[str]:
+    """Return an entry in words, or no line for a routine one. ``to`` is the path at the gateway that got a message."""
     if "note" in entry:
         text = _NOTES[entry["note"]].format_map(entry | {"digest": entry["digest"][:SHOWN_DIGEST]})
     elif entry["to"] == "/ws":
@@ -116,6 +125,7 @@ def _message_text(path: str, message: dict[str, Any]) -> str:
 
 def _scores_text(event: dict[str, Any]) -> str:
     if event.get("problem") == "last_only":
+        # A site with a privacy budget scores only the last model, so its other evaluations are empty.
         return ""
     if event.get("problem"):
         what = f"no scores, because {PROBLEMS[event['problem']]}"
@@ -126,6 +136,7 @@ def _scores_text(event: dict[str, Any]) -> str:
 
 
 def _frame_text(entry: dict[str, Any]) -> str:
+    """Describe a frame of the WebSocket. That of an update is recognised by its SHA-256."""
     message = entry["message"]
     if "sha256" in message:
         task = f"{entry['run']}: round {entry['round']}: " if "run" in entry else ""

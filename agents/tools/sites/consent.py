@@ -2,6 +2,9 @@
 
 The operator approves the start of a run, but the coordinator sends each task later, and could change it. So the site
 derives the expected settings of each task itself, and answers no more tasks and models than the run has announced.
+
+A *request* asks the operator for a part in a run (a *study*), or for the summary of the site's data. The *book* stores
+the requests and the decisions in the site's folder, where the operator's commands can change them at any time.
 """
 
 from __future__ import annotations
@@ -53,7 +56,10 @@ class Consent:
         return None
 
     def why_waiting(self, *, has_usable_data: bool) -> Waiting | None:
-        """Return why the site must not answer now. A lacking approval comes first, as it reveals nothing about data."""
+        """Return why the site must not answer now, or None. "held_back" means that it cannot use its changed data.
+
+        The coordinator learns the reason. A lacking approval comes first, because it reveals nothing about the data.
+        """
         if lacking := self.lacking:
             return lacking
         return None if has_usable_data else "held_back"
@@ -74,7 +80,15 @@ class Consent:
             log.info("%s: waits until the site can use its changed data", name)
 
     def admit_task(self, started: RunStarted, task: TaskAssigned, spec: TaskSpec, helpers: Sequence[Statement]) -> None:
-        """Count a task. Raise SiteProblemError if it departs from an approved run, or PausedError for one too many."""
+        """Check and count a task before the site trains it. A run that needs no approval has no such limits.
+
+        Args:
+            helpers: what the helpers of secure aggregation have promised for the run.
+
+        Raises:
+            SiteProblemError: the task departs from the approved run.
+            PausedError: the run has no approval, or has used up its approved number of tasks.
+        """
         if self._is_unasked():
             return
         _check_round(started, task.round)
@@ -89,6 +103,7 @@ class Consent:
         if self._is_unasked():
             return
         _check_round(started, number)
+        # The base model is scored too.
         self._count("scores", f"{number} {model.sha256}", started.config.rounds + 1)
 
     def _is_unasked(self) -> bool:
@@ -97,9 +112,14 @@ class Consent:
         return self._book.verdict(self._request) == "unasked"
 
     def _count(self, kind: str, question: str, most: int) -> None:
-        """Count each question once. A coordinator who goes back to a backup has new ones, and may need more."""
+        """Record a task or model, which ``question`` identifies. A repeated one counts only once.
+
+        After ``most`` different ones of a kind, ask the operator again, and raise PausedError. That can be harmless: a
+        coordinator that was restored from a backup repeats rounds with other models.
+        """
         request = self._request
         answers = self._book.load(request.name, Answers)
+        # A changed or renewed request has another identity, and its count begins again.
         if answers is None or answers.identity != request.identity:
             answers = Answers(identity=request.identity)
         answered = answers.given.setdefault(kind, set())
@@ -129,6 +149,7 @@ def _task_departures(started: RunStarted, task: TaskAssigned, spec: TaskSpec) ->
             yield name
     if not math.isclose(spec.learning_rate, rate, rel_tol=_ROUNDING):
         yield "learning_rate"
+    # Only a strategy with control variates, such as SCAFFOLD, sends a state with its tasks.
     if (spec.control or task.state) and not expected.has_control:
         yield "state"
     if spec.sums and not started.config.sends_sums:
@@ -136,7 +157,7 @@ def _task_departures(started: RunStarted, task: TaskAssigned, spec: TaskSpec) ->
 
 
 def _mask_departures(started: RunStarted, helpers: Sequence[Statement]) -> Iterator[str]:
-    """Yield what the helpers of secure aggregation promise less of than the approved run does."""
+    """Yield the settings of secure aggregation in which the helpers promise less than the approved run does."""
     if {statement.helper for statement in helpers} != set(contents_of(started).helpers):
         yield "helpers"
     elif helpers:

@@ -14,8 +14,11 @@ from fedbus.bus.schemas.values import Frozen
 
 _READING = "own-reading.json"
 _FIRST_DATA = "own-first-data.txt"
+"""File in the run's folder with the fingerprint of the data with which the site first joined."""
 _CHANGED = "changed"
-"""Replaces the first fingerprint, because rounds with other data stay in the run even if the change is undone."""
+"""Replaces that fingerprint after a change, so that no later one matches it.
+
+The doubt must stay even if the change is undone, because the rounds with the other data remain in the model."""
 _DOUBT_BY_FINDING: dict[str, Doubt] = {
     "persons": "persons",
     "users": "persons",
@@ -52,9 +55,11 @@ def doubts_of(setup: SiteSetup, run: SiteRun) -> tuple[Doubt, ...]:
         fingerprint = str(reading.fingerprint)
         if not reading.trains:
             doubts.append("no_full_class")
+        # Findings only qualify scores, so a site that sends none (``--keep-scores``) does not report them.
         if not setup.keeps_scores:
             doubts += [_DOUBT_BY_FINDING.get(kind, "other_finding") for kind in reading.findings]
     else:
+        # There is no reading if the site's own code reads the data.
         fingerprint = _fingerprint_of_files(setup)
     if _has_changed(run, fingerprint):
         doubts.append("changed_data")

@@ -1,7 +1,8 @@
 """Define the interface of a site's learners, the objects that train and evaluate on its data.
 
 A learner is made from the options of ``fedbus site join`` (``SiteSetup``) and from what one run asks for (``SiteRun``).
-``opening.py`` chooses it: there is one for ONNX models, for the site's own code, for fits, and for class sums.
+``opening.py`` chooses it. There is one for ONNX models, one for the site's own code, one for statistical models of a
+table (fits), and one for a linear head that the coordinator solves from the sums of each class's features.
 """
 
 from __future__ import annotations
@@ -55,12 +56,14 @@ class SiteSetup:
         code: its own code: a Python file, or ``flower:FOLDER``.
         python: the interpreter of that code. By default, that of fedbus.
         min_count: fewest examples behind a number that it sends, or a value that it trains on. Scores need twice as
-            many, for their two halves.
+            many, because they are sent for each half of the held-out examples.
         keeps_scores: whether it sends no scores at all.
         node_config: values for ``context.node_config`` of a Flower app. An empty text removes a default.
-        secret: goes into every seed of its own code. A rehearsal has none.
+        secret: goes into every seed of its own code, so that the coordinator cannot compute the code's random numbers.
+            A simulated site has none.
         allowed: columns that it describes and trains on although they look like ids or free text.
-        mapping: the rules of ``--map``. ``without`` has the names from before them, and ``allowed`` those after them.
+        mapping: the rules of ``--map``, which rename columns and values. ``without`` has the original names of
+            columns, and ``allowed`` the new ones.
         budget: its privacy budget for each row. With one, everything that it sends has noise.
     """
 
@@ -121,9 +124,11 @@ class LocalTask:
     Attributes:
         spec: the settings of the round. The base model is evaluated as round 0.
         check: raises an error if the result is not needed any more. Slow work calls it at least every second.
-        state: what the site's previous training returned. With ``spec.has_control``, it is raw float32.
+        state: what the site's previous training returned. With ``spec.has_control``, as in SCAFFOLD, it is the site's
+            control variate as raw float32.
         control: the server's control variate, unless it is all zeros.
-        is_alone: whether it is for the model that the site trains alone, which must not affect the run's model.
+        is_alone: whether it is for the model that the site trains on its data only, for comparison. Such a call must
+            not affect the run's model.
     """
 
     spec: TaskSpec
@@ -148,7 +153,7 @@ class Trained(NamedTuple):
 
 
 class SiteLearner(Protocol):
-    """Trains and evaluates on a site's data. One thread at a time calls it, and its parameters can be read-only maps.
+    """Trains and evaluates on a site's data. One thread at a time calls it. ``parameters`` can be read-only.
 
     A result depends only on the arguments, and not on earlier calls. All methods can raise ``SiteProblemError``.
     """
@@ -161,7 +166,10 @@ class SiteLearner(Protocol):
         """Train on all training examples."""
 
     def evaluate(self, parameters: Vector, task: LocalTask) -> UserSums | Problem:
-        """Return the results on the held-out examples, or else ``too_few`` or ``no_evaluate``."""
+        """Return the sums of the scores on the held-out examples, or the code of the reason why there are none.
+
+        For example, ``too_few`` means too few examples, and ``no_evaluate`` means that own code lacks that function.
+        """
 
     def save(self, parameters: Vector, folder: Path) -> None:
         """Add files in the learner's own format, if it has one, to the folder of the exported model."""

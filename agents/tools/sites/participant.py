@@ -2,7 +2,7 @@
 
 Live sites and their simulation (``rehearsal.py``) share this. A *state* is what one training passes on to the site's
 next one. The model *alone* is trained on the site's data only, for as many rounds, and shows what the site gains from
-the others.
+the others. Each ``check`` raises an error once the result is not needed any more, which ends slow work early.
 """
 
 from __future__ import annotations
@@ -99,6 +99,7 @@ class Participant:
         )
         if trained.metrics:
             self._metrics.write(task.round, trained.metrics.model_dump_json().encode())
+        # Keep what a repeat of this round needs, and what evaluations need that lag behind the training.
         for files in (self._states, self._metrics):
             files.drop_outdated(min(task.round - 1, self._last_scored_round))
         if spec.has_control:
@@ -113,6 +114,7 @@ class Participant:
         rounds = self._states.rounds()
         has_earlier = any(kept < number for kept in rounds)
         has_later = any(kept > number for kept in rounds)
+        # Later states show that the run went back. Without an earlier one, the needed state was deleted as outdated.
         if number > 1 and has_later and not has_earlier:
             log.warning(
                 "%s: the run went back to round %d, and the state from before it is gone, so the site has none",
@@ -123,6 +125,7 @@ class Participant:
         self._metrics.drop_from(number)
 
     def _check_update(self, delta: Vector) -> None:
+        """Raise SiteProblemError if a value is not finite, or could overflow the aggregator's fixed-point sum."""
         sites = self.run.started.config.selected_users
         with as_site_problem():
             check_update(delta, self.run.manifest.trainable, value_bound(sites, MAX_WEIGHT), sites)
@@ -135,9 +138,10 @@ class Participant:
         stored = self._metrics.of(number)
         training = ScoreSums.model_validate_json(stored) if stored else None
         if sums == "no_evaluate" and training:
-            # The metrics of the training are the only scores, so the training examples weigh them.
+            # The site's own code has no ``evaluate``, so the metrics of its training serve as the scores.
             return self._measured(event, UserSums(parts=(training,)), None)
         if not isinstance(sums, UserSums):
+            # ``sums`` is the code of the reason why there are no scores.
             return Measured(_without_scores(event, sums))
         alone = None
         if number > 0 and self._trains_alone:
@@ -153,7 +157,10 @@ class Participant:
         return with_training._replace(message=held_out_only.message)
 
     def own_scores(self, model: Ref) -> dict[str, Score]:
-        """Return further scores of the last model by name, which only the site's operator sees."""
+        """Return further scores of the last model by name, which only the site's operator sees.
+
+        There are none by default. The subclass for a site with a privacy budget overrides this.
+        """
         return {}
 
     def _held_out_sums(self, number: int, model: Ref, check: Callable[[], None]) -> UserSums | Problem:
@@ -161,7 +168,8 @@ class Participant:
         try:
             return self.learner.evaluate(self.parameters(model), task)
         except SiteProblemError as error:
-            # Flower never evaluates before the first training, so code may rely on a state.
+            # Tolerate own code that fails on the base model. Flower never evaluates before the first training, so a
+            # Flower app may rely on a state that does not exist yet.
             if number > 0 or error.problem != "code_failed":
                 raise
             log.warning(
@@ -182,7 +190,7 @@ class Participant:
 
     def _are_enough(self, examples: int, what: str) -> bool:
         """Return whether means over so many examples may leave the site. The first refusal logs both numbers."""
-        # Scores leave as two halves, and each needs `min_count` examples.
+        # Scores are sent for each half of the held-out examples, and each half needs `min_count` of them.
         needed = 2 * self._setup.min_count
         if examples < needed and not self._has_explained_count:
             self._has_explained_count = True
@@ -201,15 +209,19 @@ class Participant:
         return score_of_sums(self.run.started.config, self.run.dataset.classes, sums)
 
     def _own_task(self, number: int, model: Ref, check: Callable[[], None]) -> LocalTask:
-        """Return a task with the seed and the settings of a round, but without the methods that need other sites."""
+        """Return a task with the seed and the settings of a round, but without SCAFFOLD's and FedProx's corrections."""
         started = self.run.started
+        # A forked run continues the seeds and learning rates of its original.
         since = round_since_origin(started, number)
         spec = round_spec(started, number, model, learning_rate_of(started.config, max(1, since)))
         spec = spec.model_copy(update={"has_control": False, "proximal": 0.0})
         return LocalTask(spec, derived_seed(started.config.seed, self.run.site, since), check)
 
     def _alone(self, number: int, model: Ref, check: Callable[[], None]) -> Score | None:
-        """Train the site's model alone up to the round of ``model``, and return its score."""
+        """Train the site's model alone up to round ``number``, and return its score. A failure ends such training.
+
+        Only subclasses that override this method use ``model``, the shared model of that round.
+        """
         path = self.run.folder / "alone.npz"
         done, parameters, state = self._stored_alone(path, number)
 

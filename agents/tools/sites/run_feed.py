@@ -1,7 +1,8 @@
 """Keep a site's copy of the events of one run, which it reads from the gateway's feed.
 
-After a restore from a backup, the coordinator lacks the run's latest events, and gives their sequences to new ones. So
-each connection reads the feed from its start, and checks that the newest event of the site is still in it.
+After a restore from a backup, the coordinator lacks the run's latest events, and reuses their sequence numbers. So the
+site cannot resume at a number. Each connection reads the feed from its start, and looks for the ID of the newest event
+that the site has read.
 """
 
 from __future__ import annotations
@@ -40,9 +41,9 @@ class RunFeed:
     Attributes:
         started: the run's first event. It is None until it is read, and if this version cannot read it.
         start_id: the id of that event.
-        unscored: the models for which the coordinator has no answer of this site, by round.
+        unscored: the models for which the coordinator has no evaluation of this site, by round. 0 is the base model.
         caught_up: is set when the events that were stored at the start are read.
-        changed: is set after each event.
+        changed: is set after each event. The one task that waits for it clears it.
     """
 
     def __init__(self, gateway: GatewayConnection, run: str) -> None:
@@ -83,14 +84,17 @@ class RunFeed:
         await self._arrival.wait()
 
     def has_task(self, task: TaskAssigned) -> bool:
-        """Return whether this task belongs to the events that were read, and not to a run that has replaced them."""
+        """Return whether a task from the WebSocket is among the events that were read.
+
+        Its settings are compared too, because a restored coordinator can assign another task for the same round.
+        """
         stored = self.events.find(event_subject(task))
         if stored is None or not isinstance(stored.event.data, TaskAssigned):
             return False
         return stored.event.data.spec == task.spec
 
     def log_rejection(self, number: int, code: str, reason: str) -> None:
-        """Log that the update of a round does not count. The feed and the WebSocket can both report that."""
+        """Log once that the update of a round does not count, even if both the feed and the WebSocket report it."""
         if (number, code, reason) in self._rejections:
             return
         self._rejections.add((number, code, reason))
@@ -123,6 +127,7 @@ class RunFeed:
                 return
 
     def _take(self, stored: Stored) -> None:
+        """Store a new event, update the attributes, and wake the waiting tasks."""
         self.events.restore(stored)
         self._newest_id = stored.event.id
         data = stored.event.data

@@ -3,6 +3,7 @@
 The site locks its folder, and connects to the gateway of the coordinator. Four tasks then run side by side: the
 WebSocket client receives training tasks, ``DataWatch`` notices changed files, ``SummaryOffer`` sends the summary of the
 data, and a loop polls the gateway for the runs that name the site. ``RunRoster`` adds a task for each of these runs.
+The *book* stores in the site's folder which runs (*studies*) were requested, and what the site's operator has decided.
 """
 
 from __future__ import annotations
@@ -66,6 +67,8 @@ async def serve_site(
 
     Args:
         folder: gets the log of all messages, and a folder for each run.
+        open_learner: creates the object that trains and evaluates for one run.
+        data: tracks which version of the site's files may be used.
         asks: whether each study needs the operator's approval. By default, as at the last start in this folder.
         policy: the protection of updates that the site demands from each run.
 
@@ -77,6 +80,7 @@ async def serve_site(
         sent = stack.enter_context(_locked_log(folder))
         _choose_asking(StudyBook(folder), asks)
         _keep_budget(setup.budget, folder)
+        # A secret in the folder keeps the coordinator from computing the random numbers of the site's own code.
         setup = with_secret(setup, folder)
 
         gateway = SiteGateway(await stack.enter_async_context(http_client(address)), sent)
@@ -95,6 +99,7 @@ async def serve_site(
             open_learner=open_learner,
             data=data,
         )
+        # The operator may have forgotten an option that limits what the site sends, such as ``--without``.
         for option in site.book.dropped_limits(site.terms.limits):
             log.warning("this site had %s at its last start, and now runs without that option", option)
 
@@ -119,7 +124,7 @@ def _locked_log(folder: Path) -> Iterator[IO[str]]:
 
 
 def _keep_budget(budget: Budget | None, folder: Path) -> None:
-    """Store the privacy budget of ``--epsilon``, note a new size for auditors, and log how much is left."""
+    """Store the privacy budget of ``--epsilon``, note a changed ε in the audit trail, and log how much is left."""
     if budget is None:
         return
     earlier = Ledger.of_site(folder)
@@ -145,10 +150,12 @@ def _choose_asking(book: StudyBook, asks: bool | None) -> None:
 async def _introduce(gateway: SiteGateway) -> SiteRuns:
     """Return the gateway's first list of runs, which also has the site's name. Wait while it is unreachable.
 
-    An answer from something other than a gateway ends the site only here, where the address may be wrong.
+    An answer from something other than a gateway counts as a refusal here, because the address may be wrong. Later
+    requests only retry after such an answer.
 
     Raises:
-        GatewayRefusedError: the request was refused twice. A new token takes a moment to reach the gateway.
+        GatewayRefusedError: the request was refused twice. One refusal is tolerated, because a new token takes a moment
+            to reach the gateway.
     """
     retries = Retries()
     was_refused = False
@@ -183,6 +190,7 @@ async def _serve(address: Address, site: SiteContext, listed: SiteRuns) -> None:
             group.create_task(site.data.watch())
             group.create_task(offer.serve())
             for name in _runs_to_resume(site):
+                # This begins to follow the run, unless the site already does.
                 runs.followed(name)
             await _watch_list(site.gateway, runs, listed, offer)
     except BaseExceptionGroup as failures:
@@ -191,6 +199,7 @@ async def _serve(address: Address, site: SiteContext, listed: SiteRuns) -> None:
 
 def _runs_to_resume(site: SiteContext) -> list[str]:
     """Return the runs to follow even if the gateway does not list them. They may have ended while the site was away."""
+    # A run's working folder exists from the site's consent until the model is exported.
     joined = [path.parent.name for path in site.folder.glob(f"*/{WORK}*")]
     waiting = [request.name for request in site.book.requests() if request.progress == OPEN]
     return [site.only_run] if site.only_run else joined + waiting
@@ -203,9 +212,11 @@ async def _watch_list(gateway: SiteGateway, runs: RunRoster, listed: SiteRuns, o
             runs.followed(name)
         runs_before = listed.runs
         failures_before = gateway.failures
-        # This limits the requests to a gateway that does not wait for a change.
+        # The gateway should answer only after a change. The pause prevents a busy loop if it answers at once.
         await asyncio.sleep(FIRST_PAUSE_S)
         listed = await patiently(partial(gateway.site_runs, waits=True))
+        # Another list or an outage can mean that the coordinator was restored from a backup. Runs that the site has
+        # left can then be open again, which ``review`` checks.
         may_be_restored = listed.runs != runs_before or gateway.failures != failures_before
         if may_be_restored:
             runs.review(listed.runs)

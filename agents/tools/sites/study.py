@@ -22,19 +22,23 @@ SHOWN_NAMES = 20
 _DESCRIBED_ELSEWHERE = frozenset({"code_digest", "images_per_user", "kind", "labelling", "users"})
 """Settings that the line about the model covers, or that have no effect at sites."""
 _UNUSED_OR_LONG = ("training.augmentation.", "quorum.grace_s", "quorum.extensions")
-"""The tables of angles and scales for augmented photos, and deadlines that sites do not have."""
+"""Prefixes of settings to leave out: the long tables for augmented photos, and deadlines that sites do not have."""
 _OF_FITS = ("sites", "quorum.", "protection.", "skip_alone", "row_epsilon", "share_noise")
-"""The beginnings of the only settings that a model from sums follows."""
+"""Prefixes of the only settings that apply if sites send sums over their examples, instead of trained weights."""
 
 
 def describe_study(run: SiteRun) -> list[str]:
-    """Return a line each for the label, the columns, the model and the settings. No text of the run can add a line."""
+    """Return a line each for the label, the columns, the model and the settings.
+
+    The texts come from the coordinator. ``one_line`` keeps them from forging further lines in the site's log.
+    """
     lines = [*data_lines(run.dataset, _names), model_line(run), settings_line(run.started.config)]
     return [one_line(line) for line in lines]
 
 
 def data_lines(dataset: RunDataset, names: Callable[[Sequence[str]], str]) -> Iterator[str]:
-    """Yield the line about the label, and that about the columns. ``names`` lists the classes."""
+    """Yield the line about the label, and that about the columns. ``names`` formats a list of classes."""
+    # A run has the schema of a table, or a description of other examples, or neither if own code reads the data.
     table = dataset.table
     examples = dataset.examples
     if table is not None:
@@ -82,7 +86,7 @@ def model_line(run: SiteRun) -> str:
 
 
 def settings_line(config: RunConfig) -> str:
-    """Return the settings with the names of run files. The coordinator's values for own code come first."""
+    """Return the settings under their names in run files. ``params``, the values for own code, come first."""
     values = config.model_dump(mode="json", exclude=set(_DESCRIBED_ELSEWHERE))
     settings = dict(flat(file_names(values)))
     if not config.code_digest:

@@ -2,6 +2,7 @@
 
 The summary describes the site's columns, so that the coordinator can agree on a schema for all sites. The status that
 goes with it states why a summary is withheld, and how much of a privacy budget is left.
+``site.book`` stores each summary as a *request* for the operator, and ``Consent`` reads the decision on it.
 """
 
 from __future__ import annotations
@@ -31,14 +32,15 @@ class SummaryOffer:
         self._digest = ""
         """The SHA-256 of the summary of ``_version``."""
         self._rejected = ""
-        """That of a summary which the gateway or the budget has refused, so that it is not tried again."""
+        """The SHA-256 of a summary that the gateway or the budget has refused, so that it is not tried again."""
         self._explained: Waiting | None = None
+        """The latest reason to withhold the summary, so that it is logged only once."""
         earlier = site.book.load(SUMMARY, Request)
         self._consent = Consent(site.book, earlier) if earlier else None
         self.compare_with(listed)
 
     def compare_with(self, listed: SiteRuns) -> None:
-        """Note what the gateway has. One that has restarted has nothing."""
+        """Note the summary and the status that the gateway reports. After its restart, it has no summary."""
         if listed.summary is None:
             self._rejected = ""
         self._stored_summary = listed.summary
@@ -51,10 +53,10 @@ class SummaryOffer:
             await self.update()
 
     async def update(self) -> None:
-        """Send what the gateway lacks and may have."""
+        """Send the summary if the gateway lacks it and the operator allows it. Then send the status if it changed."""
         self._offer_newest()
         withheld = self._why_withheld()
-        # `DataWatch` logs itself why it holds data back.
+        # "held_back" means that the site cannot use its changed files. `DataWatch` logs the reason itself.
         needs_explaining = withheld not in (self._explained, "held_back")
         if self._consent and withheld and needs_explaining:
             self._consent.explain(withheld)
@@ -63,7 +65,7 @@ class SummaryOffer:
             with contextlib.suppress(PausedError):
                 await self._send_summary()
         status = SiteStatus(withheld=withheld, budget=self._budget())
-        # Gateways of earlier versions keep no status.
+        # The stored status is None at gateways of earlier versions, which cannot keep one.
         if self._stored_status not in (None, status):
             await self._site.gateway.send_status(status)
             self._stored_status = status
@@ -72,12 +74,12 @@ class SummaryOffer:
         budget = self._site.setup.budget
         return budget.status() if budget else None
 
-    def _is_paid(self, summary: bytes) -> bool:
+    def _pay_for(self, summary: bytes) -> bool:
         """Pay for a summary from the site's budget, if it has one. Return whether the summary may leave."""
         budget = self._site.setup.budget
         if budget is None:
             return True
-        # Imported here, because code that reads the data itself needs no reader of files.
+        # Imported here, because it loads the readers of data files, which a site with own code may not need.
         from fedbus.agents.tools.sites.private.summary import pay_for_summary
 
         return pay_for_summary(summary, budget)
@@ -91,11 +93,13 @@ class SummaryOffer:
         self._version = version
         self._consent = None
         self._explained = None
+        # Data that only the site's own code reads have no summary.
         if version.summary is not None:
             self._digest = hashlib.sha256(version.summary).hexdigest()
             request = summary_request(site.terms, version.summary)
             if self._would_pay_again():
-                # A forgotten option must not spend budget, so even a site that does not ask needs an approval.
+                # A restart that omits an option such as --without changes the summary, and would spend budget again by
+                # accident. A renewed request needs the operator's approval, even at a site without --ask.
                 request.renewals = 1
             self._consent = Consent(site.book, site.book.enter(request))
 
@@ -112,13 +116,16 @@ class SummaryOffer:
         return self._consent.why_waiting(has_usable_data=self._site.data.usable is not None)
 
     async def _send_summary(self) -> None:
+        """Pay for the summary and send it, unless it was sent or refused. Raise PausedError if its approval ends."""
         version = self._version
         if version is None or version.summary is None or self._consent is None:
             return
+        # Record these rows before anything about them leaves. The site can then hold back a later version that differs
+        # by so few rows that a comparison of both summaries would reveal them.
         version.remember()
         if self._digest in (self._stored_summary, self._rejected):
             return
-        if not self._is_paid(version.summary):
+        if not self._pay_for(version.summary):
             self._site.book.note_progress(SUMMARY, "too little budget is left")
             self._rejected = self._digest
             return

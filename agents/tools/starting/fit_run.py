@@ -2,6 +2,9 @@
 
 The server solves a fit from sums over the rows of a table, so nothing is trained or averaged. Simulations and runs at
 sites share these steps: ``read_fit`` comes first, and ``with_task_type`` once the table's columns are known.
+
+A request's ``draft`` has the settings given so far, and ``knows_sites`` is true for a run at real or simulated sites.
+``FIXED`` are the values that every fit has for its rounds and its training.
 """
 
 from __future__ import annotations
@@ -21,7 +24,9 @@ from fedbus.artifacts.task_type_names import TASK_TYPES_OF_FITS
 from fedbus.data.dataset import DatasetManifest
 
 _CRITERIA_AT_SITES = {"classes": "auc", "quantity": "accuracy", "survival": f"max:{CONCORDANCE}"}
-"""The score with which displays lead. It selects nothing, because the last model of a fit is its result."""
+"""The score that displays show first, by the kind of the label. For a quantity, "accuracy" stands for R².
+
+It selects no round, because the last model of a fit is its result."""
 
 
 def names_fit(request: RunRequest) -> bool:
@@ -32,9 +37,9 @@ def names_fit(request: RunRequest) -> bool:
 
 
 def read_fit(request: RunRequest, note: Callable[[str], None]) -> RunRequest:
-    """Return the request with the setting ``fit`` in place of such a model, and without the settings of averaging.
+    """If the request's model is a fit, move its name to the setting ``fit``, and drop the settings of averaging.
 
-    These are no error, because an experiment gives the same settings to a fit and to the runs beside it.
+    Such settings cause only a note, because an experiment gives the same ones to a fit and to the runs beside it.
     """
     if not names_fit(request):
         return request
@@ -67,7 +72,7 @@ def _without_averaging(request: RunRequest, name: FitName, note: Callable[[str],
     """Drop the settings that a fit ignores, and name them in a note."""
     ignored = list(OF_AVERAGING)
     if not request.knows_sites:
-        # Simulated users who miss a round would make the fit begin again and again.
+        # A fit begins again whenever its rows change. With a quorum, other simulated users could miss each round.
         ignored.append(fields.QUORUM.path)
     remaining = request.without(*map(SettingField, ignored))
     kept_paths = remaining.draft.paths()
@@ -82,6 +87,7 @@ def with_task_type(request: RunRequest, dataset: DatasetManifest) -> RunRequest:
     """Return a fit's request with the task type of its data. Raise FedbusError if the fit cannot take these."""
     draft = request.draft
     name = draft.get(fields.FIT)
+    # ``get`` gives None for an invalid value, and ``written`` returns it as the user wrote it.
     if name is None:
         raise WrongUsageError(
             f"there is no fit {draft.written(fields.FIT)!r}", hint=f"set `sources.model` to {' or '.join(FITS)}"
@@ -89,6 +95,7 @@ def with_task_type(request: RunRequest, dataset: DatasetManifest) -> RunRequest:
     study, _ = planned_fit(name, dataset)
     if draft.is_on(fields.SITES):
         request = request.with_defaults(fields.BEST_BY.to(_CRITERIA_AT_SITES[study.family]))
-    # A run file can set ``fit`` itself. ``read_fit`` has then left it alone, with any table ``training`` that it has.
+    # If a run file sets ``fit`` itself, ``read_fit`` has not added ``FIXED``. Add it as defaults here, but leave a
+    # table ``training`` of that file as it is.
     defaults = FIXED.without(fields.TRAINING) if fields.TRAINING in draft else FIXED
     return request.with_defaults(defaults).changed(fields.TASK_TYPE.to(TASK_TYPES_OF_FITS[study.family]))

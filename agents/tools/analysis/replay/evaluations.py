@@ -43,7 +43,8 @@ HeldOut = Callable[[NDArray[np.float32]], ModelScores]
 class EvaluatorReplay:
     """Repeats the evaluator's evaluations.
 
-    Each evaluation refers to an object with its details, which are the results by class of both models.
+    Each evaluation scores two models: the run's *base* model, and the *updated* one of its round. It refers to an
+    object with its *details*, which are the results by class of both.
 
     With ``held_out``, the base model and each updated model are evaluated again. Without it, the scores are computed
     from the recorded details. These have no losses, so the losses come from the events.
@@ -55,15 +56,20 @@ class EvaluatorReplay:
         self._objects = objects
         self._held_out = held_out
         self._models = {0: started.base_model.sha256}
+        """The SHA-256 of each round's model."""
         self._base: ModelScores | None = None
 
     def check(self, stored: Stored, outcome: Replay) -> EventOrReason:
-        """Compare an evaluation with the scores of its models."""
+        """Take the next recorded event. If it is an evaluation, add any differences of its scores to ``outcome``.
+
+        Return the event as it should have been recorded: an evaluation names the model that its round has published.
+        """
         data = stored.event.data
         if isinstance(data, ModelPublished):
             self._models.setdefault(data.round, data.model.sha256)
         if not isinstance(data, ModelEvaluated):
             return data
+        # Scores cannot be repeated if the round's objects were deleted, or if the user's own code has computed them.
         has_expired = 0 < data.round < outcome.first_round
         is_by_own_code = data.by_code and self._started.config.code_digest
         if not has_expired and not is_by_own_code:
@@ -71,12 +77,14 @@ class EvaluatorReplay:
         return data.model_copy(update={"model": self._models.get(data.round)})
 
     def _check_scores(self, data: ModelEvaluated, stored: Stored, outcome: Replay) -> None:
+        """Build the details and the event again as the evaluator does, and compare them field by field."""
         outcome.checked["evaluator"] += 1
 
         def compare(what: str, recorded: object, replayed: object) -> None:
             outcome.compare(stored.sequence, "evaluator", f"{what} of round {data.round}", recorded, replayed)
 
         if data.details is None or data.base.loss is None or data.updated.loss is None:
+            # The two texts differ, so this reports the incomplete event.
             compare("the evaluation", "no details or no loss", "both")
             return
         try:
@@ -102,7 +110,7 @@ class EvaluatorReplay:
         new = evaluation_of(
             data.run, data.round, data.model, base, updated, data.details, best_by=best_by, classes=self._classes
         )
-        # Only the code could repeat the metrics of its training.
+        # Own code can add metrics from its training. A replay does not run that code, so it accepts them.
         metrics = data.updated.metrics if self._started.config.code_digest else {}
         expected = {
             "images": new.images,
@@ -129,17 +137,20 @@ class EvaluatorReplay:
             return recorded
         size = self._started.base_model.size
         parameters = parameters_of(self._objects, Ref(name=f"sha256-{digest}", sha256=digest, size=size))
-        # The models of a fit differ in their sizes.
+        # All models of a run have the same number of float32 values. Only a fit, a statistical model that is stored as
+        # JSON, changes its size.
         if parameters.size * 4 != size and not self._started.config.fit:
             raise ObjectCorruptError(f"{4 * parameters.size} bytes instead of {size}")
         scores = self._held_out(parameters)
-        # Older evaluators ranked probabilities even where these round to 0 or 1.
+        # Older evaluators computed the AUC from probabilities, which tie where they round to 0 or 1. ``by_probability``
+        # has that variant. Use the one that is closer to the recording.
         older = scores.by_probability
         if older and _auc_distance(older, recorded) < _auc_distance(scores, recorded):
             scores = dataclasses.replace(older, backdoor=scores.backdoor)
         if _is_close(scores.loss, recorded.loss):
+            # Here, ``fit`` is the goodness of fit of a regression: R² and the mean absolute error.
             scores = dataclasses.replace(scores, loss=recorded.loss, fit=recorded.fit)
-        # Older evaluators recorded no AUC.
+        # The condition also holds for the empty list of an older evaluator that recorded no AUC.
         if all(map(_is_close_auc, scores.by_class.auc, recorded.by_class.auc)):
             by_class = scores.by_class.model_copy(update={"auc": recorded.by_class.auc})
             scores = dataclasses.replace(scores, by_class=by_class)
@@ -184,6 +195,7 @@ def _agree(new: Score, old: Score) -> bool:
     is_classifier = old.mean_absolute_error is None
     if is_classifier and new_counted != old_counted:
         return False
+    # ``of_class`` is the score of the one class that the run's criterion names. It can be an AUC.
     return _is_close_auc(new.auc, old.auc) and _is_close_auc(new.of_class, old.of_class)
 
 

@@ -40,28 +40,29 @@ class PoolingReplay:
         self._objects = objects
         self._models = {0: started.base_model.sha256}
         self._answers = defaultdict[int, dict[str, UserEvaluated]](dict)
+        """Each site's first evaluation of a model, by round and site. Round 0 is the base model."""
 
     async def check(self, stored: Stored, outcome: Replay) -> None:
-        """Compare an event with the sums, if it has scores or says that there are none."""
+        """Take the next recorded event. If it has scores or reports their lack, add any difference to ``outcome``."""
         match data := stored.event.data:
             case ModelPublished():
                 self._models.setdefault(data.round, data.model.sha256)
             case UserEvaluated():
                 what = f"the scores of {data.user} in round {data.round}"
                 outcome.expect(stored, "evaluator", what, await self._answer(data))
-            # Other failures come from the evaluator's machine.
+            # Only a failure for lack of scores follows from the sums. Others come from the evaluator's machine.
             case EvaluationFailed() if not data.reason.startswith("no scores"):
                 pass
             case ModelEvaluated() | EvaluationFailed():
                 what = f"the pooled scores of round {data.round}"
-                expected = self._as_released(await self._pooled(data.round), data)
+                expected = self._allowing_older_versions(await self._pooled(data.round), data)
                 outcome.expect(stored, "evaluator", what, expected)
 
-    def _as_released(self, expected: Pooled, recorded: ModelEvaluated | EvaluationFailed) -> Pooled:
-        """Return the evaluation with the recorded criterion, if evaluators of earlier releases would have chosen it.
+    def _allowing_older_versions(self, expected: Pooled, recorded: ModelEvaluated | EvaluationFailed) -> Pooled:
+        """Return the expected event, adjusted where an older evaluator would have published the recorded one.
 
-        Those evaluators overlooked a loss below zero, and an accuracy in percent. They also pooled no round if the base
-        model had no scores.
+        Older evaluators pooled no round if the base model had no scores. With metrics from the sites' own code, they
+        could also choose another criterion (``best_by``), as they overlooked negative losses and accuracies in percent.
         """
         if isinstance(expected, ModelEvaluated) and isinstance(recorded, EvaluationFailed):
             lacks_base = not expected.base.measures() and recorded.reason.startswith("no scores of the base model")
@@ -74,7 +75,10 @@ class PoolingReplay:
         return expected
 
     async def _answer(self, data: UserEvaluated) -> UserEvaluated | str:
-        """Return a site's answer with the score that its sums give, or why they give none."""
+        """Store a site's evaluation for pooling, and return it with the score that its sums give.
+
+        If the evaluation is invalid, return a text that the report shows in place of the expected event.
+        """
         config = self._started.config
         score = None
         examples = 0
@@ -95,6 +99,7 @@ class PoolingReplay:
         return data.model_copy(update={"score": score, "examples": examples, "model": self._models.get(data.round, "")})
 
     async def _pooled(self, number: int) -> Pooled:
+        """Pool a round's sums as the evaluator does. That needs every site's sums of the base model too."""
         of_base = list(self._answers[0].values())
         answers = list(self._answers[number].values())
         if min(len(of_base), len(answers)) < len(self._started.config.sites):

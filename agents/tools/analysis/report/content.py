@@ -2,7 +2,11 @@
 
 ``RunReport``, at the end, is the whole document, and ``build.py`` fills it. Fields with ``images`` in their names count
 examples of any type. *Real users* are sites, which keep their examples and score each model themselves. In a
-*protected* run, the updates are masked, so the server has no figures of single users.
+*protected* run, the updates are masked, so the server has no figures of single users. *Visitors* train in a browser,
+on a web page. Each round has a fixed number of *places*, which any visitor may take. With *class sums*,
+they send the sums of each class's features instead of trained weights. A *quantity* is the label of a regression.
+
+A field that is declared with ``optional`` is left out of the JSON while it has its default.
 """
 
 from __future__ import annotations
@@ -243,8 +247,8 @@ class RunReport(Frozen):
 
     @property
     def metric(self) -> Measure:
-        """The main measure: accuracy or R². With real users, it is their ``leading_measure``."""
-        # The base model has no measures if own code could not evaluate it.
+        """The main measure: accuracy or R². With sites, it is that of ``best_by`` if their scores contain it."""
+        # Take the first score with any measure. The base model has none if own code could not evaluate it.
         scores = (self.base, *(user.together for user in self.real_users))
         score = next((score for score in filter(None, scores) if score.measures()), None)
         if score is None or not self.real_users:
@@ -265,11 +269,13 @@ class RunReport(Frozen):
     @property
     def held_out_by_round(self) -> dict[int, float]:
         """The accuracy or R² of each model on the held-out examples, by round."""
+        # The default criterion is the accuracy, or R² for a quantity.
         return self.values_by_round(Criterion())
 
     def values_by_round(self, criterion: Criterion) -> dict[int, float]:
         """Return the value of a criterion for each comparable model on all held-out examples, by round."""
-        # Models are comparable if the same users have scored them as the newest one.
+        # Each site scores on its own examples, so only models that the same sites have scored are comparable. Keep
+        # those with the sites of the newest one. Without sites, ``scored_by`` is always empty, and all are kept.
         users = next((row.scored_by for row in reversed(self.rounds) if row.scored_by), self.base_scored_by)
         values = {}
         if self.base and self.base_scored_by == users:

@@ -2,6 +2,8 @@
 
 The *criterion* is the measure that selects the best round, and ``Criterion()`` is the default: accuracy or R². A run
 that can stop early decides on one half of the held-out examples, and reports an *independent* result on the other.
+A *protected* run masks its updates with secure aggregation. The private functions named ``…_line`` return "" if their
+line does not apply.
 """
 
 from __future__ import annotations
@@ -24,14 +26,14 @@ from fedbus.agents.tools.analysis.report.visitor_text import download_clause, vi
 
 
 def results_in_words(report: RunReport) -> list[str]:
-    """Return lines on the users' own examples, the best round, a last model that is a step back, and the result."""
+    """Return lines on the users' own examples, the best round, a newest model worse than the base, and the result."""
     lines = []
     # For a protected run, ``privacy_in_words`` has the reason.
     if report.status == "completed" and report.reason and not report.privacy:
         lines.append(f"ended: {report.reason}")
     lines += [_left_out_line(report), _own_examples_line(report)]
     of_visitors = visitor_lines(report.visitors)
-    # A shared model takes the place of the best one.
+    # A run with the visitors of a website reports the model that it shares with their pages, instead of the best one.
     if "shared" not in of_visitors:
         lines.append(best_in_words(report))
     lines += [_step_back_line(report), _independent_result_line(report)]
@@ -40,6 +42,7 @@ def results_in_words(report: RunReport) -> list[str]:
 
 
 def _left_out_line(report: RunReport) -> str:
+    """Return in how many rounds updates were rejected, with the first example."""
     rows = [row for row in report.rounds if row.left_out]
     if not rows:
         return ""
@@ -48,6 +51,7 @@ def _left_out_line(report: RunReport) -> str:
 
 
 def _own_examples_line(report: RunReport) -> str:
+    """Return the accuracy on the users' training examples, of the newest measured model and of the base model."""
     accuracies = report.own_by_round
     if not accuracies:
         return ""
@@ -76,6 +80,7 @@ def _step_back_line(report: RunReport) -> str:
 
 
 def _independent_result_line(report: RunReport) -> str:
+    """Return the last model's scores on the half of the held-out examples that did not decide when to stop."""
     if not report.final.is_independent:
         return ""
     best_by = Criterion.parse(report.best_by)
@@ -91,11 +96,13 @@ def _independent_result_line(report: RunReport) -> str:
 def means_in_words(report: RunReport) -> str:
     """Return a line with the newest model's means over the classes, or all measures of own code. It can be empty."""
     if not traits_of(report.kind).classes:
+        # The table of rounds has columns for at most ``MAX_MEASURES`` measures.
         table_has_all = len(report.final.measures()) <= MAX_MEASURES
         return "" if table_has_all else f"newest model: {measures_text(report.final)}"
     means = means_text(report.final)
     if not means:
         return ""
+    # "That half" refers to the line of ``_independent_result_line``.
     where = " on that half" if report.final.is_independent else ""
     return f"mean over the classes{where}: {means}"
 
@@ -156,6 +163,7 @@ def best_in_words(report: RunReport) -> str:
         return f"best: {name_of(best.round)}, {_value_text(report, reported)} on {REPORT_HALF}"
     quality = f"{_value_text(report, values[best.round])} on held-out {noun_for_examples(report.kind)}"
     line = f"best: {name_of(best.round)}, {quality}{choice_note(best.round, _merits(report))}"
+    # An empty group stands for a round that no site has scored.
     groups_of_sites = {report.base_scored_by, *(row.scored_by for row in report.rounds)}
     groups_of_sites.discard(())
     if len(groups_of_sites) > 1:
@@ -164,7 +172,7 @@ def best_in_words(report: RunReport) -> str:
 
 
 def _how_to_choose_best(report: RunReport) -> str:
-    """Return a line for a run whose own code does not return its criterion, or "" if it returns nothing."""
+    """Return advice for a run whose own code reports metrics, but not the criterion. Return "" for other runs."""
     names = [measure.name for measure in report.final.measures()]
     if not names or not report.final.metrics:
         return ""

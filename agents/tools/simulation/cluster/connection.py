@@ -1,7 +1,8 @@
 """Send jobs to the workers of a Dask cluster, and send them again if a worker is lost.
 
 A job is a pickled function: a whole run of a sweep, or some users of one round. Its files travel ahead of it as
-*parcels* (``parcels.py``), and ``worker.py`` runs it. A *place* is a worker's capacity for one job at a time.
+*parcels* (``parcels.py``), each in one or more *pieces*. ``worker.py``, imported as ``remote``, runs the job. A *place*
+is a worker's capacity for one job at a time.
 
 This module chooses the worker of each job. Left to itself, Dask would queue jobs where their data are, would give a GPU
 as many as its worker has threads, and would use workers with other software.
@@ -50,7 +51,9 @@ KEPT_PIECES = 6
 _REQUIRED = ("fedbus", "Python", "onnxruntime")
 """Software that a worker must have in the same version. Other differences cause only a warning."""
 _LACK = re.compile(r"\b(ModuleNotFound|Import|FileNotFound)Error\b.*")
-"""Matches errors that another worker may not have. They come quickly, so one worker would fail most of a sweep."""
+"""Matches errors about a missing package or file, after which another worker tries the job.
+
+Such a job fails at once and frees its place. So one incomplete worker would otherwise take and fail most of a sweep."""
 
 
 @dataclass
@@ -140,12 +143,14 @@ class Cluster:
         self._sent = WeakValueDictionary[tuple[str, int], Any]()
         """The pieces of parcels that Dask holds for a transfer. Further workers copy them from each other."""
         self._last_pieces = deque[Any](maxlen=KEPT_PIECES)
+        """References that keep recent pieces in the cluster, because those of ``_sent`` are weak."""
         self._changed = asyncio.Condition()
+        """Wakes the waiting jobs after each check of the workers, and when a place becomes free."""
         self._sending = asyncio.Lock()
         self._unfinished: set[Future[Any]] = set()
         self._warnings: set[str] = set()
         self._lacking: set[str] | None = set()
-        """The addresses of workers that lack a package or file. It is None once all have, so the code is at fault."""
+        """The addresses of workers that lack a package or file. If all do, the job is at fault, and this is None."""
         self._failure: ClusterError | None = None
 
     def open(self) -> None:
@@ -174,19 +179,23 @@ class Cluster:
     def submit(
         self, job: bytes, parcels: Parcels, device: str | None, watch: Callable[[Any], object] = lambda step: None
     ) -> Future[Any]:
-        """Have a worker with this device call a pickled function. Its argument passes steps to ``watch``.
+        """Run a pickled function on a worker, which needs a GPU if ``device`` is one of CUDA.
+
+        The function gets a callback as its argument. Whatever it passes to that callback arrives at ``watch``.
 
         The future raises the job's FedbusError, or ClusterError if no further job can work.
         """
         return self._begin(self._repeat(job, parcels, str(device).startswith("cuda"), watch))
 
     def _begin(self, work: Coroutine[Any, Any, T]) -> Future[T]:
+        """Start a coroutine in the thread of Dask's client, and keep its future so that ``close`` can cancel it."""
         future = asyncio.run_coroutine_threadsafe(work, self._client.loop.asyncio_loop)
         self._unfinished.add(future)
         future.add_done_callback(self._unfinished.discard)
         return future
 
     def _report(self, event: tuple[float, tuple[str, Any]]) -> None:
+        """Pass the progress of a job to its watcher. Dask calls this with the time and the worker's message."""
         _, (key, step) = event
         if watch := self._watchers.get(key):
             watch(step)
@@ -323,6 +332,7 @@ class Cluster:
         left = TRIES
         while left:
             worker, answer = await self._on_free_worker(job, parcels, needs_gpu, watch)
+            # Bytes are the job's pickled result or error. A text explains why the job was lost.
             if isinstance(answer, bytes):
                 result = pickle.loads(answer)
                 if not isinstance(result, FedbusError):
@@ -394,7 +404,7 @@ class Cluster:
                 key = f"piece-{transfer}-{index}"
                 await self._call(worker, "store_piece", digest, transfer, sent, is_last, key=key)
             worker.parcels.add(digest)
-            # Workers that begin later still copy the last piece from this one. Most parcels have no other.
+            # Keep the last piece, so that later workers copy it within the cluster. Most parcels have only one piece.
             self._last_pieces.append(sent)
 
     async def _send(self, name: tuple[str, int], pack: Callable[[], bytes], worker: _Worker) -> Any:

@@ -3,6 +3,9 @@
 Each round is a step of Newton's method. The coordinator's model arrives as JSON in place of parameters, and the site
 answers with the gradient and the Hessian over its rows. The *study* describes the columns and the label. It has an
 ``event`` if the model is one of survival times.
+
+The linear model *is for estimates*, such as odds ratios, so its sums include the held-out rows. The additive model is
+for predictions, and uses only the training rows.
 """
 
 from __future__ import annotations
@@ -59,7 +62,7 @@ class FitLearner:
     """A ``SiteLearner`` that sends sums. It runs nothing from the coordinator, whose models are only numbers.
 
     Attributes:
-        rows: the site's rows after the rules of ``--min-count``.
+        rows: the site's rows, after ``--min-count`` has merged rare values and removed rare classes.
         owner: computes the sums of each step, unless they would single out a few rows.
     """
 
@@ -78,7 +81,8 @@ class FitLearner:
         self.owner = GuardedOwner(self.rows, run, setup.min_count, has_grids=self._fit.has_curves)
         self.sizes = len(self.rows.used), len(self.rows.held_out)
         if shortage := self.rows.shortage:
-            # An empty update would leave fewer sites in a masked sum than the others were promised.
+            # The rows are too few to send sums. Normally, the site stays in the run with empty updates. With secure
+            # aggregation (helpers), the total would then hide each other site among fewer sites than it was promised.
             if contents_of(run.started).helpers:
                 raise SiteProblemError(shortage.code, shortage.message, hint=_REMEDY)
             log.warning("%s: %s sends no sums: %s; %s", run.started.run, run.site, shortage.message, _REMEDY)
@@ -102,15 +106,21 @@ class FitLearner:
         return Trained(NO_DELTA, max(1, len(self.rows.used)), sums=sums)
 
     def evaluate(self, parameters: Vector, task: LocalTask) -> UserSums | Problem:
-        """Score a model on the held-out rows. If they went into the model, first remove their influence from it."""
+        """Score a model on the held-out rows, or return the code of the reason why there is no score.
+
+        If these rows went into the model, their influence is first removed from it.
+        """
         model = self.model_in(parameters)
         if self.owner.has_refused and self._fit.is_for_estimates and not model.has_converged:
-            # The fit may fail for this reason, and the coordinator then has to know which site it was.
+            # The site has refused a step that would single out rows. The fit may fail for this reason, and the
+            # coordinator then has to know which site it was.
             return "refused_step"
         rows = self.rows.held_out
         if not model.has_converged and len(rows) > 2 * _ROWS_FOR_PROGRESS:
             rows = rows[:: len(rows) // _ROWS_FOR_PROGRESS]
         has_seen_held_out = self._fit.is_for_estimates and self.is_included_in(model)
+        # The first models have taken no step yet. Later ones have terms (``basis``), and the coefficients from which
+        # their last step began (``origin``). These give the sums that the site has sent for that step.
         if has_seen_held_out and model.basis and model.origin:
             sent, _ = self.owner.step(model.basis, model.origin.coefficients)
             model = without_held_out(model, self.rows.training, rows, sent)
@@ -126,10 +136,12 @@ class FitLearner:
         predictors = model.predictors(rows)
         if self._study.event is None:
             return score_sums(self._manifest, rows, predictors)
+        # A survival model has one predictor, the log-hazard, and its score is the concordance index.
         share = concordance(rows, predictors[0])
         return None if share is None else ScoreSums(examples=len(rows), means={CONCORDANCE: share})
 
     def _calibration(self, model: TableModel) -> tuple[CalibrationGroup, ...]:
+        """Return groups of held-out rows with their predicted and observed outcomes."""
         rows = self.rows
         predictors = model.predictors(rows.held_out)
         if self._study.event is None:
@@ -158,7 +170,11 @@ class FitParticipant(Participant):
 
     @one_thread()
     def evaluate(self, number: int, model: Ref, check: Callable[[], None]) -> Measured:
-        """Measure the model of a round. With the last one, repeat the description of the rows unless masks hid it."""
+        """Measure the model of a round. For the converged one, add the description of the site's rows for the report.
+
+        The coordinator got that description with the site's first sums. With secure aggregation, it saw only the total
+        of all sites, so the site's own description must not leave.
+        """
         measured = super().evaluate(number, model, check)
         fitted = self.learner.model_in(self.parameters(model))
         is_in_result = fitted.has_converged and self.learner.is_included_in(fitted)
@@ -174,6 +190,7 @@ class FitParticipant(Participant):
         return measured._replace(message=measured.message.model_copy(update={"event": event}))
 
     def _alone(self, number: int, model: Ref, check: Callable[[], None]) -> Score | None:
+        """Return the score of a fit on this site's training rows only. ``Participant.evaluate`` asks in each round."""
         together = self.learner.model_in(self.parameters(model))
         if not together.has_converged:
             return None

@@ -1,5 +1,8 @@
 """Select the rows of a site that go into the sums of a fit, under the rules of ``--min-count``.
 
+A fit is a linear or additive model that the coordinator solves from the sites' sums. A sum over few rows would reveal
+them. So the rules leave out rare classes, merge rare values of the inputs, and send no sums if too few rows remain.
+
 A fit for estimates, such as odds ratios, uses all complete rows, also the held-out ones. A fit for predictions uses
 only the training rows, also those with missing values (gaps). ``--min-count 1`` switches all rules off.
 """
@@ -36,7 +39,8 @@ class SiteRows(NamedTuple):
     Attributes:
         used: the rows that go into the sums.
         incomplete: the rows that are left out because of a gap.
-        merged: the indices of the variables that the rules may have changed.
+        merged: the indices of the variables that the rules may have changed. The label follows the last input.
+        shortage: why the site sends no sums, or None if it sends them.
     """
 
     used: Rows
@@ -48,16 +52,21 @@ class SiteRows(NamedTuple):
 
 
 def guarded_rows(rows: Rows, training: int, fit: TableFit, min_count: int) -> SiteRows:
-    """Apply the site's rules to its rows, of which the first ``training`` ones are not held out."""
+    """Apply the site's rules to its rows, of which the first ``training`` ones are not held out.
+
+    Rare values are merged in place, so this can change ``rows``.
+    """
     study = rows.study
     is_training = np.arange(len(rows)) < training
     is_usable = fit.are_usable(rows)
+    # The offered rows would go into the sums if there were no rules. They decide which classes are rare.
     is_offered = is_usable if fit.is_for_estimates else is_usable & is_training
     is_kept = is_usable & _have_full_class(rows, is_offered, min_count)
     kept = rows if is_kept.all() else rows[is_kept]
     training = int(np.count_nonzero(is_kept & is_training))
     used = kept if fit.is_for_estimates else kept[:training]
 
+    # The used rows decide which values are rare. Held-out rows are changed alike, so that they suit the model.
     merged = merge_rare_values(kept, len(used), min_count, has_curves=fit.has_curves) if len(used) else set()
     if min_count <= 1:
         merged = set()
@@ -80,7 +89,10 @@ def guarded_rows(rows: Rows, training: int, fit: TableFit, min_count: int) -> Si
 
 
 def _have_full_class(rows: Rows, is_counted: NDArray[np.bool], min_count: int) -> NDArray[np.bool]:
-    """Return for each row whether its class is frequent. The first gradient would reveal the sum of a rare class."""
+    """Return for each row whether at least ``min_count`` counted rows have its class. Without classes, all pass.
+
+    The first gradient reveals the sum of the inputs in each class. For a rare class, that would describe a few people.
+    """
     if not rows.study.label.levels:
         return np.ones(len(rows), bool)
     labels = rows.labels[is_counted]
@@ -104,6 +116,7 @@ def _shortage(used: Rows, offered: int, fit: TableFit, min_count: int) -> Shorta
     if used.study.label.levels and len(np.unique(used.labels)) < fewest_classes:
         return Shortage("few_cases", f"too few classes have {count_of(min_count, kind)} at this site (--min-count)")
     if used.study.event:
+        # In a survival model, the rows with an event are protected like a class.
         events = int(used.events.sum())
         if events < min_count:
             return Shortage("few_cases", f"this site has {count_of(events, 'event')}, and --min-count is {min_count}")

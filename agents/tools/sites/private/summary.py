@@ -1,8 +1,10 @@
 """Provide the summary of a site's columns with noise, for a site with a privacy budget (``--epsilon``).
 
 The coordinator needs the summaries of all sites to agree on a schema. The noise is drawn once and stored as a draft,
-so that the operator can read it first. The site pays for it only when it leaves. New rows get no new summary: that
-would cost budget, and each fit measures the distributions again.
+so that the operator can read it first. Its cost is entered in the budget's *ledger* only when it leaves. New rows get
+no new summary: that would cost budget, and each run measures the distributions again anyway.
+
+A *cost* is 1/σ² for the noise multiplier σ, so the costs of several releases add up.
 """
 
 from __future__ import annotations
@@ -36,6 +38,7 @@ class _Draft(BaseModel):
 
     @property
     def key(self) -> str:
+        """The name of the summary's account in the ledger, which exists once it is paid."""
         return hashlib.sha256(self.content).hexdigest()
 
 
@@ -57,21 +60,26 @@ def private_summary(setup: SiteSetup, budget: Budget) -> bytes:
     drafts = _drafts(budget)
     with opened_data(setup) as (source, _):
         table = tables_of(source, setup)[0]
+        # The notation is how the file writes its values, such as its decimal mark.
         # A file with an unclear notation has to fail here, and not in a run.
         notation = source.contents.notation
+        # This raises an error for a column of ``--allow`` that does not exist.
         for name in setup.allowed:
             table.column(name, "--allow")
         budget.rows = len(table)
         layout = json.dumps([sorted(table.columns), sorted(setup.mapping), sorted(setup.allowed)])
+        # Reuse a draft for the same columns. An unpaid one is outdated if ``--epsilon`` has changed since.
         for draft in drafts:
             is_paid = draft.key in budget.ledger.accounts
             if draft.layout == layout and (is_paid or draft.cost == cost):
                 return draft.content
         number = len(drafts) + 1
         noise = Noise(
+            # The noise is added in fixed point, where ``UNIT`` stands for 1.
             add=lambda counts: with_noise(counts, cost, budget.random_bytes) / UNIT,
             deviation=deviation_for(cost),
-            # The shares 1/2, 1/6, 1/12 and so on never add up to more than 1.
+            # ``WORDS_DELTA`` bounds the chance that any summary names a category that only one row has. The drafts get
+            # 1/2, 1/6, 1/12 and so on of it, which never add up to more than 1.
             delta=WORDS_DELTA / (number * (number + 1)),
         )
         summary = noisy_summary(table, notation, noise, setup.allowed)
@@ -82,11 +90,15 @@ def private_summary(setup: SiteSetup, budget: Budget) -> bytes:
 
 
 def pay_for_summary(content: bytes, budget: Budget) -> bool:
-    """Return whether a result of ``private_summary`` may leave. To send it again costs nothing."""
+    """Charge the budget for a result of ``private_summary``, unless it is paid. Return whether it may leave.
+
+    It may not if too little budget is left, or if no draft has this content.
+    """
     for draft in _drafts(budget):
         if draft.content == content:
             if draft.key in budget.ledger.accounts:
                 return True
+            # ``unshared`` is the cost without the noise of other sites. It is the same, because this site adds all.
             account = Account(name=SUMMARY, cost=draft.cost, unshared=draft.cost, rows=draft.rows)
             return budget.pay(draft.key, account)
     return False
