@@ -1,4 +1,7 @@
-"""Explain why a package that builds need cannot be imported, with advice that keeps the installed torch."""
+"""Explain a failed import of the optional packages, such as torch and transformers, that export a model to ONNX.
+
+The advised commands keep the installed version of torch, with which torchvision has to match.
+"""
 
 from __future__ import annotations
 
@@ -12,11 +15,12 @@ from fedbus.bus.process.installation import install_command, pip_command
 def missing_package_error(error: ModuleNotFoundError) -> ExportError:
     """Return the error for a package that builds need and that is missing or does not load."""
     cause: BaseException = error
-    # transformers raises a ModuleNotFoundError without a name for any failure of an import.
+    # transformers wraps any failed import in a ModuleNotFoundError without a name, so look for the original error.
     while cause.__cause__ is not None:
         cause = cause.__cause__
     if isinstance(cause, ModuleNotFoundError) and cause.name:
         return ExportError(f"building artifacts needs the package {cause.name}", hint=install_command("fedbus[export]"))
+    # The package is installed, but its import failed. The traceback shows whether that happened inside torchvision.
     packages = {frame.f_globals.get("__package__") for frame, _ in traceback.walk_tb(cause.__traceback__)}
     if "torchvision" in packages:
         return ExportError(

@@ -1,4 +1,7 @@
-"""Build artifacts of the model that fedbus suggests for a dataset. This needs torch only when a model is built."""
+"""Build the artifacts (ONNX files and manifest) of the small network that fedbus suggests for a dataset.
+
+torch is optional, so it is imported only when a model is built.
+"""
 
 from __future__ import annotations
 
@@ -17,11 +20,11 @@ def build_suggested(
     """Write the artifacts of the suggested model for a dataset into the folder `out`, and return their manifest.
 
     Args:
-        dataset: folder with the users' examples, or the schema of sites.
+        dataset: a dataset folder, or the `schema.json` that describes data which stay at sites, such as hospitals.
         out: target folder, which is created if necessary. An earlier build in it is replaced.
         stage: called with a short text before each slow part of the build, to show progress.
-        command: what the manifest records in place of `build_command`.
-        for_code: whether own code trains the model; see `suggest_model`.
+        command: the command that the manifest records as the origin of the build. The default is `build_command`.
+        for_code: whether the researcher's own code will train the model. A table then gets a plain perceptron.
 
     Raises:
         DatasetError: the dataset is missing or damaged.

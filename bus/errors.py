@@ -213,6 +213,7 @@ class MalformedRecordingError(FedbusError):
     code = "malformed_recording"
 
 
+# In this name, "words" are the registered event classes: the vocabulary in which processes talk over the bus.
 class NoWordsError(FedbusError):
     """The process reads events but has imported no event classes.
 

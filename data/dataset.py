@@ -161,7 +161,7 @@ class DatasetManifest(Frozen):
 
     @property
     def quantity(self) -> QuantityLabel | None:
-        """The label of the table if it is a quantity, whose levels are the classes."""
+        """The label if it is a number to estimate (regression). The classes are then the values it was rounded to."""
         return self.table.label if self.table is not None and isinstance(self.table.label, QuantityLabel) else None
 
     @model_validator(mode="after")
@@ -225,7 +225,7 @@ class Dataset:
         return examples
 
     def thumbnails(self, side: int) -> NDArray[np.uint8]:
-        """Return every n-th pixel of all images, so that about `side` remain of the shorter side."""
+        """Return all images, shrunk by skipping rows and columns, so that the shorter side has about `side` pixels."""
         form = self.manifest.form
         step = max(1, min(form.shape[:2]) // side)
         return np.concatenate([self._read(part, form)[:, ::step, ::step].copy() for part in self.manifest.parts])
@@ -320,6 +320,7 @@ def write_dataset(
             f"the {form.name} are {examples.dtype} {examples.shape}, which does not match {len(entries)} {form}"
         )
     if header.table is not None:
+        # Overwrite an existing file only if it looks like a schema that fedbus wrote.
         check_output(directory / SCHEMA_NAME, r'\{.*"columns":')
     directory.mkdir(parents=True, exist_ok=True)
     remove_dataset(directory)
@@ -414,6 +415,7 @@ def write_labels(
     parts = before.parts
     if len(kept) < len(entries):
         # The new files have other names, because the old manifest needs the old ones until it is replaced.
+        # Their numbers continue after the highest one in names such as images-00003.safetensors.
         number = 1 + max(int(part.path.split("-")[1].split(".")[0]) for part in before.parts)
         parts = write_parts(dataset.directory, before.form, dataset.examples[np.array(kept)], number=number)
     changed = {"classes": class_names, "images": tuple(entries[index] for index in kept), "parts": parts}

@@ -1,4 +1,8 @@
-"""Hold labelled examples in memory, between reading their source and writing their dataset folder."""
+"""Hold labelled examples in memory, between reading their source and writing their dataset folder.
+
+`parts` are the sets into which a source was split: first the training examples, and then any held-out ones. An
+`ImageEntry` contains the id, label and user of an example of any form, not only of an image.
+"""
 
 from __future__ import annotations
 
@@ -24,7 +28,8 @@ from fedbus.data.user_dataset import form_name
 from fedbus.data.wording import listed
 
 MAX_RANGE_RATIO = 10
-"""Columns that are numbered alike have one scale unless the largest value is this many times that of most columns."""
+"""Columns of a series, such as pixel1, pixel2 and so on, share one mean and deviation. They are scaled separately if
+the largest magnitude in one column exceeds that of the median column by more than this factor."""
 _ROUNDING = 1e-12
 """A deviation below this share of the mean is a rounding error of a constant, and must not be divided by."""
 
@@ -81,10 +86,10 @@ class Examples:
 def standardise(parts: Sequence[Examples], scaling: Scaling | None = None) -> list[Examples]:
     """Standardise vectors: subtract the mean and divide by the standard deviation of each value over the first part.
 
-    Columns that are numbered alike, such as pixels, share one mean and deviation. Categories, and yes and no, stay as
-    they are. A value that is constant in the first part becomes 0 there.
+    The columns of a series, such as pixel1 and pixel2, share one mean and deviation. One-hot categories and yes/no
+    columns stay as they are. A column that is constant in the first part becomes 0 there.
 
-    `scaling` has the parameters of an earlier dataset. They are used for all values that it has, by their names.
+    `scaling` is that of an earlier dataset. Columns that it names keep their mean and deviation from there.
 
     Raises PreparationError for images and text.
     """
@@ -112,7 +117,7 @@ def _merged_scaling(measured: Scaling, earlier: Scaling | None) -> Scaling:
 
 
 def _measure_scaling(examples: Examples) -> Scaling:
-    """Return mean and standard deviation of each value."""
+    """Return the mean and standard deviation of each column, with the exceptions that `standardise` describes."""
     values = examples.values
     mean = values.mean(axis=0, dtype=np.float64)
     deviation = values.std(axis=0, dtype=np.float64)
@@ -152,6 +157,7 @@ def with_classes(parts: Sequence[Examples], classes: Sequence[str] | None = None
             f"these labels are not classes: {listed(unknown)}; the classes are {listed(class_names)}",
             hint=f"correct or remove them{if_garbled}",
         )
+    # Tokens without `vocabulary` are windows for a language model. Their classes are the tokenizer's tokens, in order.
     if any(part.form.name == "tokens" and not part.vocabulary and part.classes != tuple(class_names) for part in parts):
         raise PreparationError("the model uses another tokenizer", hint="pass the model's tokenizer: --tokenizer FILE")
     if len(class_names) > MAX_CLASSES:

@@ -12,7 +12,7 @@ from rich.table import Table
 from fedbus.data.matplotlib_text import drawable, without_glyph_warnings
 
 MAX_COLUMNS = 20
-"""Maximum number of classes, and of users in an image, whose names are shown.
+"""Most classes that are shown by name. The heat map applies the same limit to the names of the users.
 
 With more classes, the table has no columns for them, and shows only how many classes each user has.
 """
@@ -41,6 +41,7 @@ def draw_counts(
     from matplotlib.figure import Figure
 
     rows, columns = counts.shape
+    # The size is in inches: room for the labels, plus some for each column and row, up to a limit.
     figure = Figure(figsize=(min(16, 3 + 0.4 * columns), min(20, 2 + 0.16 * rows)), layout="constrained")
     FigureCanvasAgg(figure)
     axes = figure.add_subplot()

@@ -1,6 +1,7 @@
 """Encode and decode one user's examples, or a held-out set, as the bytes of a safetensors object.
 
-Events call such an object a shard.
+A user is one participant of a run. The server stores each user's examples in this form, and the client that trains for
+the user downloads them. Events call such an object a shard.
 """
 
 from __future__ import annotations
@@ -89,6 +90,7 @@ def decode_examples(content: bytes, name: str | None = "images") -> tuple[NDArra
 
 
 def _check(name: str, tensors: dict[str, NDArray[Any]]) -> None:
+    """Raise UserDatasetError unless the tensors are valid examples of the form `name`, with optional labels."""
     if name not in tensors or not tensors.keys() <= {name, _LABELS}:
         raise UserDatasetError(f"expected the tensors {name} and optionally labels, found {sorted(tensors)[:5]}")
     examples = tensors[name]

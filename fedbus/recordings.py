@@ -66,13 +66,18 @@ class Recording:
         return as_frame(table_of(self.view, name, lambda: user_results(self._recorded.events, self._details)))
 
     def _note_details(self, *, every_round: bool) -> None:
-        """Give the view the results by class of all rounds, or of those whose events lack the means over them."""
-        for number, data in self.view.evaluations.items():
-            is_wanted = every_round or data.updated.recall is None
-            if not is_wanted or data.details is None or number in self.view.by_class:
+        """Load the confusion matrices of evaluations into ``view``, which derives the results by class from them.
+
+        An evaluation's event contains only overall scores, and refers to a stored object with these details. Without
+        ``every_round``, they are loaded only where the event lacks the new model's mean recall, which the view then
+        computes. Details that the recording does not include are skipped.
+        """
+        for round_number, evaluation in self.view.evaluations.items():
+            is_wanted = every_round or evaluation.updated.recall is None
+            if not is_wanted or evaluation.details is None or round_number in self.view.by_class:
                 continue
-            if content := self._recorded.objects.get(data.details.sha256):
-                self.view.note_details(number, EvaluationDetails.model_validate_json(content))
+            if content := self._recorded.objects.get(evaluation.details.sha256):
+                self.view.note_details(round_number, EvaluationDetails.model_validate_json(content))
 
     @property
     def _details(self) -> EvaluationDetails | None:
@@ -84,6 +89,7 @@ class Recording:
 
     def replay(self) -> Replay:
         """Replay this recording, as ``fedbus.replay`` does."""
+        # A recording of the kind "summary" leaves out the users' updates, so their aggregation cannot be repeated.
         return replay_run(
             self._recorded.events, self._recorded.objects, has_updates=self._recorded.include != "summary"
         )
@@ -119,6 +125,7 @@ class Recording:
         """
         name = name_of(strategy) if isinstance(strategy, type) else strategy
         what_if = WhatIf(self._recorded)
+        # None keeps the recorded run's attack, if it had one, whereas "none" removes it.
         forged: AttackSpec | Literal["none"] | None = None
         if attack is not None:
             forged = "none" if attack == "none" else AttackSpec.model_validate(attack)
@@ -135,6 +142,7 @@ class Recording:
             round: The round. By default, the last one.
         """
         what_if = WhatIf(self._recorded)
+        # An ``OtherAggregation`` without arguments keeps the run's own settings.
         return as_frame(what_if.table(what_if.by_user(round, OtherAggregation()), Influence))
 
 

@@ -1,4 +1,8 @@
-"""Simulate runs in this program, without a broker or clients."""
+"""Simulate runs in this program, without a broker or clients.
+
+A user is a simulated participant with a share of the examples. A site is a participant with a file of its own, such as
+a hospital. A protected run uses secure aggregation, and can add noise for differential privacy.
+"""
 
 from __future__ import annotations
 
@@ -62,6 +66,7 @@ class Simulation:
     @cached_property
     def view(self) -> RunView:
         """The run's final state: status, rounds, tasks and clients."""
+        # The view reads only the events' data, so it is faster to skip building their CloudEvents envelopes.
         return RunView.of(self._bus.log.without_envelopes())
 
     @cached_property
@@ -91,7 +96,8 @@ class Simulation:
         """
         if name != "user_results":
             return self.recording.table(name)
-        # The events of a run have no predictions of its last model, or of personal models.
+        # This table needs each user's predictions with the last model, or with personal models. No event contains them,
+        # so they are computed now from the examples, which a simulation still has in memory.
         return as_frame(
             results_table(run_to_end(measure_users(self._bus, list(self._bus.log), alone=False, workers=1)))
         )
@@ -184,7 +190,8 @@ def simulate(
         assert watch is not None
         watch(public_event(stored))
 
-    def find_sites(request: RunRequest) -> RunRequest:
+    def add_sites(request: RunRequest) -> RunRequest:
+        """Turn the request into one for a run at the given sites, before its data and model are prepared."""
         if sites is None:
             return request
         if not (isinstance(sites, Mapping) and sites):
@@ -205,21 +212,24 @@ def simulate(
         watch=None if watch is None else show,
     )
     run = valid_token(name or new_run_name("simulation"))
-    with prepared_run(config, settings, data, model, find_sites) as file:
-        notices = without_waiting(start_notices(file, is_simulated=True))
+    with prepared_run(config, settings, data, model, add_sites) as prepared:
+        # These are the warnings that precede a live run too. The coroutine needs no event loop in a simulation.
+        notices = without_waiting(start_notices(prepared, is_simulated=True))
         if own_data:
+            # The function ``train`` does not use the run's dataset, so warnings about that dataset do not apply.
             notices = [notice for notice in notices if not isinstance(notice, DataNotice)]
         warn_of(notices)
-        if sites and isinstance(file.sources, SiteSources):
+        if sites and isinstance(prepared.sources, SiteSources):
             paths = {site: Path(path) for site, path in sites.items()}
-            simulated = rehearse(run, file.config, file.sources, paths, options)
+            simulated = rehearse(run, prepared.config, prepared.sources, paths, options)
         else:
-            simulated = simulate_run(run, file.config, file.sources, options)
+            simulated = simulate_run(run, prepared.config, prepared.sources, options)
     simulation = Simulation(simulated, has_updates=updates)
     if simulated.finished.status == "failed":
         failure = RunFailedError(f"run {run} failed: {simulated.finished.reason}", hint="error.run has its events")
         failure.run = simulation
         raise failure
     if not own_data:
+        # Warn if the model is no better than guessing, or if faults in the data make its scores doubtful.
         log_doubts(run_to_end(find_doubts(simulated.bus, simulated.started, simulated.finished.rounds)))
     return simulation

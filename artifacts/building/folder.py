@@ -51,9 +51,11 @@ FILES = {
 
 `prefix` is the frozen backbone. The two `exact_` files exist only when it is stored as float16 or int8. They hold it in
 float32, for the build's checks and for exports of the trained model.
+The `half_` files compute in float16. The `_model` files and the checkpoints are for onnxruntime's training build, where
+`suffix_` marks the trained part of a model with a frozen backbone.
 """
 _MANIFEST_START = r'\{\s*"version": \d+,\s*"name": "(\\.|[^"\\])*",\s*"(kind|mode)":'
-"""Matches the first lines of an artifact manifest."""
+"""Matches the first lines of an artifact manifest, to tell it from another program's file of the same name."""
 _PROGRESS_NAME = "build.partial.json"
 """Name of a file that exists while a new build is moved into place. It lists the files of this build and the last."""
 _LOCK_WAIT_S = 60
@@ -93,7 +95,8 @@ def staging(directory: Path) -> Iterator[Path]:
         directory.mkdir(parents=True, exist_ok=True)
     except OSError as error:
         raise ExportError(f"cannot write artifacts to {directory}: {error}", hint="name another folder") from error
-    # A dataset also has a `manifest.json`, or a journal if its preparation has not finished.
+    # A dataset also has a `manifest.json`, or a journal if its preparation has not finished. `read_manifest` reads only
+    # those of datasets, so a DatasetError means that the folder is safe to use.
     for name in (MANIFEST_NAME, JOURNAL_NAME):
         with suppress(DatasetError):
             read_manifest(directory / name)
@@ -103,13 +106,13 @@ def staging(directory: Path) -> Iterator[Path]:
     with _locked(directory):
         # Refuse foreign files now, and not only after a build of several minutes.
         _built_files(directory)
-    folder = Path(tempfile.mkdtemp(prefix=".build-", dir=directory))
+    staged = Path(tempfile.mkdtemp(prefix=".build-", dir=directory))
     try:
-        yield folder
+        yield staged
         with _locked(directory):
-            _exchange(folder, directory, _built_files(directory))
+            _exchange(staged, directory, _built_files(directory))
     finally:
-        shutil.rmtree(folder, ignore_errors=True)
+        shutil.rmtree(staged, ignore_errors=True)
         if new:
             # This removes the folder only when it is empty, as after a failed build.
             with suppress(OSError):
@@ -146,15 +149,16 @@ def _built_files(directory: Path) -> set[str]:
             built |= {file["path"] for file in files.values() if file is not None}
     for name, _ in FILES.values():
         if name not in built:
+            # No build lists this file, so it may be overwritten only if it is missing or empty.
             check_output(directory / name, NO_CONTENT)
     return built
 
 
-def _exchange(folder: Path, directory: Path, earlier: set[str]) -> None:
+def _exchange(staged: Path, directory: Path, earlier: set[str]) -> None:
     """Move the files of a new build into the target, and remove files that only the earlier build had."""
-    manifest = (folder / MANIFEST_NAME).read_bytes()
+    manifest = (staged / MANIFEST_NAME).read_bytes()
     names = {name for name, _ in FILES.values()}
-    built = {name for name in names if (folder / name).exists()}
+    built = {name for name in names if (staged / name).exists()}
     earlier = earlier & names
     # If this process is interrupted, the next build reads from this list which files it may replace.
     replaceable = {"files": {name: {"path": name} for name in sorted(earlier | built)}}
@@ -165,7 +169,7 @@ def _exchange(folder: Path, directory: Path, earlier: set[str]) -> None:
         if (directory / MANIFEST_NAME).read_bytes() != manifest:
             (directory / MANIFEST_NAME).unlink()
     for name in built:
-        os.replace(folder / name, directory / name)
+        os.replace(staged / name, directory / name)
     for name in earlier - built:
         (directory / name).unlink(missing_ok=True)
     write_atomically(directory / MANIFEST_NAME, manifest)

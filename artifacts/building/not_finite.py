@@ -1,7 +1,8 @@
 """Find the operator and the line of a model's code that first compute infinity or NaN.
 
-A build calls `find_origin` when a trial step is not finite. It repeats the computation while it watches each of torch's
-operators. A result that is not finite inherits the origin of such an input, or else has its origin in this operator.
+When fedbus builds a model's ONNX files, it tries a training step, and calls `find_origin` if the result is not finite.
+That function repeats the computation while it watches each of torch's operators. If an operator gets finite inputs and
+returns infinity or NaN, it is the origin. If an input was not finite already, the result inherits that input's origin.
 """
 
 from __future__ import annotations
@@ -20,6 +21,7 @@ from torch.utils._pytree import tree_leaves
 from fedbus.artifacts.building.diagnosis import frames_in, innermost_user_location
 
 _GRADIENT_NODE = re.compile(r"(\w+?)Backward\d*$")
+"""Finds the operator in the name of an autograd node, such as `SqrtBackward0`."""
 _REASONS = {
     "log": "the logarithm of 0 or of a negative number",
     "sqrt": "the square root of a negative number",
@@ -68,6 +70,7 @@ class _Recorder(TorchDispatchMode):
         self._kept: list[Tensor] = []
 
     def __torch_dispatch__(self, func: Any, types: Any, args: Any = (), kwargs: Any = None) -> Any:
+        """Run the operator `func`. torch calls this in place of every operator inside a `with recorder` block."""
         inputs = [value for value in tree_leaves((args, kwargs)) if isinstance(value, Tensor)]
         # An operator can change its input in place, so look at it before.
         broken = [value for value in inputs if not _is_finite(value)]
@@ -94,6 +97,8 @@ def _is_finite(value: Tensor) -> bool:
 
 def _current_origin(operator: Any) -> Origin:
     """Describe the operator that is running, or the one whose gradient is being computed."""
+    # There is a node only during the backward pass. The stack then does not show the model's code, so the frames come
+    # from the traceback that torch stored during the forward pass.
     node = torch._C._current_autograd_node()
     name = operator.overloadpacket.__name__
     cause = _REASONS.get(name, f"the operator {name}")

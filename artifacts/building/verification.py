@@ -1,8 +1,11 @@
 """Run the files of a build before they are published, to prove that each engine computes what torch does.
 
-An engine is a way to run the artifacts, and a role is the key of a file in their manifest. This module opens the files
-of each engine and collects the results for the manifest. The comparisons themselves are in `step/parity_check.py` and
-`ort_training/building/self_check.py`.
+A build exports a torch model as files for up to three engines, or ways to train it. `STEP` runs a whole training step
+as one ordinary ONNX graph, `STEP_HALF` does so in float16, and `ORT_TRAINING` uses the package onnxruntime-training.
+The manifest lists each file under a key, its role. The role "prefix" is the frozen backbone, which computes features.
+
+This module opens the files of each engine and collects the results for the manifest. The comparisons themselves are in
+`step/parity_check.py` and `ort_training/building/self_check.py`.
 """
 
 from __future__ import annotations
@@ -88,6 +91,7 @@ def check_against_torch(
         # Values of some models exceed the range of float16. The build then leaves out the files for float16.
         with suppress(SelfCheckError, EngineError):
             engine = _open_engine(manifest, folder, STEP_HALF)
+            # Without a float16 backbone of its own, this engine gets the features from above.
             if "half_prefix" in manifest.files:
                 features = engine.features(inputs)
             check_first_step(engine, steps, features)
@@ -106,12 +110,14 @@ def check_reduced_backbone(
     exact = _open_engine(manifest, folder, STEP)
     reduced = _open_engine(manifest, folder, STEP, exact=False)
     for engine in (exact, reduced):
+        # Load the parameters. No learning rate is needed, because the engines only predict.
         engine.begin(parameters, None)
     return compare_reduced(exact, reduced, stored, inputs)
 
 
 def _open_engine(manifest: ArtifactManifest, folder: Path, engine: str, *, exact: bool = True) -> StepEngine:
     """Open the files of an engine. With `exact`, use the float32 backbone if its own is stored as float16 or int8."""
+    # `StepEngine` expects the float16 files under the same roles as the float32 ones.
     files = {role.removeprefix("half_"): path_of(folder, role) for role in manifest.engines[engine]}
     if exact and "exact_prefix" in manifest.files:
         files["prefix"] = path_of(folder, "exact_prefix")

@@ -60,6 +60,7 @@ def why_no_training_build() -> str | None:
 
 
 def _folders() -> list[Path]:
+    """Return the folders from which ``import onnxruntime`` would load, without importing it."""
     package = importlib.util.find_spec("onnxruntime")
     if package is None:
         return []

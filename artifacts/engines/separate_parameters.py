@@ -2,8 +2,10 @@
 
 This saves several passes over all parameters, which can take as long as the arithmetic of a small model.
 
-The given graph takes the vector ``PARAMETERS``, and for a proximal term their initial values as ``ANCHOR``. It
-concatenates the tensors' gradients into a vector of the same length, so that node tells the size of each tensor.
+The given ONNX graph takes the flat vector ``PARAMETERS``, and slices each tensor out of it. It concatenates the
+tensors' gradients, applies the optimizer to whole vectors, and returns ``NEW_PARAMETERS``. With FedProx, it also takes
+the initial parameters as ``ANCHOR``. The new graph never assembles such a vector, but repeats each operation on its
+*parts*, one for each tensor. As in ONNX, a string stands for the value with that name.
 """
 
 from __future__ import annotations
@@ -42,9 +44,10 @@ def separate_parameters(graph: StaticGraph) -> tuple[StaticGraph, tuple[int, ...
     The inputs are vectors, and the outputs have any shape.
     Return None if an operator needs the whole vector, as those of a stateful optimizer do.
     """
-    count = graph.shapes[PARAMETERS]
+    # The inputs of the node that concatenates the gradients show the size of each tensor.
+    vector_shape = graph.shapes[PARAMETERS]
     concatenations = [node for node in graph.nodes if node.kind == "Concat"]
-    gradients = [node for node in concatenations if graph.shapes[node.output[0]] == count]
+    gradients = [node for node in concatenations if graph.shapes[node.output[0]] == vector_shape]
     if not gradients:
         return None
     sizes = tuple(prod(graph.shapes[name]) for name in gradients[0].input)
@@ -65,8 +68,10 @@ class _Separation:
         self._makers: dict[str, Node] = {}
         """The nodes of the new graph by their first output, in order."""
         self._renamed: dict[str, str] = {}
+        """The part that replaces the result of each removed Slice node."""
         self._inputs = [name for name in (PARAMETERS, ANCHOR) if name in graph.inputs]
         self._vectors = {name: _Vector(part_names(name, len(sizes))) for name in self._inputs}
+        """The whole vectors of the old graph by name, each with the parts that stand for it in the new graph."""
         for vector in self._vectors.values():
             self._shapes |= {name: (size,) for name, size in zip(vector.parts, sizes, strict=True)}
 
@@ -76,7 +81,7 @@ class _Separation:
             self._add(replace(node, input=tuple(self._renamed.get(name, name) for name in node.input)))
         new = self._vectors[NEW_PARAMETERS]
         for part, name in zip(self._values(new), part_names(NEW_PARAMETERS, len(self._sizes)), strict=True):
-            # A change of the shape would copy the tensor at the end of the graph.
+            # Skip a final Reshape, which would copy the tensor. The outputs may have any shape.
             maker = self._makers[part]
             source = maker.input[0] if maker.kind == "Reshape" else part
             self._emit("Identity", (source,), self._shapes[source], name)
@@ -110,7 +115,7 @@ class _Separation:
             raise _NeedsVectorError
 
     def _sliced(self, node: Node) -> str:
-        """Return the part that a node cuts out of the parameters."""
+        """Return the part that a Slice cuts out of an input. Raise _NeedsVectorError unless it is exactly one part."""
         start, end = (int(self._constants[name].reshape(-1)[0]) for name in node.input[1:3])
         bounds = [0, *accumulate(self._sizes)]
         if node.input[0] not in self._inputs or start not in bounds[:-1]:
@@ -124,7 +129,7 @@ class _Separation:
         return [self._emit("ReduceSum", (part,), (), attributes={"keepdims": 0}) for part in self._values(vector)]
 
     def _scaled(self, node: Node, vector: _Vector) -> _Vector:
-        """Multiply a vector by a scalar later, together with its other factors."""
+        """Return the vector times a scalar. Only its factor changes, so that several scalars cost a single pass."""
         (scalar,) = (name for name in node.input if name not in self._vectors)
         if prod(self._shapes[scalar]) != 1:
             raise _NeedsVectorError
@@ -138,11 +143,16 @@ class _Separation:
         if right.factor is None or kind == "Mul":
             pairs = zip(self._values(left), self._values(right), strict=True)
             return [self._emit(kind, pair, self._shapes[pair[0]]) for pair in pairs]
+        # This is the update, parameters - rate * gradient, where the factor can often be applied more cheaply.
         factor = self._emit("Neg", (right.factor,), ()) if kind == "Sub" else right.factor
         return [self._plus_scaled(*pair, factor) for pair in pairs]
 
     def _plus_scaled(self, part: str, gradient: str, factor: str) -> str:
-        """Return `part` + `factor` * `gradient`. If the gradient is a matrix product, scale its smaller factor."""
+        """Return `part` + `factor` * `gradient`.
+
+        The gradient of a linear layer is a flattened product A @ B. In that case, scale the smaller of A and B instead,
+        which saves a pass over the whole gradient.
+        """
         shape = self._shapes[part]
         flattening = self._makers.get(gradient)
         product = None

@@ -35,8 +35,8 @@ def thinned_prefix(prefix: Path, images: ImageSpec) -> bytes:
     constants = {tensor.name: tensor for tensor in graph.initializer}
     constants |= {node.output[0]: node.attribute[0].t for node in nodes if node.op_type == "Constant"}
     patch_embedding = next(node for node in nodes if node.op_type == "Conv")
-    patch, _ = attributes_of(patch_embedding)["strides"]
-    added = {"thinned.kept": kept_tokens(images.height // patch, images.width // patch)}
+    patch_side, _ = attributes_of(patch_embedding)["strides"]
+    new_constants = {"thinned.kept": kept_tokens(images.height // patch_side, images.width // patch_side)}
 
     # The encoder begins at the first layer norm. From there on, no node may depend on the number of tokens.
     start = next(index for index, node in enumerate(nodes) if node.op_type == "LayerNormalization")
@@ -44,13 +44,14 @@ def thinned_prefix(prefix: Path, images: ImageSpec) -> bytes:
     for node in nodes[start:]:
         node.input[:] = ["thinned.tokens" if name == tokens else name for name in node.input]
         if node.op_type == "Reshape":
-            # These split and join the heads. A 0 keeps the extent of the input, unless an attribute forbids that.
+            # These nodes split and join the attention heads. In the new shape, 0 takes the numbers of images and tokens
+            # from the input. The attribute `allowzero` would turn that off, so it is deleted.
             shape = [0, 0, *numpy_helper.to_array(constants[node.input[1]])[2:]]
             node.input[1] = f"thinned.{node.output[0]}"
-            added[node.input[1]] = shape
+            new_constants[node.input[1]] = shape
             del node.attribute[:]
         elif node.op_type == "Softmax" and makers[node.input[0]].op_type == "Add":
-            # The attention mask has a row for each token, and hides nothing.
+            # Bypass the attention mask. It is sized for all tokens, and masks nothing in an image.
             add_mask = makers[node.input[0]]
             node.input[0] = add_mask.input[0]
     nodes.insert(start, helper.make_node("Gather", [tokens, "thinned.kept"], ["thinned.tokens"], axis=1))
@@ -59,7 +60,7 @@ def thinned_prefix(prefix: Path, images: ImageSpec) -> bytes:
     replace_all(graph.node, needed_nodes(nodes, [graph.output[0].name]))
     used = {name for node in graph.node for name in node.input}
     replace_all(graph.initializer, (tensor for tensor in graph.initializer if tensor.name in used))
-    for name, integers in added.items():
+    for name, integers in new_constants.items():
         graph.initializer.append(numpy_helper.from_array(np.array(integers, np.int64), name))
     del graph.value_info[:]
     return bytes(model.SerializeToString())

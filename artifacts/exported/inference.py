@@ -41,11 +41,10 @@ def inference_model(
     scaling: Scaling | None = None,
     **properties: str,
 ) -> bytes:
-    """Return an ONNX model with all weights, from the model's inputs to LOGITS float32 [n, ...].
+    """Return a serialised ONNX model that contains all its weights.
 
-    A model that estimates a quantity returns QUANTITY instead.
-
-    An image model takes PIXELS float32 [n, C, H, W], computed as (uint8/255 - mean) / std. Other models take INPUTS.
+    The input of an image model is named PIXELS: float32 [n, C, H, W], computed as (uint8/255 - mean) / std. That of
+    other models is named INPUTS. The output is LOGITS float32 [n, ...], or QUANTITY for a regression model.
 
     Args:
         manifest: the manifest of the artifacts that the model was trained with.
@@ -65,6 +64,7 @@ def inference_model(
     from fedbus.artifacts.exported import whole_graph
 
     source = PIXELS if isinstance(manifest.model, ImageSpec) else INPUTS
+    # Only artifacts for the package onnxruntime-training have an `eval_model`. Others have a `predict` graph.
     build = whole_graph.whole_eval_model if "eval_model" in files else whole_graph.whole_predict_model
     try:
         model = build(manifest, files, weights, source)
@@ -73,6 +73,7 @@ def inference_model(
     if scaling is not None:
         whole_graph.add_standardisation(model, source, scaling)
         properties[SCALING_KEY] = scaling.model_dump_json()
+    # This changes the output of a regression model, and leaves a classifier as it is.
     whole_graph.return_quantity(model, manifest.model)
     model.producer_name = "fedbus"
     onnx.helper.set_model_props(

@@ -1,4 +1,9 @@
-"""Write the usage section of an exported model's README.md: Python programs that predict without fedbus."""
+"""Write the usage section of an exported model's README.md: Python programs that predict without fedbus.
+
+The manifest's `model` describes the input: `ImageSpec` for images, `TextClassifierSpec` for texts to classify,
+`TextSpec` for a language model, or else vectors. Its `base` records the model from which training began. A model with
+a "quantity" is a regression model, which returns a number instead of logits.
+"""
 
 from __future__ import annotations
 
@@ -54,9 +59,10 @@ def usage_section(
 
 
 def _with_examples(model: ModelFacts, file: str, table: TableSchema | None) -> str:
-    """Return the program for a model of vectors or text: for rows of its table, or else for arrays.
+    """Return the program for a model of vectors or a language model. `file` is the ONNX file, or empty.
 
-    Without an ONNX file, there is only the program that reads rows.
+    If the training data were a table that CSV can hold, with one value in each cell, the program reads new rows from a
+    CSV file. That is useful even without an ONNX file. Otherwise, the program predicts for an array of zeros.
     """
     if table is not None and table_program.has_plain_cells(table):
         return table_program.table_usage(table, _output_code(model, file) if file else "")
@@ -110,7 +116,7 @@ def _columns_table(model: ModelFacts, scaling: Scaling, onnx: str) -> str:
 
 
 def _preprocessing_code(manifest: ArtifactManifest) -> str:
-    """Return the program that prepares an image as `fedbus data prepare` does (``image_files.read_image``)."""
+    """Return the program that prepares an image as `fedbus data prepare` does (``data/images/decoding.py``)."""
     expected = input_of(manifest)
     grey = expected.image.channels == 1
     width = expected.image.width
@@ -136,7 +142,11 @@ photo = Image.alpha_composite(Image.new("RGBA", photo.size, "white"), photo).con
 
 
 def _resizing_program(resizing: Resizing, target: ImageFormat) -> str:
-    """Return the lines that make `picture` from `photo`, with the same pixels as ``image_files.read_image``."""
+    """Return the lines that resize `photo` and crop its centre as `picture`, exactly as ``decoding.read_image`` does.
+
+    Libraries differ in which length they round to the nearest pixel instead of down. `resizing.rounded` names it: the
+    margin of the "crop", or the longer "edge".
+    """
     resample = f"Image.Resampling.{Image.Resampling(resizing.resample).name}"
     size = (target.width, target.height)
     half = "round(({}) / 2)" if resizing.rounded == "crop" else "({}) // 2"
@@ -144,7 +154,8 @@ def _resizing_program(resizing: Resizing, target: ImageFormat) -> str:
         scaled = f"{resizing.shortest_edge} * side / min(photo.size)"
         sides = f"({'round' if resizing.rounded == 'edge' else 'int'}({scaled}) for side in photo.size)"
     elif resizing.whole is not None:
-        sides = f"{resizing.whole[1]}, {resizing.whole[0]}"
+        height, width = resizing.whole
+        sides = f"{width}, {height}"
     else:
         return f"picture = photo.resize({size}, {resample})"
     left = half.format(f"width - {size[0]}")
@@ -156,7 +167,7 @@ picture = photo.resize((width, height), {resample}).crop((left, top, left + {siz
 
 def _image_with_transformers(manifest: ArtifactManifest) -> str:
     config = manifest.base.get("config")
-    # Their weights load only with the library that defines the model.
+    # transformers only wraps the models of timm, so their weights load only if timm is installed.
     is_timm = isinstance(config, dict) and config.get("model_type") == "timm_wrapper"
     packages = ", timm and torchvision" if is_timm else ""
     return f"""With transformers{packages}. The image processor resizes the photo:
@@ -222,6 +233,7 @@ print([model["classes"][at] for at in logits.argmax(axis=1)])
 
 
 def _texts_with_transformers(manifest: ArtifactManifest) -> str:
+    """Return a program with a pipeline, or one that repeats fedbus's own mean pooling if the manifest records that."""
     pooling = manifest.base.get(POOLING_KEY)
     if not isinstance(pooling, dict):
         return f"""With transformers:

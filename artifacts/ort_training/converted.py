@@ -35,31 +35,36 @@ from fedbus.artifacts.ort_training.standard_gradients import replace_training_op
 
 
 class ConvertedEngine(SessionEngine):
-    """Opens the files of the engine `ort-training` (see `ArtifactManifest`), and has its results except for rounding.
+    """Trains with the files for the training build, and gives the same results as that build except for rounding.
+
+    For each task, which is one user's work in a round, a client calls `begin`, passes the inputs through the inherited
+    `features` (the frozen backbone), calls `train_step` or `predict` for each batch, and reads `parameters`.
 
     Raises ModelExportError when the checkpoint cannot be read.
     """
 
     def __init__(self, manifest: ArtifactManifest, files: Mapping[str, Path], *, threads: int = 1) -> None:
         super().__init__(manifest, threads)
-        part = "" if manifest.prefix is None else "suffix_"
+        role_start = "" if manifest.prefix is None else "suffix_"
         try:
-            training = onnx.load(files[f"{part}training_model"])
+            training = onnx.load(files[f"{role_start}training_model"])
             gradients = replace_training_operators(training)
             self._step = InferenceSession(training.SerializeToString(), self.options)
-            self._predict = InferenceSession(str(files[f"{part}eval_model"]), self.options)
-            self._prefix = InferenceSession(str(files["prefix_model"]), self.options) if part else None
-            self._parameters = read_checkpoint(files[f"{part}checkpoint"])
+            self._predict = InferenceSession(str(files[f"{role_start}eval_model"]), self.options)
+            self._prefix = InferenceSession(str(files["prefix_model"]), self.options) if role_start else None
+            self._parameters = read_checkpoint(files[f"{role_start}checkpoint"])
             self._gradients = [gradients[tensor.name] for tensor in manifest.trainable]
         except KeyError as error:
             raise EngineError(f"the artifacts lack {error}", hint="build them again") from error
         except (*OPEN_ERRORS, DecodeError, OSError) as error:
             raise EngineError(f"onnxruntime cannot open the artifacts: {error}") from error
-        self._source = self._predict.get_inputs()[0].name
+        self._input_name = self._predict.get_inputs()[0].name
         self._shape = manifest.model.input_shape if manifest.prefix is None else manifest.prefix.shape
         self._trained: Floats | None = None
+        """All trainable parameters as one flat buffer, or None before the first task."""
         self._rate = 0.0
         self._moments: list[Floats] = []
+        """AdamW's running means of the gradient and of its square. The list is empty for SGD."""
         self._steps = 0
 
     def begin(self, base: Floats, learning_rate: float | None) -> None:
@@ -79,13 +84,14 @@ class ConvertedEngine(SessionEngine):
     def predict(self, features: Floats) -> Floats:
         """Return logits float32 [n, classes] for results of `features`."""
         # The graph needs labels as input, but computes no loss when only the logits are requested.
-        batches = ((part, np.zeros(len(part), np.int64)) for part in self._parts(features))
+        batches = ((batch, np.zeros(len(batch), np.int64)) for batch in self._parts(features))
         return np.concatenate([self._run(self._predict, [LOGITS], *batch)[0] for batch in batches])
 
     def train_step(self, features: Floats, labels: NDArray[np.int64]) -> float:
         """Take one optimizer step on results of `features` with class indices int64 [n]; return the loss before it."""
         self._check_labels(labels, len(features))
-        outputs = [self._step.get_outputs()[0].name, *self._gradients]
+        loss_name = self._step.get_outputs()[0].name
+        outputs = [loss_name, *self._gradients]
         loss, *gradients = self._run(self._step, outputs, np.ascontiguousarray(features), labels)
         self._update(np.concatenate([gradient.reshape(-1) for gradient in gradients]))
         return float(loss)
@@ -100,10 +106,11 @@ class ConvertedEngine(SessionEngine):
         return self._trained
 
     def _run(self, session: Any, outputs: list[str], features: Floats, labels: NDArray[np.int64]) -> list[Any]:
+        """Run a graph on a batch. These graphs take all parameters, frozen or trained, as further inputs."""
         check_batch(features, self._shape)
         # This raises EngineError if no task has begun.
         self._task_parameters()
-        feeds = {self._source: features, LABELS: labels, **self._parameters}
+        feeds = {self._input_name: features, LABELS: labels, **self._parameters}
         results: list[Any] = session.run(outputs, {value.name: feeds[value.name] for value in session.get_inputs()})
         return results
 
@@ -120,6 +127,7 @@ class ConvertedEngine(SessionEngine):
             parameters *= 1 - self._rate * optimizer.weight_decay
 
     def _adam_direction(self, gradient: Floats) -> Floats:
+        """Update Adam's moments in place, and return the bias-corrected direction of the step."""
         self._steps += 1
         for moment, beta, value in zip(self._moments, BETAS, (gradient, gradient * gradient), strict=True):
             moment *= beta

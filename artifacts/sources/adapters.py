@@ -48,7 +48,8 @@ def write_merged(source: str, cache: Path, report: Callable[[str], None]) -> Pat
             shutil.copyfile(file, written / CARD)
         if file := fetch_tokenizer(source) or fetch_tokenizer(base):
             shutil.copyfile(file, written / TOKENIZER_NAME)
-        # The folder stays, because adapters that are trained on this model name it as their base.
+        # The folder is permanent, because adapters that are trained on this model name it as their base. Its path
+        # contains a hash of the files, so that another merge cannot replace them.
         file_digests = "".join(map(sha256_of, sorted(written.iterdir())))
         digest = hashlib.sha256(file_digests.encode()).hexdigest()
         folder = cache / "merged" / digest[:12] / Path(source).resolve().name
@@ -82,7 +83,8 @@ def _merge(source: str, base: str, settings: dict[str, Any]) -> Any:
     tensors = load_peft_weights(source, device="cpu")
     head_tensors = [value for name, value in tensors.items() if _is_head(name)]
     head_widths = [len(value) for value in head_tensors if value.ndim == 2]
-    # An adapter has the weights of its head, but not its number of classes. The last layer is the narrowest.
+    # The adapter's head may have another number of classes than the base model, and its settings do not record that.
+    # So take the number from the head's weights: the last layer is the one with the fewest outputs.
     if head_widths and min(head_widths) != config.num_labels:
         config.num_labels = min(head_widths)
     model, loaded = getattr(transformers, _model_class(settings, config)).from_pretrained(
@@ -117,4 +119,5 @@ def _model_class(settings: dict[str, Any], config: Any) -> Any:
 
 
 def _is_head(name: str) -> bool:
+    """Return whether a saved tensor is a full weight of the classification head, and not a LoRA factor."""
     return ".lora_" not in name and any(part in _HEADS for part in name.split("."))

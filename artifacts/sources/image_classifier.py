@@ -35,7 +35,9 @@ _LINEAR_LAYERS = (torch.nn.Linear, torch.nn.Conv2d)
 class ImageModel:
     """An image classifier to build artifacts from. Its pixel values are (uint8/255 - mean) / std for each channel.
 
-    `loss` is None, because these models are trained with the mean cross-entropy.
+    Artifacts are the ONNX files and the manifest from which clients train. The build reads the same members here as of
+    a `fedbus.Model`: it exports `module`, and writes `about`, `describe` and the task type `kind` into the manifest.
+    `loss` is None, which stands for the mean cross-entropy.
 
     Attributes:
         origin: records in the manifest where the model is from: its source, revision and image processor settings.
@@ -151,6 +153,7 @@ def load_base(
     channels = getattr(model.config, "num_channels", 3)
     processor = fetch_json(source, FILE_NAME)
     try:
+        # `steps` describes the preprocessing: resizing, mean and deviation, and the order of the channels.
         steps, size = image_steps(processor, config.to_dict(), channels)
     except PreparationError as error:
         raise ExportError(f"{source!r}: {error.message}", hint=error.hint) from None
@@ -180,7 +183,8 @@ def load_base(
 
 def _swap_channels(model: PreTrainedModel) -> None:
     """Let a model for images in the order blue, green, red take them as red, green, blue."""
-    # The body comes first. peft calls the `forward` of the whole model directly, which would skip a hook on the model.
+    # Hook the first child, which is the model without its head. peft calls the `forward` of the whole model directly,
+    # which would skip a hook on the model itself.
     next(model.children()).register_forward_pre_hook(_swapped, with_kwargs=True)
 
 
@@ -189,7 +193,7 @@ def _swapped(
 ) -> tuple[tuple[Any, ...], dict[str, Any]]:
     """Reverse the channels of the images, which are the first argument, or the one named `pixel_values`."""
     pixels = args[0] if args else options["pixel_values"]
-    # Every engine has the operators Split and Concat.
+    # This is a flip, written with Split and Concat because every ONNX backend of the clients supports these.
     reverse = torch.cat(pixels.split(1, dim=1)[::-1], dim=1)
     if args:
         return (reverse, *args[1:]), options
@@ -225,7 +229,7 @@ def classes_of(config: Any) -> tuple[str, ...]:
 
 
 def sort_head(model: PreTrainedModel, classes: Sequence[str]) -> None:
-    """Put the outputs of a model that has exactly these classes into their order."""
+    """Reorder the head's outputs in place to match `classes`, which are the model's own classes in another order."""
     index_of = {name: index for index, name in enumerate(classes_of(model.config))}
     classes = make_unique(classes)
     order = [index_of[name] for name in classes]
@@ -233,7 +237,8 @@ def sort_head(model: PreTrainedModel, classes: Sequence[str]) -> None:
     linear = [layer for layer in layers if isinstance(layer, _LINEAR_LAYERS)]
     outputs = [layer for layer in linear if len(layer.weight) == len(order)]
     for layer in outputs:
-        # A distilled model has two output layers. A square layer before the last one is a hidden layer.
+        # Several layers can have one output per class. A distilled model has two classifiers, and both are reordered.
+        # But an earlier square layer is a hidden one whose width only happens to equal the number of classes.
         if layer is outputs[-1] or layer.weight.shape[1] != len(order):
             for values in layer.parameters():
                 values.data = values.data[order]

@@ -38,8 +38,9 @@ def load_function(
 ) -> Model:
     """Return the model that ``FILE.py:function`` creates. ``classes`` replace those of the model.
 
-    The function may also be a class of modules or a variable. If it gives a module alone, the module takes the
-    ``examples`` of a dataset. With ``quantity``, the classes are levels of a quantity that the model estimates.
+    The name may also be that of a ``torch.nn.Module`` subclass or of a variable. A bare module does not describe its
+    input, so it is assumed to take ``examples``, the format of the dataset. ``quantity`` is set for regression. The
+    ``classes`` are then the numbers to which the dataset has rounded its labels.
 
     This executes the file with the permissions of the current user. Random weights depend on ``seed``, unless the file
     sets its own.
@@ -72,7 +73,10 @@ def load_function(
 
 
 def _create(path: Path, name: str, examples: ExampleFormat | None) -> Model:
-    """Run a file and return the model that a name in it stands for. Raise FileNotFoundError if it misses a file."""
+    """Run a file and return the model that a name in it stands for.
+
+    Failures become an ExportError, except FileNotFoundError, after which the caller may retry in another folder.
+    """
     source = f"{path.name}:{name}"
     try:
         with run_program(path) as program:
@@ -87,6 +91,7 @@ def _create(path: Path, name: str, examples: ExampleFormat | None) -> Model:
                     )
                 value = value()
             model = _as_model(value, source, examples)
+            # The export needs the module in float32 on the CPU, without wrappers such as DataParallel.
             return replace(model, module=make_plain(model.module, model.input))
     except FileNotFoundError:
         raise
@@ -96,7 +101,7 @@ def _create(path: Path, name: str, examples: ExampleFormat | None) -> Model:
 
 
 def _as_model(value: object, source: str, examples: ExampleFormat | None) -> Model:
-    """Return a model, or a module with its input and classes, as a `Model`."""
+    """Convert a `Model`, a bare module, or a pair of a module and the description of its input into a `Model`."""
     match value:
         case Model():
             return value

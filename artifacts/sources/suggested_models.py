@@ -1,4 +1,7 @@
-"""Suggest a model for a dataset: a small neural network with random weights, which fedbus trains from scratch."""
+"""Suggest a model for a dataset: a small neural network with random weights, which fedbus trains from scratch.
+
+The mode "full" in the build options means that all parameters are trained. A "quantity" is the label of a regression.
+"""
 
 from __future__ import annotations
 
@@ -25,9 +28,9 @@ from fedbus.data.wording import OTHER_DATA
 HIDDEN_WIDTH = 128
 """Width of the hidden layer of a plain perceptron."""
 MANY_NUMBERS = 100
-"""Numbers in a vector above which the learning rate is lower, and a table gets no bins. AdamW moves each weight by
-about the rate in its first steps. For correlated numbers, such as those of a time series, these moves add up, and the
-loss diverges."""
+"""Count of numeric inputs above which the learning rate is lower. AdamW moves each weight by about the rate in its
+first steps. For correlated inputs, such as those of a time series, these moves add up, and the loss diverges. A table
+with so many numbers also gets no bins, which are extra features that mark the interval in which each number lies."""
 RATE_FOR_MANY_NUMBERS = 0.005
 TABLE_RATE = 0.015
 """Learning rate for a table. Users with 20 rows learn too slowly with less, and sites with thousands are unstable with
@@ -48,8 +51,8 @@ _POOLED_SIDE = 8
 class Suggestion(Model):
     """A model with the build options that suit it, and the reason for its choice.
 
-    `train_on` is the default of runs (`ArtifactManifest.train_on`). A network with random weights needs all examples.
-    If it is trained only on misclassified ones, it forgets in one round what it learned in the one before.
+    `train_on` says which examples clients train on, unless a run sets that itself. The image network needs "all". If it
+    is trained from scratch on misclassified examples only, it forgets in one round what it learned in the one before.
     """
 
     options: BuildOptions = field(default_factory=lambda: BuildOptions("full"))
@@ -109,7 +112,7 @@ def _kernel(stride: int) -> int:
 
 
 class TokenSequences(nn.Module):
-    """A linear model of the short sequences of tokens in a text, from ids [n, tokens] to logits [n, classes].
+    """A linear model of a text's n-grams, or sequences of `length` tokens, from ids [n, tokens] to logits [n, classes].
 
     Each sequence has a weight for each class. Sequences with the same hash share theirs, as in the hashing trick
     (Weinberger et al. 2009, arXiv 0902.2206). Ids from `vocabulary` on mark the end of a text.
@@ -124,7 +127,7 @@ class TokenSequences(nn.Module):
         self._length = length
 
     def forward(self, tokens: torch.Tensor) -> torch.Tensor:
-        """Return the logits."""
+        """Return the logits: the summed weights of a text's sequences, divided by the square root of their number."""
         count = tokens.shape[1] - self._length + 1
         hashes = tokens[:, :count]
         for offset in range(1, self._length):
@@ -139,7 +142,8 @@ class TokenSequences(nn.Module):
 def suggest_model(dataset: DatasetManifest, *, seed: int = 0, for_code: bool = False) -> Suggestion:
     """Return a model for the examples and labels of a dataset, with random weights that depend only on `seed`.
 
-    With `for_code`, a table gets a plain perceptron, because own code has to compute the model's layers itself.
+    `for_code` means that the researcher's own code will train the model, and so has to implement its layers. A table
+    then gets a plain perceptron, without fedbus's extra features.
 
     Raises:
         ExportError: the dataset has windows for a language model, or it has quantities for other data than vectors.
@@ -182,14 +186,15 @@ def _table_model(dataset: DatasetManifest, table: TableSchema, outputs: int) -> 
     return Suggestion(
         TableNetwork(TableFeatures(table, dataset.scaling, has_bins=has_few_numbers), outputs),
         Vectors(len(table.value_names)),
-        # float16 is too coarse to tell a gap from a number near the mean, so GPUs compute in float32 too.
+        # The network recognises a missing value by the column's mean, with which it was filled. float16 is too coarse
+        # to tell that from a number near the mean, so only the float32 engine is built.
         options=BuildOptions("full", "adamw", learning_rate=rate, weight_decay=TABLE_DECAY, engines=(STEP,)),
         reason="one hidden layer suffices for most tables",
     )
 
 
 def _rate_for_vectors(dataset: DatasetManifest) -> float:
-    """Return the learning rate of a perceptron. Categories do not count as numbers, because most of them are 0."""
+    """Return the learning rate of a perceptron. One-hot inputs do not count as numbers, because most of them are 0."""
     columns = dataset.table.columns if dataset.table else ()
     categories = [column for column in columns if isinstance(column, CategoryColumn)]
     numbers = (dataset.values or 0) - width_of(categories)
@@ -197,6 +202,7 @@ def _rate_for_vectors(dataset: DatasetManifest) -> float:
 
 
 def _text_model(dataset: DatasetManifest, tokens: int) -> Suggestion:
+    """Return a classifier for texts of `tokens` ids. Only datasets of texts to classify state their `vocabulary`."""
     if dataset.vocabulary is None:
         raise ExportError(
             "fedbus suggests no language model",
@@ -207,7 +213,7 @@ def _text_model(dataset: DatasetManifest, tokens: int) -> Suggestion:
     length = min(3, tokens) if dataset.vocabulary <= len(BYTES) else 1
     return Suggestion(
         TokenSequences(dataset.vocabulary, length, len(dataset.classes)),
-        # No token has this id, so every tokenizer can be used.
+        # The padding id lies just outside the vocabulary, so it collides with no token of any tokenizer.
         Text(tokens, dataset.vocabulary, padding=dataset.vocabulary),
         options=BuildOptions("full", "adamw", learning_rate=0.3),
         reason="weights for parts of words learn from few texts, where networks with random weights do not",

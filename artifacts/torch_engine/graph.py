@@ -1,8 +1,10 @@
-"""Run an ONNX graph with torch, without waiting for the device.
+"""Run an ONNX graph with torch, so that simulations can train on a GPU.
 
-Shapes and other small constants stay on the CPU. The first call with inputs of some shapes computes all that follows
-from shapes and constants. Later calls only start the remaining operators, whose constants are on the device by then.
-The list of these operators is the plan for those shapes. `fixed` has the values that do not depend on the examples.
+Reading a value back from a GPU makes the program wait for it. So shapes and other small constants stay on the CPU. The
+first call with inputs of some shapes computes everything that follows from shapes and constants, and records the
+remaining operators as the *plan* for those shapes. Later calls only run the plan, whose constants are on the device.
+
+Throughout, `fixed` contains the tensors that do not depend on the examples, and `values` those that do, by name.
 """
 
 from __future__ import annotations
@@ -33,7 +35,10 @@ class OperatorUnknownError(FedbusError):
 
 
 class DeviceWeights:
-    """The frozen tensors of a model on a device. Graphs that contain the same tensor share it."""
+    """The frozen tensors of a model on a device. Graphs that contain the same tensor share it.
+
+    `folder` contains the files of tensors that ONNX stores outside the graph.
+    """
 
     def __init__(self, device: torch.device, folder: str) -> None:
         self.device = device
@@ -56,7 +61,7 @@ class DeviceWeights:
 
 
 class _Operator(NamedTuple):
-    """An operator whose function has its attributes. An input that is left out has an empty name."""
+    """An ONNX node as a function with its attributes bound. An omitted optional input has an empty name."""
 
     kind: str
     function: Callable[..., Any]
@@ -65,7 +70,13 @@ class _Operator(NamedTuple):
 
 
 class _BoundOperator(NamedTuple):
-    """An operator with its constant arguments, the names of its other arguments, and the values to free after it."""
+    """One step of a plan.
+
+    Attributes:
+        constants: all arguments in order, with None for those that are variable or omitted.
+        variables: the names of the variable arguments, by their position.
+        finished: the names of the values that can be freed after this step.
+    """
 
     node: _Operator
     constants: list[Any]
@@ -124,8 +135,10 @@ class Graph:
         plan: list[_BoundOperator] = []
         for node in self._nodes:
             if node.kind == "Shape" and node.input[0] in values:
+                # A plan serves only inputs of these shapes, so the shape of any value is a constant.
                 fixed[node.output[0]] = node.function(values[node.input[0]])
-            # An expanded number takes no memory, but its copy on the device would, for each batch size.
+            # Fold what can be folded, except an Expand of floats. Its result is a view that takes no memory, but as a
+            # constant it would be copied to the device in full, once for each plan.
             elif _expands_floats(node, fixed) or not self._fold(node, fixed):
                 plan.append(self._bind(node, fixed, on_device=True))
                 plan[-1].run(values)
@@ -152,11 +165,11 @@ class Graph:
         for position, name in enumerate(node.input):
             if name and name not in fixed:
                 variables[position] = name
-        plain = PLAIN_INPUTS.get(node.kind, ())
-        if variables.keys() & plain:
+        list_positions = PLAIN_INPUTS.get(node.kind, ())
+        if variables.keys() & list_positions:
             raise _operator_error(f"{node.kind} with sizes that depend on the examples")
         for position, value in enumerate(constants):
-            if value is not None and position in plain:
+            if value is not None and position in list_positions:
                 constants[position] = value.tolist()
             elif value is not None and on_device:
                 constants[position] = self._weights.moved(value)
@@ -175,7 +188,7 @@ def _operator_error(operators: str) -> OperatorUnknownError:
 
 
 def _settings(node: NodeProto) -> dict[str, Any]:
-    """Return the attributes that the operator's function takes."""
+    """Return a node's attributes, without those at the one value that the functions assume and take no argument for."""
     named = {name: value.decode() if isinstance(value, bytes) else value for name, value in attributes_of(node).items()}
     return {name: value for name, value in named.items() if USUAL_ATTRIBUTES.get(name) != value}
 
@@ -231,7 +244,7 @@ def _scan(
     body: Graph, names: Sequence[str], shared: int, *inputs: Tensor, num_scan_inputs: int,
     scan_input_directions: Sequence[int], **_: Sequence[int],
 ) -> tuple[Tensor, ...]:  # fmt: skip
-    """Run a loop as ``building/step/loops.py`` writes it: along the second axis, with one direction for all values.
+    """Run ONNX's Scan for a recurrent layer. fedbus exports it with time as the second axis, and a single direction.
 
     The inputs are the ``shared`` values of the outer graph, the states, and the sequences. ``names`` has their names.
     """

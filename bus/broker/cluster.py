@@ -108,6 +108,7 @@ async def embedded_cluster(
         StoreLockedError, PortTakenError, ServerStartError: as ``embedded_server``.
     """
     async with contextlib.AsyncExitStack() as stack:
+        # Clients may connect to any member, so all need the same token. A single broker keeps its own in its store.
         token = None if len(brokers) == 1 else secrets.token_urlsafe(24)
         servers = []
         for index, member in enumerate(brokers):
@@ -120,7 +121,10 @@ async def embedded_cluster(
 
 
 def free_ports(count: int, host: str = "127.0.0.1") -> list[int]:
-    """Return free ports that the system does not assign to outgoing connections, so that they usually stay free."""
+    """Return free ports that the system does not assign to outgoing connections, so that they usually stay free.
+
+    Each port stays bound until all are found, so none is chosen twice.
+    """
     ports: list[int] = []
     with contextlib.ExitStack() as stack:
         while len(ports) < count:

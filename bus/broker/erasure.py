@@ -1,10 +1,11 @@
 """Erase stored messages, and keep notes that tell an erased event from a lost one.
 
-A purge only hides a message until the broker compacts its file, which it may never do. To erase a message, the broker
-overwrites its bytes. That rewrites a file of up to 8 MB each time.
+fedbus erases events when a run is deleted or a site withdraws its data. A JetStream purge would only hide a message
+until the broker compacts its file, which it may never do. So the broker is asked to overwrite each message instead,
+although that rewrites a file of up to 8 MB each time.
 
-Readers take a missing event for a damaged store. So the sequences are first listed in a note, a message in the stream
-of deletions, which readers consult.
+When a reader finds a hole in the stream's sequence numbers, it reports a damaged store. To prevent that, the sequences
+to erase are first listed in a *note*, a message in the separate stream of deletions, which readers consult.
 """
 
 from __future__ import annotations
@@ -52,6 +53,7 @@ async def erase_message(connection: BrokerConnection, stream: str, sequence: int
     try:
         await connection.persist(lambda: connection.js.delete_msg(stream, sequence))
     except APIError as error:
+        # The broker also answers with an error if the message is already gone, which counts as success.
         if await connection.message_at(stream, sequence) is not None:
             raise ErasureRefusedError(
                 f"the broker does not erase message {sequence} of {stream}: {error.description}",
@@ -60,10 +62,14 @@ async def erase_message(connection: BrokerConnection, stream: str, sequence: int
 
 
 async def erase_events(connection: BrokerConnection, sequences: Sequence[int], on_erased: Callable[[], object]) -> None:
-    """Erase events. End with an empty note, after which gateways drop their copies."""
+    """Erase the events with these ascending sequences, and call ``on_erased`` after each.
+
+    An empty note marks the end. Gateways notice the new note, and drop the events that they hold in memory.
+    """
     for start in range(0, len(sequences), EVENTS_PER_NOTE):
         await _write_note(connection, sequences[start : start + EVENTS_PER_NOTE])
-    # An event can explain later ones, so it goes after them.
+    # Erase the newest first. A later event may be understandable only with an earlier one, and after an interruption
+    # the next attempt has to judge the remaining events again.
     for sequence in reversed(sequences):
         await erase_message(connection, EVENT_STREAM, sequence)
         on_erased()
@@ -76,17 +82,24 @@ async def _write_note(connection: BrokerConnection, sequences: Sequence[int]) ->
 
 
 async def count_notes(connection: BrokerConnection) -> int:
-    """Return a number that grows with each erasure. The permissions of all earlier versions allow this request."""
+    """Return the number of notes, which grows with each erasure, or 0 if the broker answers with an error.
+
+    This asks only for the stream's state, which even a broker with the permissions of an earlier fedbus allows.
+    """
     with contextlib.suppress(APIError):
         return (await stream_state(connection, DELETION_STREAM, NOTES)).subjects.get(NOTES, 0)
     return 0
 
 
 async def erased_sequences(connection: BrokerConnection) -> set[int]:
-    """Return the sequences of the events that are erased, or about to be. A connection reads each note once."""
+    """Return the sequences of the events that are erased, or about to be.
+
+    The connection caches them in ``erased``, and the sequence of the last note that it has read in ``last_erasure``.
+    """
     if await count_notes(connection):
         async for note in read_at_leader(connection, DELETION_STREAM, NOTES, start=connection.last_erasure + 1):
-            # Any role can have a reply of the broker stored here.
+            # A client that may not publish notes could forge one, by naming this subject for the reply to a request.
+            # The broker marks its replies with this header, so such messages are ignored.
             if REPLY_HEADER not in note.headers:
                 with contextlib.suppress(ValidationError):
                     connection.erased.update(_SEQUENCES.validate_json(note.data))

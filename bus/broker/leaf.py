@@ -1,5 +1,8 @@
 """Connect the broker of an edge site to a hub, as a NATS leaf node.
 
+The hub is the main fedbus instance. An edge site is another machine that keeps some users' examples and serves them to
+its own clients. It logs in at the hub with the role ``EDGE``, whose user name is ``site``.
+
 The edge's broker has no JetStream and stores nothing. It forwards JetStream requests to the hub, and addresses them
 to the hub's JetStream domain. While the hub cannot be reached, these requests get no reply.
 """
@@ -29,7 +32,7 @@ class HubAddressError(FedbusError):
 
 
 def map_to_hub_domain(subjects: Iterable[str]) -> list[str]:
-    """Return the subjects, and after each subject of a JetStream request also its form in the hub's domain."""
+    """Return the subjects, each ``$JS.API…`` one followed by the ``$JS.hub.API…`` form in which an edge sends it."""
     return [form for subject in subjects for form in dict.fromkeys((subject, subject.replace(_API, _API_AT_HUB)))]
 
 

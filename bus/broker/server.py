@@ -1,4 +1,8 @@
-"""Run nats-server as a child process, which ends with this process."""
+"""Run nats-server as a child process, which ends with this process.
+
+The *store* is the folder with the broker's data, config and log. A broker runs alone, as a member of a cluster, or at
+an *edge site*, where it is a NATS leaf node that forwards to the brokers of the main instance, the *hub*.
+"""
 
 from __future__ import annotations
 
@@ -81,6 +85,7 @@ class _BrokerProcess:
     """The nats-server of a locked store.
 
     Args:
+        lock: file descriptor of the store's lock, which the broker inherits.
         write_config: writes the config for a port, and returns its path.
     """
 
@@ -113,11 +118,13 @@ class _BrokerProcess:
             await self._restart()
 
     async def _stop_when_restart_helps(self) -> None:
+        """Stop the broker once its full disk has room again, because only a restart makes it store messages again."""
         await until_restart_helps(self._store, _log_of(self._store))
         self._is_restarting = True
         await _stop(self.process)
 
     async def _restart(self) -> None:
+        """Wait for free space on the disk, and start the broker again."""
         while True:
             await until_room(self._store)
             log.warning("the disk has free space again; restarting the broker")
@@ -238,7 +245,8 @@ async def embedded_server(
             storage = edge_config(hubs) if hubs else _jetstream_config(store, domain=DOMAIN if edges else "")
             return _write_config(store, host, port, blocks + storage, name)
 
-        # A cluster keeps the settings of its streams in a log of its own.
+        # Earlier versions created an event stream that forbids erasing messages. Lift that in its settings file before
+        # the broker starts. This cannot work in a cluster, which keeps the settings in its replicated log.
         if member is None:
             allow_deletions(store)
         broker = _BrokerProcess(store, lock, port, write_config)
@@ -311,6 +319,7 @@ def _load_or_create(path: Path, create: Callable[[], str]) -> str:
 
 
 def _write_config(store: Path, host: str, port: int, blocks: str, name: str) -> Path:
+    """Write the config and return its path. With the port -1, nats-server picks a free one and writes it to a file."""
     config = store / "nats-server.conf"
     write_private(
         config,

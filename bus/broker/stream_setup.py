@@ -1,4 +1,8 @@
-"""Wait after the first connect until the streams of ``topology.py`` can be used, or report why they cannot."""
+"""Create or check fedbus's JetStream streams after a process has connected, or report why they cannot be used.
+
+``topology.py`` defines the streams. If the broker has a login for each role, only the operator may create them. The
+agents, which are fedbus's server processes, then wait until that has happened.
+"""
 
 from __future__ import annotations
 
@@ -66,8 +70,10 @@ async def update_streams(settings: BusSettings, *, wait_s: float) -> int:
 
 
 async def _prepare_once(link: BrokerConnection, *, create: bool, limited: bool) -> None:
+    """Set up or check the streams. Retry while the broker is unavailable, but not if it denies the request."""
     address = link.settings.place
     if create:
+        # Agents work without the stream of the audit trail, so they must not wait for it after an upgrade.
         with_audit = not is_agent(link.user)
         attempt = partial(
             ensure_topology, link.js, with_audit=with_audit, replicas=link.settings.replicas, address=address
@@ -100,6 +106,7 @@ async def _try_setup(link: BrokerConnection, attempt: Callable[[], Awaitable[Non
                 f"this account has no JetStream on the broker at {link.settings.place}",
                 hint="enable it for the account in the server's config: jetstream: enabled",
             ) from None
+        # Without an error code, nothing has answered the request: JetStream is either disabled or not ready yet.
         if error.err_code is None and not _may_get_jetstream(link):
             raise JetStreamMissingError(
                 f"the broker at {link.settings.place} has no JetStream",
@@ -109,7 +116,10 @@ async def _try_setup(link: BrokerConnection, attempt: Callable[[], Awaitable[Non
 
 
 def _may_get_jetstream(link: BrokerConnection) -> bool:
-    """Return whether JetStream can become available: on this server, in its cluster, or at the hub of an edge site."""
+    """Return whether JetStream can still become available, on this server or through another one.
+
+    The other one is a member of its cluster, or the main broker to which the leaf node of an edge site forwards.
+    """
     # nats-py 2.16 has no public access to this part of the server's greeting.
     greeting = link.nc._server_info
     return bool(greeting.get("jetstream") or greeting.get("cluster") or link.user == EDGE)

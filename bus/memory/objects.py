@@ -1,4 +1,7 @@
-"""Keep objects in memory by their SHA-256, as the object store of simulations and loaded recordings."""
+"""Keep objects in memory by their SHA-256, as the object store of simulations and loaded recordings.
+
+An object is data too large for an event, such as a model. The event carries a ``Ref`` with its digest and size instead.
+"""
 
 from __future__ import annotations
 
@@ -14,7 +17,7 @@ from fedbus.bus.schemas.values import Ref, RefWithin
 
 
 class MemoryObjects:
-    """Objects by digest. ``fedbus.bus.interface.Objects`` describes the asynchronous methods and their errors.
+    """Objects by digest. The asynchronous methods never wait, and only implement ``fedbus.bus.interface.Objects``.
 
     Attributes:
         contents: the bytes of each object by SHA-256. They are not hashed again when they are read.
@@ -23,7 +26,7 @@ class MemoryObjects:
     def __init__(self, contents: dict[str, bytes] | None = None) -> None:
         self.contents = {} if contents is None else contents
         self._media_types: dict[str, str] = {}
-        """Media types by SHA-256, without ``DEFAULT_TYPE``."""
+        """Media types by SHA-256. Objects that are not listed have ``DEFAULT_TYPE``."""
 
     def add(self, data: bytes, media_type: str = DEFAULT_TYPE) -> Ref:
         """Keep an object and return its reference."""
@@ -39,7 +42,7 @@ class MemoryObjects:
         return find(self.contents, ref)
 
     async def put(self, data: bytes | memoryview, *, media_type: str = DEFAULT_TYPE, sha256: str | None = None) -> Ref:
-        """Keep an object and return its reference, unless it has another digest than ``sha256``."""
+        """Keep an object and return its reference. Raise ObjectCorruptError if it does not match a given ``sha256``."""
         content = bytes(data)
         if sha256 is not None and sha256 != hashlib.sha256(content).hexdigest():
             raise ObjectCorruptError(f"the bytes do not have the digest {sha256}")
@@ -77,7 +80,7 @@ class MemoryObjects:
         self.read(ref)
 
     async def check(self, ref: Ref | str) -> None:
-        """Do the same as ``expect``: objects in memory are not damaged later."""
+        """Check that an object is present. Its digest needs no check, because objects in memory are not damaged."""
         await self.get(ref)
 
     async def info(self, name: str) -> Ref | None:
@@ -105,8 +108,10 @@ def find(contents: Mapping[str, bytes], ref: Ref) -> bytes:
     """
     data = contents.get(ref.sha256)
     if data is None and isinstance(ref, RefWithin):
+        # This reference is to a range of bytes inside a larger object, whose digest is in ``ref.name``.
         whole = contents.get(ref.name.removeprefix("sha256-"))
         if whole:
+            # A range that does not match its digest becomes empty, so that the size check below reports it as corrupt.
             data = part_of(whole, ref) or b""
     if data is None:
         raise _missing_error(ref.sha256)

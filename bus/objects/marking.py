@@ -1,7 +1,8 @@
 """Find the objects that events refer to, directly or through JSON documents.
 
-This is the mark phase of garbage collection (``gc.py``) and of erasure (``eraser.py``). Objects are named by their
-SHA-256, so any such digest in a text counts as a reference.
+This is the mark phase of garbage collection (``gc.py``) and of erasure (``eraser.py``). Objects are stored data, such
+as models, and a *document* is an object in JSON, which may refer to further ones. Objects are named by their SHA-256,
+so any such digest in a text counts as a reference.
 """
 
 from __future__ import annotations
@@ -36,14 +37,16 @@ class MarkedObjects:
         self._objects = objects
         self._is_json = is_json
         self.digests: dict[str, None] = {}
-        """The marked objects, each after the document in which it was found."""
+        """The marked digests as an ordered set. Erasure goes through it backwards, so that an object is erased before
+        the document through which it can be found."""
         self._followed: set[str] = set()
         """Digests of the documents whose references were marked."""
 
     async def mark(self, digests: Iterable[str], data: Payload | None) -> None:
         """Mark objects, and those that the JSON documents among them refer to.
 
-        ``data`` is the event that names them. Its documents count as JSON, whatever their media type is.
+        ``data`` is the event that names the digests, or None if it is malformed. Objects that its schema declares as
+        documents are searched whatever their media type is, even if an earlier event has marked them already.
         """
         declared = references(data) if data else ()
         documents = {reference.ref.sha256 for reference in declared if reference.document}
@@ -76,6 +79,7 @@ class MarkedObjects:
 def digests_in(data: bytes) -> list[str]:
     """Return everything in a JSON text that looks like a SHA-256, even if its characters are escaped."""
     if b"\\u" in data:
+        # Writing the JSON again turns escaped digits and letters into plain ones. Both versions are searched.
         with contextlib.suppress(ValueError, RecursionError):
             data += json.dumps(json.loads(data)).encode()
     return [digest.decode() for digest in _DIGEST.findall(data)]

@@ -1,7 +1,7 @@
 """Write files safely, even if the process crashes or a path is mistyped.
 
-A file is replaced atomically, and only if fedbus wrote it. Temporary files and folders of killed processes are deleted
-by the next process.
+``replacing`` replaces a file atomically. Commands call ``check_output`` first, so that they overwrite only files that
+fedbus wrote. Temporary files and folders of killed processes are deleted by the next process.
 """
 
 from __future__ import annotations
@@ -134,6 +134,7 @@ def _may_be_writing(pid: int, path: Path) -> bool:
     if pid == os.getpid():
         return path.stat().st_mtime >= _START_TIME
     try:
+        # The signal 0 only tests whether the process exists. PermissionError means that it belongs to another account.
         os.kill(pid, 0)
     except ProcessLookupError:
         return False
@@ -158,7 +159,7 @@ def check_output(path: Path, ours: str) -> None:
     with path.open("rb") as stream:
         head = stream.read(HEAD_BYTES)
     if head.startswith(_GZIP_MAGIC):
-        # A damaged file stays compressed, and is not recognised.
+        # A damaged file stays compressed, and is not recognised. In ``wbits``, 16 selects the gzip format.
         with contextlib.suppress(zlib.error):
             head = zlib.decompressobj(wbits=zlib.MAX_WBITS | 16).decompress(head, HEAD_BYTES) or head
     if head and re.match(ours.encode(), head, re.DOTALL) is None:

@@ -16,8 +16,8 @@ from typing import Any, NoReturn, TypeVar
 
 T = TypeVar("T")
 EXIT_TIMEOUT_S = 1.5
-"""Maximum seconds from the signal to the end of the process, so that Ctrl-C works soon even if the broker is frozen or
-a model still computes."""
+"""The usual ``gone_s`` of ``set_by_signals``, so that Ctrl-C works soon even if the broker is frozen or a model still
+computes."""
 log = logging.getLogger(__name__)
 
 
@@ -30,8 +30,9 @@ async def background(work: Coroutine[Any, Any, None]) -> AsyncIterator[asyncio.T
             try:
                 yield task
             except Exception:
-                # A task group that ends with an error drops a cancellation that comes while it waits for its tasks.
-                # A caller that handles the error would then run on for ever.
+                # Wait for the task here instead of leaving that to the group. If the caller were cancelled while the
+                # group waits, the group would raise only the block's error and lose the cancellation. A caller that
+                # handles the error would then run on for ever.
                 await _end(task)
                 raise
             finally:
@@ -41,12 +42,15 @@ async def background(work: Coroutine[Any, Any, None]) -> AsyncIterator[asyncio.T
 
 
 async def _end(task: asyncio.Task[None]) -> None:
-    """Cancel a task of a group, and wait for it. Ignore the cancellation by which the group reports its failure."""
+    """Cancel a task of a group, and wait until it has ended."""
     task.cancel()
     try:
         await asyncio.wait([task])
     except asyncio.CancelledError:
-        if not task.done() or task.cancelled() or task.exception() is None:
+        # If the task fails while it stops, its group cancels this wait, and raises the task's error later. Any other
+        # cancellation comes from outside, and must reach the caller.
+        has_failed = task.done() and not task.cancelled() and task.exception() is not None
+        if not has_failed:
             raise
 
 

@@ -1,5 +1,6 @@
 """Write and read the lines of a recording: its header, then the events, then the objects.
 
+A recording is a JSON Lines file with one run. Objects are the stored data that its events refer to, such as models.
 Reading has size limits, so that a small compressed file cannot fill the memory.
 
 Events of older formats are upgraded one format at a time. If a change makes old events unreadable,
@@ -50,6 +51,7 @@ MAX_TOTAL_BYTES = 4 << 30
 _TRAILER_BYTES = 64
 """Bytes that may follow the base64 text in an object's line: closing brackets, and spaces from other programs."""
 _OBJECT = re.compile(rb'\s*\{\s*"ref"\s*:\s*(\{[^{}]{1,2000}\})\s*,\s*"base64"\s*:\s*"')
+"""Matches an object's line up to where its base64 text begins. The group is the reference, which states the size."""
 
 
 class NoHeaderError(ValueError):
@@ -119,6 +121,7 @@ def upgrade_event(event: RawEvent, written_in: int) -> RawEvent:
     type_ = event.get("type")
     data = event.get("data")
     if not isinstance(type_, str) or not isinstance(data, dict):
+        # Leave a malformed event as it is. It is refused when it is parsed.
         return event
     steps = payload_of(type_.removeprefix(TYPE_PREFIX)).UPGRADES
     for step in range(written_in, FORMAT):
@@ -196,7 +199,7 @@ def lines_before_objects(run: str, include: Include, events: Sequence[Stored], o
 
 
 def object_line(ref: Ref, data: bytes) -> bytes:
-    """Return the line of one object."""
+    """Return the line of one object. A range of bytes within a larger object is recorded as an object of its own."""
     ref = ref.alone if isinstance(ref, RefWithin) else ref
     described = json.dumps(ref.model_dump(), separators=(",", ":")).encode()
     return b'{"ref":%s,"base64":"%s"}\n' % (described, base64.b64encode(data))

@@ -1,6 +1,8 @@
 """Find the references to stored objects inside an event, for recordings and garbage collection.
 
-Marks in a field's annotation say how to treat its objects, as in ``Annotated[Ref, Document(RunDataset)]``.
+Large data, such as parameters and examples, are stored as objects, and an event carries only a ``Ref`` to each. Marks
+in a field's annotation say how to treat its objects, as in ``Annotated[Ref, Document(RunDataset)]``. In this module, a
+"model" is always a pydantic model.
 """
 
 from __future__ import annotations
@@ -32,7 +34,7 @@ BULK = Bulk()
 
 @dataclass(frozen=True)
 class Reference:
-    """A reference with the marks of its field."""
+    """A reference with the marks of its field. ``document`` is the class that parses the object, if it is marked so."""
 
     ref: Ref
     document: type[BaseModel] | None
@@ -47,6 +49,7 @@ def references(value: BaseModel) -> Iterator[Reference]:
 
 
 def _inside(value: object, document: type[BaseModel] | None, bulk: bool) -> Iterator[Reference]:
+    """Yield the references in a field's value. Containers pass the field's marks on, but a nested model has its own."""
     if isinstance(value, Ref):
         yield Reference(value, document, bulk)
     elif isinstance(value, BaseModel):
@@ -74,6 +77,7 @@ def _marks(model: type[BaseModel]) -> dict[str, tuple[type[BaseModel] | None, bo
 
 
 def _nested(annotation: object) -> Iterator[Any]:
+    """Yield the metadata of every ``Annotated`` inside a type, such as in ``tuple[Annotated[Ref, BULK], ...]``."""
     yield from getattr(annotation, "__metadata__", ())
     for argument in get_args(annotation):
         yield from _nested(argument)

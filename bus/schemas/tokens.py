@@ -1,6 +1,7 @@
 """Join tokens, which clients present to the gateway, and the records that the broker stores of them.
 
-A record has a hash in place of the secret.
+The gateway is the server to which browsers and other clients connect. A token has the form ``fb_ID_SECRET``. The ID
+finds its record, which contains only a hash of the token.
 """
 
 from __future__ import annotations
@@ -18,7 +19,7 @@ from fedbus.bus.schemas.values import Frozen, Name, Sha256, SiteName, optional
 
 _PREFIX = "fb"
 _RESEARCH_MARK = "research-"
-"""Begins the secret of a researcher's token. Commands then know, without asking, that they have to use the gateway."""
+"""Begins the secret of a researcher's token. Commands see from it that they must use the gateway, not the broker."""
 _ID_BYTES = 6
 _SECRET_BYTES = 32
 
@@ -26,14 +27,15 @@ COMMAND_NOTE = "fedbus clients"
 """Note of the tokens that commands create to request the list of clients from the gateway, and revoke afterwards."""
 
 Role = Literal["watch", "train", "admin"]
-"""Roles of join tokens at the gateway. They are independent of the roles that log in to the broker."""
+"""Roles of join tokens at the gateway, from the fewest rights to the most. The broker's logins have other roles."""
 TokenRole = Literal[Role, "help", "site", "research"]
-"""``help`` is for a helper of protected runs, ``site`` for an invited site, and ``research`` for a person who starts
-runs at sites. These stand outside the order of roles."""
+"""``help`` is for a helper, a process that takes part in secure aggregation. ``site`` is for an invited organisation
+with its own data, such as a hospital, and ``research`` for a person who starts runs at such sites. These three have
+rights of their own, and no rank among those of ``Role``."""
 ROLES_FOR_ONE_RUN: tuple[Role, ...] = ("watch", "train")
 TokenId = Annotated[str, StringConstraints(pattern=r"^[0-9a-f]{12}$")]
 MAX_ORIGINS = 20
-"""Most origins that one token names."""
+"""Most web origins whose pages may use one token."""
 
 
 class TokenLimits(Frozen):
@@ -145,12 +147,16 @@ def new_token(
 
 
 def holder_of(site: str) -> str:
-    """Return the name that all tokens of a site have in tasks and leases, so that a new one continues its runs."""
+    """Return the name under which the gateway assigns work to a site.
+
+    It does not depend on the token's ID, so a site that gets a new token can continue its runs.
+    """
     return f"site-{site}"
 
 
 def invited_sites(records: Iterable[TokenRecord], now: datetime) -> dict[str, bool]:
     """Return whether each site that was ever invited has a valid token, sorted by name."""
+    # False sorts before True, and the last pair of a site wins. So one valid token among several is enough.
     return dict(sorted((record.site, record.ended(now) is None) for record in records if record.site))
 
 

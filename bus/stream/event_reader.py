@@ -1,4 +1,14 @@
-"""Read the event stream in order, without gaps or duplicates, across lost connections and broker restarts."""
+"""Read the event stream in order, without gaps or duplicates, across lost connections and broker restarts.
+
+Events arrive through a temporary JetStream consumer, which can lose them in two ways:
+
+- Messages are lost on the way, so the consumer's own numbering jumps. The reader then replaces the consumer.
+- The consumer skips events, because its broker is behind or has damaged files. The reader then requests each one from
+  the stream's leader. An event that the leader lacks too is reported as missing, unless it was erased on purpose.
+
+The filter ``EVENTS`` matches the whole stream. Only then does a jump in the stream's sequences show a gap. With other
+filters, jumps are normal, so the reader needs indirect signs of a loss.
+"""
 
 from __future__ import annotations
 
@@ -50,7 +60,8 @@ def read_event(message: Msg, metadata: MessageMetadata) -> Stored:
 class EventReader:
     """The iterator of ``Bus.follow``.
 
-    It reads through its own consumer. If events are missing, it requests them from the stream's leader.
+    It yields the events after the sequence ``after`` whose subjects match ``filters``. It yields ``CaughtUp`` once,
+    after those that existed at the start. Then it ends, or with ``live`` waits for new events.
 
     Attributes:
         missing: sequences that no broker can return, because its store is damaged. Erased events do not count. A
@@ -70,6 +81,7 @@ class EventReader:
         self._expected = 1
         """Consumer sequence of the next message. Another number shows that messages were lost on the way."""
         self._ready: deque[Msg] = deque()
+        """Messages that the consumer has delivered, and that have not been parsed yet."""
         self._reader: PullReader | None = None
         self._open = contextlib.AsyncExitStack()
         self._idle_at = -1
@@ -106,6 +118,7 @@ class EventReader:
         message = self._ready[0]
         metadata = metadata_of(message)
         if metadata.consumer_sequence != self._expected:
+            # Messages were lost on the way. After ``close``, the next read starts a new consumer, which repeats them.
             await self.close()
             return None
         if self._filters == (EVENTS,) and metadata.sequence > self._last + 1:
@@ -119,12 +132,14 @@ class EventReader:
         # Remove the message last, so that it is not lost if this call is cancelled.
         self._ready.popleft()
         self._last = metadata.sequence
+        # After a reconnect, the connection uses this number to notice a broker that came back with an older store.
         self._connection.newest = max(self._connection.newest, metadata.sequence)
         self._expected += 1
         self._pending = metadata.pending
         return stored
 
     async def _fill(self) -> None:
+        """Request a batch of messages and wait for it. Drop the consumer if it is gone or unreachable."""
         assert self._reader is not None
         try:
             await self._reader.request(BATCH_EVENTS)
@@ -143,7 +158,8 @@ class EventReader:
             return
         if newest <= self._last:
             if self._target is not None:
-                # At the start, an unreadable event may have counted as a match. Without this, CaughtUp never comes.
+                # Nothing is left to read. ``_newest`` may have set the target too high because of an unreadable event,
+                # so lower it, or ``CaughtUp`` would never come.
                 self._target = min(self._target, self._last)
             await self._find_gaps(newest)
             return
@@ -152,13 +168,14 @@ class EventReader:
             self._idle_at = self._last
             await self.close()
             return
+        # A second consumer has stalled at the same event, so get the events without one.
         await self._recover(newest + 1)
 
     async def _find_gaps(self, newest: int | None = None) -> None:
-        """Find lost events in the middle of the stream.
+        """Find and report lost events for a reader with filters. ``newest`` is the result of ``_newest``, if known.
 
         A consumer skips events that it cannot read, and still counts them as pending. So if it has events pending after
-        the newest one was read, some are lost. Only a reader of the whole stream sees which sequences are missing.
+        the newest one was read, some are lost. A second reader then goes through the whole stream to find out which.
         """
         if self._pending and self._filters != (EVENTS,) and (newest or await self._newest()) <= self._last:
             self._pending = 0
@@ -173,6 +190,8 @@ class EventReader:
 
     async def _recover(self, end: int) -> None:
         """Read the events before sequence ``end`` from the leader, because the consumer did not deliver them."""
+        # Skip erased events first, so that they do not count as a gap. ``erased_sequences`` refreshes the connection's
+        # cache of them, which is needed only if the cache does not explain the first hole.
         erased = self._connection.erased
         if self._last + 1 not in erased:
             erased = await erased_sequences(self._connection)
@@ -187,6 +206,7 @@ class EventReader:
             sequence = self._last + 1
             message = await self._connection.message_at(EVENT_STREAM, sequence)
             if message is None:
+                # The event may have been erased just now, so refresh the cache that ``_report_missing`` consults.
                 await erased_sequences(self._connection)
                 self._report_missing(sequence)
             elif any(matches(filter_, message.subject or "") for filter_ in self._filters):
@@ -220,6 +240,7 @@ class EventReader:
                 # The stream has a match: it was written between the two requests, or cannot be read.
                 last = await self._connection.last_message(EVENT_STREAM, filter_)
                 if last is None:
+                    # The sequence of the unreadable event is unknown, so assume the end of the stream.
                     newest = max(newest, await self._last_sequence())
             if last is not None:
                 newest = max(newest, last.seq or 0)

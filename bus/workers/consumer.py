@@ -1,4 +1,8 @@
-"""Durable pull consumers, which deliver each event to one worker, and again if it is not acknowledged."""
+"""Durable pull consumers, which deliver each event to one worker, and again if it is not acknowledged.
+
+An event that cannot be handled is copied to the dead-letter queue (DLQ), where the operator can inspect and retry it.
+``connection.persist`` repeats a request until the broker replies.
+"""
 
 from __future__ import annotations
 
@@ -133,6 +137,7 @@ class PullConsumer:
         self._config = config
         self._backoff = tuple(backoff or BACKOFF_S)
         self.reader = PullReader(connection, self.stream, self.name)
+        # The fallbacks are JetStream's defaults, in which -1 means no limit.
         self.ack_wait_s = config.ack_wait or 30.0
         self.max_deliver = config.max_deliver or -1
         self.redeliveries = 0
@@ -169,6 +174,7 @@ class PullConsumer:
                         if error.err_code not in DELETING_CODES:
                             raise
                         await asyncio.sleep(RECREATE_S)
+                # Messages that were requested from the old consumer will not arrive.
                 self.reader.forget_requests()
 
     async def ensure(self) -> None:
@@ -176,6 +182,7 @@ class PullConsumer:
         await self.connection.persist(lambda: self.connection.js.add_consumer(self.stream, self._config))
 
     async def _deliver(self, message: Msg) -> EventDelivery | None:
+        """Parse a message for the worker. Send a malformed one to the DLQ, and return None for it."""
         metadata = metadata_of(message)
         try:
             return EventDelivery(read_event(message, metadata), metadata.delivered, message, self)
@@ -196,11 +203,13 @@ class PullConsumer:
         # No consumer can read a malformed message, so its dead letter does not name one.
         sequence = metadata_of(message).sequence
         consumer = "" if malformed else self.name
+        # The result is False if an earlier delivery has already written this dead letter.
         if await send_to_dlq(self.connection, sequence, message.subject, reason, message.data, consumer=consumer):
             self.buried += 1
         await self._terminate(message)
 
     async def _terminate(self, message: Msg) -> None:
+        # Tests can kill the process here, after the dead letter is written and before the delivery ends.
         crash_point("worker.buried")
         with contextlib.suppress(nats.errors.Error):
             await message.term()

@@ -1,4 +1,9 @@
-"""Find codes for missing values among numbers, such as -9, 999, or a blood pressure of 0."""
+"""Find codes for missing values among numbers, such as -9, 999, or a blood pressure of 0.
+
+The check advises `--gap-code`, with which `fedbus data prepare` treats such numbers as empty cells (gaps). It reads the
+examples through a `Survey`. There, a column's `values` contain infinity for a gap, and its `tally` lists the distinct
+values of a random sample in ascending order, with their counts. A "quantity" is the label of a regression.
+"""
 
 from __future__ import annotations
 
@@ -26,14 +31,15 @@ _MAX_ADJACENT_CODES = 3
 """Most codes at one end of a column, such as 97 for "refused", 98 for "unknown" and 99 for "no answer"."""
 _MIN_ROWS_PER_CODE = 3
 _RAREST_ONE_IN = 100
-"""A code needs this many rows, and one row in this many. Rarer values are taken for outliers."""
+"""A code must occur in at least 3 rows, and in one row of 100. Rarer values are taken for outliers."""
 _MANY_VALUES = 15
 """Fewest distinct other values that show a measurement. A short scale can have uneven steps."""
 _MAX_SHARE = 0.5
 """An arbitrary number in more of the rows than this is the column's usual value, and not a code."""
 _MAX_ZERO_SHARE = 0.4
+"""The same limit for 0. It is lower, because a frequent 0 is often a real amount."""
 _MAX_CONFIRMED_ZERO_SHARE = 0.6
-"""The same for 0, which is often a real amount, and for 0 if it is a code in another column."""
+"""The limit for 0 if it is already known to be a code in another column."""
 _ONE_DEVIATION = np.array([0.16, 0.5, 0.84])
 """Quantiles of the median and of one standard deviation to each side, which outliers do not move."""
 _ZERO_DEVIATIONS = 4
@@ -41,11 +47,12 @@ _ZERO_DEVIATIONS = 4
 _ZERO_STEPS = 4
 _USUAL_CODE_STEPS = 3
 _NEGATIVE_STEPS = 2
-"""Distance that a code needs, in steps between the other values. The likelier a number is real, the more it needs."""
+"""Least distance of a 0, a usual code and a negative code from the other values, in multiples of the step between
+those values. The likelier a number is to be real, the further away it has to be."""
 _SPIKE = 5
 """A negative number that continues the scale is a code if it is this many times as frequent as the next value."""
 _USUAL_CODE_PARTS = 3
-"""A usual code lies further out than one part in this many of the range, so that an age of 99 is not a code."""
+"""A usual code lies more than a third of the other values' range away from them, so that an age of 99 is not a code."""
 _FAR_RANGES = 2
 """Any other number lies this many ranges away, because its distance is the only evidence."""
 _FEW_CODES = 3
@@ -73,7 +80,9 @@ def find_codes(survey: Survey) -> Iterator[Finding]:
     numeric = [column for column in survey.inputs if column.content.kind == "number"]
     columns = [column for column in numeric if not column.is_date]
     if survey.is_quantity and survey.origin:
-        columns.append(Column(survey, survey.label, survey.origin.contents[survey.label], survey.labels, ""))
+        # The label is a numeric column of a table, so it can contain codes too.
+        columns.append(Column(survey, survey.label, survey.origin.contents[survey.label], survey.labels, left_out=""))
+    # The first pass judges each column alone. The second is more lenient about the codes that the first has found.
     clear_codes = [code for column in columns for code in _codes_in(column, confirmed=set())]
     if not clear_codes:
         return
@@ -83,6 +92,7 @@ def find_codes(survey: Survey) -> Iterator[Finding]:
         return
     options = repeated("--gap-code", _option_values(codes, columns, survey.label))
     if not survey.options.gaps:
+        # By default, rows with a gap are skipped, which would lose all rows with a code.
         options += ["--gaps", "fill"]
     # Codes among the inputs weaken a model, but only codes in the label falsify its score.
     is_in_label = any(code.column.name == survey.label for code in codes)
@@ -116,6 +126,7 @@ def _option_values(codes: Sequence[_Code], columns: Sequence[Column], label: str
 
     texts = []
     for column, value in codes:
+        # The option names the whole column, so x[3] becomes x.
         name = column.name.rpartition("[")[0] if column.is_in_array else column.name
         needs_column = len(codes) <= _FEW_CODES or value == 0 or name == label
         if needs_column or not is_always_code(value):
@@ -135,6 +146,7 @@ def _codes_in(column: Column, confirmed: set[float]) -> Iterator[_Code]:
     """Yield the codes among a column's smallest values, then among its largest. `confirmed` are codes elsewhere."""
     values, counts = column.tally
     for is_low in (True, False):
+        # Try the outermost three values together, then two, then one. Two others must remain, to measure their step.
         for size in range(_MAX_ADJACENT_CODES, 0, -1):
             if len(values) - size < 2:
                 continue
@@ -149,6 +161,7 @@ def _codes_in(column: Column, confirmed: set[float]) -> Iterator[_Code]:
                 yield from (_Code(column, value) for value in suspects)
                 values = end.rest
                 counts = end.rest_counts
+        # Bring the largest values to the front for the second pass.
         values = values[::-1]
         counts = counts[::-1]
 
@@ -208,7 +221,7 @@ class _End:
             return False
         if all(value.is_integer() for value in self.suspects):
             return True
-        # Standardising a column of mostly zeros turns these into one negative fraction.
+        # A negative fraction needs more evidence, because standardising turns a column's many real zeros into one.
         return bool(self.distance > self.rest_range and self.share < _MAX_SHARE)
 
     def _are_usual_codes(self) -> bool:

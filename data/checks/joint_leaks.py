@@ -1,4 +1,12 @@
-"""Find inputs that give the label away together, although each may say little alone. `leaks.py` reports them."""
+"""Find inputs that give the label away together, although each may say little alone. `leaks.py` reports them.
+
+`survey.labels` contains each example's class index, or its number if the label is a quantity (regression).
+`survey.sample` contains the indices of some random examples.
+
+A *flag* is a column that has one usual value in most rows. It is *set* in the other rows, and so marks them. Two kinds
+of flag leak a class. An *exact* flag is set almost only in that class. A *test* has two values and agrees with a rare
+class far more often than a risk factor would, as a second diagnostic test for the same disease does.
+"""
 
 from __future__ import annotations
 
@@ -30,15 +38,17 @@ _MIN_WEIGHT = 0.02
 _EXACT_PRECISION = 0.98
 """Share of an exact flag's rows that are in its class. The rest allows for mistakes in the table."""
 _EXACT_MIN_ROWS = 5
+"""Fewest rows of its class that an exact flag marks."""
 _EXACT_MAX_CHANCE = 1e-6
-"""Fewest rows of an exact flag, and the chance that so many fall into its class. It is low, as many are tried."""
+"""Highest probability that so many random rows would all be in the class. It is low, because many columns are tried."""
 _TEST_PRECISION = 1 / 3
 _TEST_LIFT = 5
-"""Precision of another test for a rare class, and its ratio to the class's share. Risk factors seldom reach both."""
+"""A test's least precision, and the least ratio of that to the class's share. Risk factors seldom reach both."""
 _TEST_MIN_ROWS = 10
 """Fewest rows of the class that such a test marks. It is less precise than an exact flag, so it needs more."""
 _MAIN_CLASS_SHARE = 0.6
-"""Share of the rows outside the largest class that a flagged class needs. Honest traits can mark one class of many."""
+"""Share of the rows outside the largest class that a flagged class needs. Among many small classes, a legitimate input
+can mark one, as feathers mark birds."""
 _MIN_RECALL = 0.8
 """Share of the class that the flags must mark together. Otherwise a model still has much to learn."""
 _PRECISE = 0.95
@@ -54,17 +64,17 @@ class Leak(NamedTuple):
 
 
 def joint_leak(survey: Survey, inputs: Sequence[Column]) -> Leak | None:
-    """Return the first group among these inputs that a rule finds."""
+    """Return a group of these inputs that leaks the label, or None. The first rule that finds one decides."""
     if survey.is_quantity:
         return _terms_of_sum(survey, inputs)
     return _flags_of_class(survey, inputs) or _factors_of_classes(survey, inputs)
 
 
 def _terms_of_sum(survey: Survey, inputs: Sequence[Column]) -> Leak | None:
-    """Find the columns from which a quantity was computed, such as guests and members for all customers.
+    """Find the columns of which the label is a weighted sum, as in customers = guests + members.
 
     Evidence: a linear fit leaves next to nothing unexplained.
-    Limits: it misses products, ratios, and terms with gaps. It is wrong about an honest linear law without noise.
+    Limits: it misses products, ratios, and terms with empty cells. It is wrong about a true linear law without noise.
     """
     rows = survey.sample[:_SUM_ROWS]
     numeric = [column for column in inputs if column.content.kind == "number"]
@@ -118,6 +128,7 @@ def _flags_by_class(survey: Survey, inputs: Sequence[Column], totals: Indices) -
         values, counts = column.tally
         is_set = column.values != values[counts.argmax()]
         marked = np.bincount(survey.labels[is_set], minlength=len(totals))
+        # Judge the column as a flag of the class of which it marks the largest share.
         label = int((marked / totals).argmax())
         hits = marked[label]
         precision = hits / max(1, marked.sum())
@@ -133,12 +144,14 @@ def _flags_by_class(survey: Survey, inputs: Sequence[Column], totals: Indices) -
 def _factors_of_classes(survey: Survey, inputs: Sequence[Column]) -> Leak | None:
     """Find columns that follow from the class, such as an experiment's factors, or the genus of a species.
 
-    Evidence: each is constant within every class. Together they identify the class, or else they have several words.
+    Evidence: each is constant within every class. Either their combination identifies the class, or they are columns
+    of words with more than two values, which look like a coarser version of the label.
     Limits: one mistyped cell hides a column. Small classes are not judged, since they can be constant by chance.
     """
     _, first_of_class = np.unique(survey.labels, return_index=True)
     if len(first_of_class) > len(survey.sample) / MIN_PAIRS:
         return None
+    # Compare each sampled example with the first example of its class.
     classmates = first_of_class[survey.labels[survey.sample]]
     varying = [column for column in inputs if column.distinct > 1]
     fixed = [column for column in varying if (column.values[survey.sample] == column.values[classmates]).all()]

@@ -1,7 +1,8 @@
-"""Find persons at the beginning of ids or file names, such as S10 in S10_3.png, who are on both sides of the split.
+"""Warn if ids or file names, such as S10_3.png, show that one person (S10) has both training and held-out examples.
 
-A model can recognise such a person, so its score says little about new ones. `persons.py` finds those who have a column
-of their own.
+A model can recognise such a person, so its score says little about new ones. `persons.py` finds persons who have a
+column of their own. This check looks at the random examples in `survey.sample`. It advises `--user-pattern`, which
+declares each person a *user*, so that the split keeps all of a person's examples on one side.
 """
 
 from __future__ import annotations
@@ -32,7 +33,7 @@ _MAX_NAME = 100
 _TRIED_NAMES = 50
 """A pattern must match half of this many names before it is applied to all."""
 _GROUPS_PER_CLASS = 2
-"""Fewest beginnings for each class. Many names begin with their class, which gives one."""
+"""Fewest distinct beginnings per class. Names such as cat_1.png give one per class, and must not pass for persons."""
 _ALIKE = 0.7
 """How much one person's inputs differ at most, relative to random pairs. It is lenient, as the name is evidence too."""
 
@@ -46,7 +47,7 @@ class _Names(NamedTuple):
 
 
 def find_named_persons(survey: Survey) -> Iterator[Finding]:
-    """Yield at most one finding, unless users or a way to split were chosen already.
+    """Yield at most one finding, unless the examples have users already, or `--latest` or `--split` chose the split.
 
     Evidence: many names share their beginning, and their examples have similar labels or inputs.
     Limits: it misses persons later in a name, or without - or _ after them. It can mistake subclasses for persons.
@@ -66,12 +67,14 @@ def find_named_persons(survey: Survey) -> Iterator[Finding]:
                     "training example, and such examples are alike"
                 )
                 advice = "if it names persons or things, hold out whole ones with"
+                # `new_split` adds `--held-out` with a share, unless the command already has that.
                 yield finding("persons", evidence, advice, *options, "--user-pattern", pattern, *survey.new_split)
                 return
 
 
 def _kinds_of_names(survey: Survey) -> Iterator[_Names]:
-    """Yield the file names of images, or each column that was left out because it names rows."""
+    """Yield the file names of images, or each column of a table that is no input because it looks like an id."""
+    # An origin links examples to the rows of their table. Images from folders have none.
     if survey.origin is None and survey.has_images:
         yield _Names("file name", [survey.entries[index].source.rpartition("/")[2] for index in survey.sample])
     origins = [part.origin for part in survey.parts if part.origin]
@@ -99,17 +102,21 @@ def _groups_by_beginning(names: Sequence[str], pattern: re.Pattern[str]) -> Indi
 
 
 def _are_persons(survey: Survey, groups: Indices) -> bool:
-    """Return whether the sample falls into many small groups whose examples are alike."""
+    """Return whether the sample falls into many small groups of similar examples. `groups` has each example's group."""
     counts = np.bincount(groups)
     if len(counts) < MIN_GROUPS or counts.max() > MAX_GROUP_SHARE * len(groups):
         return False
+    # The groups may merely be the classes. A numeric label (a quantity) has none.
     if not survey.is_quantity and len(counts) < _GROUPS_PER_CLASS * len(survey.classes):
         return False
+    # Form pairs [n, 2] of examples from the same group, by sorting and taking neighbours.
     neighbours = adjacent(np.argsort(groups, kind="stable"))
     in_one_group = groups[neighbours[:, 0]] == groups[neighbours[:, 1]]
     pairs = survey.sample[neighbours[in_one_group]]
     if len(pairs) < MIN_PAIRS:
         return False
+    # `explained` is 1 if the labels within all pairs agree, and about 0 if they agree only by chance.
     if survey.explained(pairs) > TELLING + chance_margin(len(pairs)):
         return True
+    # Otherwise compare the inputs. The sample is shuffled, so its neighbours are random pairs.
     return bool(np.median(survey.distances(pairs, adjacent(survey.sample))) < _ALIKE)

@@ -2,6 +2,9 @@
 
 Such a table has a time, and a column that says whether the event happened then or the observation merely ended
 (censoring). Either of the two may have been chosen as the label.
+
+`survey.label` is the name of the label's column, and `survey.classes` lists its distinct values, even if they are
+numbers. `survey.inputs` are the columns that the model gets, and `survey.columns` also includes those left out.
 """
 
 from __future__ import annotations
@@ -17,11 +20,11 @@ from fedbus.data.findings import Finding
 from fedbus.data.wording import OTHER_DATA
 
 _DURATION = re.compile(r"t\d?|stop|.*(time|\b(durations?|surv\w*|follow ?up|tenure|days|weeks?|months))\b.*")
-"""Usual names of the time, as words in lower case."""
+"""Usual names of the time, such as t2 or "follow up", after `words_of` has turned them into words in lower case."""
 _EVENT = re.compile(
     r"e|d\d?|os|(\w* )?(fu)?stat(us)?|.*\b(events?|cens|censor\w*|dea(d|th)|died|observed|delta|relapsed?)\b.*"
 )
-"""Usual names of the event."""
+"""Usual names of the event, such as d1, os (overall survival), fustat (follow-up status) or "vital status"."""
 _FEW_TIMES = 5
 """A survival time has more distinct values than this. Fewer are more likely visits or stages."""
 _MAX_EVENT_VALUES = 3
@@ -29,7 +32,8 @@ _MAX_EVENT_VALUES = 3
 
 
 def survival_finding(survey: Survey) -> Finding | None:
-    """Return a finding if the label seems to be a survival time or its event, and the schema declares no event."""
+    """Return a warning if the label seems to be a survival time or its event."""
+    # Only examples from a table have an origin. If their schema names an event, they are already read as survival data.
     origin = survey.origin
     if origin is None or not origin.label or (survey.schema and survey.schema.event):
         return None

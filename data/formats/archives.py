@@ -25,7 +25,7 @@ MAX_FILES = 200_000
 MAX_BYTES = 20_000_000_000
 """Most bytes of an archive's files together, which have to fit on the disk beside the archive."""
 HARMLESS_BYTES = 100_000_000
-"""Unpacked bytes up to which the ratio is not checked, because every disk has room for them."""
+"""Unpacked bytes up to which any compression ratio is accepted. Beyond, one above `MAX_RATIO` suggests a ZIP bomb."""
 _BLOCK_BYTES = 1 << 20
 """Bytes that are unpacked at a time."""
 _IS_UTF8 = 0x800
@@ -86,7 +86,8 @@ def unpack(archive: Path, folder: Path, *, progress: Progress = lambda step, don
     Raises ArchiveError if the archive is damaged, encrypted or exceeds a limit, or if a file would be outside `folder`.
     """
     try:
-        # Only the headers of an archive are kept in memory.
+        # A child process unpacks, so that a hostile archive cannot crash or stall this one. Only headers are kept in
+        # memory, so the child's memory limit need not grow with the size of the file.
         return read_in_child(partial(_unpack, folder=folder), archive, growth=0, progress=progress)
     except OSError as error:
         raise ArchiveError(
@@ -129,10 +130,10 @@ def _unpack(archive: Path, folder: Path, progress: Progress) -> Unpacked:
 
 
 def content_of(folder: Path) -> Path:
-    """Return the only file of a folder, or the folder itself, without outer folders that contain nothing else.
+    """Return the file or folder to read, after descending through folders that contain only one entry.
 
-    Hidden files and the folder that macOS adds to archives are ignored. A folder of files in a folder is kept, because
-    its name may be their class.
+    Hidden files and the folder that macOS adds to archives are ignored. The descent stops above a folder that contains
+    only files, and several of them, because its name may be their class, as in cats/1.png and cats/2.png.
     """
     while True:
         inside = _visible(folder)
@@ -160,6 +161,7 @@ def _zip_entries(archive: Path, name: str) -> Generator[_Entry]:
         for entry in files:
             if entry.flag_bits & _IS_ENCRYPTED:
                 raise ArchiveError(f"{name} is protected by a password", hint=_UNPACK_HINT)
+            # Refuse a path outside the folder before any file is written.
             _path_of(_name_of(entry), name)
         total = sum(entry.file_size for entry in files)
         _check_size(name, len(files), total, sum(entry.compress_size for entry in files))
@@ -184,7 +186,8 @@ def _tar_entries(archive: Path, name: str) -> Generator[_Entry]:
             if not entry.isdir():
                 content = opened.extractfile(entry) if entry.isfile() else None
                 yield _Entry(entry.name, content, share_before=stream.tell() / size)
-        # The checksum of a compressed file follows the last entry. Anything but zeros there is a damaged header.
+        # `tarfile` stops silently at a damaged header, so check that only the padding of zeros follows. Reading on also
+        # verifies the checksum at the end of a compressed file.
         if opened.fileobj is not None and any(opened.fileobj.read(_BLOCK_BYTES)):
             raise tarfile.ReadError("an entry cannot be read")
 
@@ -211,6 +214,7 @@ def _is_folder(entry: zipfile.ZipInfo) -> bool:
 
 def _is_file(entry: zipfile.ZipInfo) -> bool:
     """Return whether an entry is neither a link nor a device. Archives from Windows have no file types."""
+    # The upper 16 bits are the Unix file mode.
     kind = stat.S_IFMT(entry.external_attr >> 16)
     return kind in (0, stat.S_IFREG)
 

@@ -45,7 +45,9 @@ IDLE_S = 300.0
 _WATCH_S = 0.02
 """Seconds between two checks of the child. Its memory grows by at most about 100 MB in that time."""
 _PROGRAM = f"import sys; sys.path[:] = sys.argv[2:]; from {__name__} import serve; serve(int(sys.argv[1]))"
+"""The child's program. Its arguments are the socket's descriptor, followed by the parent's import path."""
 _CHILD: ContextVar[_ReaderProcess | None] = ContextVar("child", default=None)
+"""The child of the enclosing `one_child` block, if there is one."""
 
 
 class _Request(NamedTuple):
@@ -105,7 +107,10 @@ class _ReaderProcess:
         self._exceeded = ""
 
     def call(self, request: _Request, memory: int, progress: Progress | None) -> Any:
-        """Send a request to `serve`, and return its result. If the child ends, the next request gets a new one."""
+        """Send a request to `serve`, and return its result. If the child ends, the next request gets a new one.
+
+        While it reads, the child may grow by `memory` bytes beyond the size that its message "started" reports.
+        """
         if self._process is None:
             self._process = self._start()
         process = self._process
@@ -136,6 +141,7 @@ class _ReaderProcess:
         self._exceeded = ""
 
     def _start(self) -> subprocess.Popen[bytes]:
+        """Start the child and its watcher. `stop` runs the callbacks in reverse, so the watcher ends first."""
         self._output = self._stack.enter_context(tempfile.TemporaryFile())  # noqa: SIM115
         parent_end, child_end = socket.socketpair()
         with parent_end, child_end:
@@ -210,7 +216,8 @@ class _ReaderProcess:
 def serve(descriptor: int) -> None:
     """Answer the requests of the parent on this socket, until the parent closes it."""
     die_with_parent()
-    # This signal ends the process even inside a library's machine code. On macOS, it also ends an orphan.
+    # The timer below sends SIGPROF when the processor time is used up. Its default action ends the process even inside
+    # a library's machine code. That also ends a busy orphan on macOS, where `die_with_parent` does nothing.
     signal.signal(signal.SIGPROF, signal.SIG_DFL)
     resource.setrlimit(resource.RLIMIT_CORE, (0, 0))
     os.set_blocking(descriptor, True)

@@ -1,6 +1,7 @@
 """Read tables from JSON: records, columns, rows, JSON Lines, and the datasets of the benchmark LEAF.
 
 In all functions, `source` is the path of the file, for messages, and `numbers` are the numbers of the rows in the file.
+Without `numbers`, the rows count from 1. A record is a JSON object with the cells of one row.
 """
 
 from __future__ import annotations
@@ -33,6 +34,7 @@ def read_json(source: str, text: str) -> Table:
         case {"users": [*users], "user_data": {}}:
             return _leaf(source, users, content["user_data"])
         case {"columns": [*names], "data": [*rows]}:
+            # This is pandas' layout "split". Its header is no row of the file, so the rows count from 1 again.
             return replace(_rows(source, [names, *rows]), numbers=())
         case [[*_], *_]:
             return _rows(source, content)
@@ -44,7 +46,11 @@ def read_json(source: str, text: str) -> Table:
 
 
 def _lines(source: str, text: str, problem: Exception) -> dict[int, Any]:
-    """Return the records of JSON Lines by their line. Raise TableError for `problem` if the text is something else."""
+    """Parse JSON Lines, and return the records by their line numbers.
+
+    `problem` is the error from parsing the whole text as JSON. It is reported if the text fails before its third
+    record, because the text is then more likely broken JSON than JSON Lines.
+    """
     records: dict[int, Any] = {}
     for number, line in enumerate(text.split("\n"), 1):
         if line.strip():
@@ -73,7 +79,7 @@ def _flat(record: Mapping[str, Any], above: str = "") -> dict[str, Any]:
     """Flatten the objects within a record into keys such as `address.town`. `above` precedes all keys."""
     flat = {}
     for name, value in record.items():
-        # Images saved by the library `datasets` are objects, too.
+        # Hugging Face's `datasets` saves an image as an object with the key "bytes", which has to stay one cell.
         if isinstance(value, Mapping) and "bytes" not in value:
             flat.update(_flat(value, f"{above}{name}."))
         else:
@@ -83,6 +89,7 @@ def _flat(record: Mapping[str, Any], above: str = "") -> dict[str, Any]:
 
 def _rows(source: str, rows: Sequence[Any]) -> Table:
     """Return a table of lists of cells, of which the first may be the header."""
+    # The layout contains the names of the columns, found or made up, and as `first` the index of the first data row.
     layout = layout_of_cells(rows)
     width = len(layout.names) if layout else 0
     if layout is None or any(len(row) != width for row in rows[layout.first :]):
@@ -94,7 +101,7 @@ def _rows(source: str, rows: Sequence[Any]) -> Table:
 
 
 def _fields(source: str, fields: Mapping[str, Any]) -> Table:
-    """Return a table of columns by name, or of the longest list of records among the fields of an object."""
+    """Read a top-level object: columns or rows by name, or a wrapper whose longest list of records is the table."""
     values = list(fields.values())
     if all(isinstance(value, Mapping) for value in values):
         # pandas writes {column: {row: cell}}, or {row: {column: cell}}. The keys that are numbers name the rows.
@@ -132,13 +139,15 @@ def _leaf(source: str, users: Sequence[str], data: Mapping[str, Any]) -> Table:
 
 
 def _table(source: str, columns: Mapping[str, Sequence[Any]], numbers: Sequence[int] = ()) -> Table:
+    """Convert lists of cells into a table of arrays. Raise TableError if there are no rows."""
     arrays = {str(name): as_column(cells) for name, cells in columns.items()}
     first_column = next(iter(arrays.values()), ())
     if len(first_column) == 0:
         raise TableError(f"{source} has no rows", hint=_LAYOUT_HINT)
     spread: dict[str, Any] = {}
     for name, column in arrays.items():
-        # Texts in lists are separate columns: LEAF's tweets have an id, a date, an author and the text.
+        # Lists of texts become one column per position, because LEAF's tweets list an id, a date, an author and the
+        # text. Lists of numbers stay one column of vectors.
         if column.ndim == 2 and column.dtype == object:
             spread.update({f"{name}[{index}]": column[:, index] for index in range(column.shape[1])})
         else:

@@ -23,10 +23,12 @@ _ENTRY = re.compile(r"(?P<name>[^:]+):(?P<values>.+)")
 
 def with_names(table: Table, path: Path) -> Table:
     """Rename the columns of the table in `path`, if it has no header and `NAME.names` describes exactly its columns."""
-    if not table.numbered:
+    has_header = not table.numbered
+    if has_header:
         return table
     for ending in (".names", ".c45-names"):
         file = path.with_suffix(ending)
+        # The first line lists the classes, and names no column.
         column_lines = _name_lines(file)[1:]
         matches = filter(None, map(_ENTRY.fullmatch, column_lines))
         entries = {match["name"].strip(): match["values"] for match in matches}
@@ -35,6 +37,7 @@ def with_names(table: Table, path: Path) -> Table:
         if is_well_formed and len(names) == len(table.columns):
             return replace(
                 table.with_columns(dict(zip(names, table.columns.values(), strict=True))),
+                # A column that lists its values has categories, even if they are numbers.
                 nominal=frozenset(name for name, values in entries.items() if "," in values),
                 label=names[-1],
             ).noting(f"the columns have the names in {file.name}")

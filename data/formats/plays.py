@@ -1,8 +1,9 @@
 """Split plays and transcripts into speeches, at the names that the regular expression `--user-pattern` finds.
 
-Each speaker becomes a user. A name either has a line of its own, or begins the first line of its speech. A pattern such
-as `(.+):` also matches spoken lines like "Hear me:". So this module avoids such matches where the layout allows it, and
-passes a sentence to the callback `note` where the pattern seems too wide.
+Each speaker becomes a user, that is, one participant of federated training. A name either has a line of its own, or
+begins the first line of its speech. The name is the pattern's first group, or else its whole match. A pattern such as
+`(.+):` also matches spoken lines like "Hear me:". So this module avoids such matches where the layout allows it, and
+passes a warning to the callback `note` where the pattern seems too wide.
 """
 
 from __future__ import annotations
@@ -21,9 +22,9 @@ Speech = tuple[str, str]
 _SHOWN_LENGTH = 80
 """Maximum characters of a line in a message."""
 _WHOLE_LINE_SHARE = 0.1
-"""Smallest share of whole lines among those that begin with the name of a speaker, if names have lines of their own.
+"""Names are taken to have lines of their own if at least this share of the matching lines match in full.
 
-In plays with names before the speech, a few are followed by a line break.
+A single such line is not enough, because a play with names before the speech also breaks a few lines after the name.
 """
 _PARAGRAPH_SHARE = 0.95
 """Smallest share of paragraphs that begin with a speaker in a play whose speeches are paragraphs."""
@@ -42,16 +43,16 @@ def play_speeches(texts: Mapping[Path, str], speaker: re.Pattern[str], note: Not
     if names_have_own_lines:
         _note_lost_speech(whole_lines, note)
         find_name = speaker.fullmatch
-        spoken = _inside_speeches(texts.values(), speaker)
+        false_names = _inside_speeches(texts.values(), speaker)
     else:
         find_name = speaker.match
-        spoken = set()
-    if spoken:
+        false_names = set()
+    if false_names:
         note(
-            f"--user-pattern also matches {count_of(len(spoken), 'line')} inside paragraphs, such as "
-            f"{min(spoken)[:_SHOWN_LENGTH]!r}; such a line stays speech, unless you put an empty line above it"
+            f"--user-pattern also matches {count_of(len(false_names), 'line')} inside paragraphs, such as "
+            f"{min(false_names)[:_SHOWN_LENGTH]!r}; such a line stays speech, unless you put an empty line above it"
         )
-    speeches = {file: _speeches_in(text, find_name, spoken) for file, text in texts.items()}
+    speeches = {file: _speeches_in(text, find_name, false_names) for file, text in texts.items()}
 
     turns = Counter(name for of_file in speeches.values() for name, _ in of_file)
     del turns[""]
@@ -67,7 +68,7 @@ def play_speeches(texts: Mapping[Path, str], speaker: re.Pattern[str], note: Not
 
 
 def _note_lost_speech(matches: Sequence[re.Match[str]], note: Note) -> None:
-    """Note it if most matches include words behind the name, as those of `(.+): .*` do."""
+    """Warn if most matches include words after the name, as those of `(.+): .*` do. These words are lost."""
     lost = 0
     for match in matches:
         if match.re.groups and match[1]:
@@ -82,7 +83,7 @@ def _note_lost_speech(matches: Sequence[re.Match[str]], note: Note) -> None:
 
 
 def _note_sentences(turns: Counter[str], note: Note) -> None:
-    """Note it if many speakers look like sentences. `turns` counts the speeches of each."""
+    """Warn if many names look like sentences that the pattern matched by mistake. `turns` counts their speeches."""
     speaking_once = [name for name, count in turns.items() if count == 1]
     sentences = [name[:_SHOWN_LENGTH] for name in speaking_once if len(name.split()) > _NAME_WORDS]
     if len(sentences) > _SENTENCE_SHARE * len(turns):
@@ -93,7 +94,11 @@ def _note_sentences(turns: Counter[str], note: Note) -> None:
 
 
 def _inside_speeches(texts: Collection[str], speaker: re.Pattern[str]) -> set[str]:
-    """Return the lines that match but are speech, such as `Hear me:`, if the speeches of a play are paragraphs."""
+    """Return the lines that match the pattern but are speech, such as `Hear me:`.
+
+    If nearly all paragraphs begin with a name, a match inside a paragraph is probably no name. In other layouts, the
+    two cannot be told apart, and the result is empty.
+    """
     first_lines = []
     inner_lines = []
     for text in texts:
@@ -114,12 +119,15 @@ def _inside_speeches(texts: Collection[str], speaker: re.Pattern[str]) -> set[st
     return {line for line in inner_matches if not line.isupper()}.difference(names)
 
 
-def _speeches_in(text: str, find_name: Callable[[str], re.Match[str] | None], spoken: Collection[str]) -> list[Speech]:
-    """Split one text at the lines in which a name is found, except at those in `spoken`."""
+def _speeches_in(
+    text: str, find_name: Callable[[str], re.Match[str] | None], false_names: Collection[str]
+) -> list[Speech]:
+    """Split one text at the lines in which a name is found, except at those in `false_names`."""
+    # `lines` is always the list of the last entry in `speeches`, so appending to it extends the current speech.
     lines: list[str] = []
     speeches = [("", lines)]
     for line in text.splitlines():
-        match = None if line in spoken else find_name(line)
+        match = None if line in false_names else find_name(line)
         if match is None:
             lines.append(line)
             continue

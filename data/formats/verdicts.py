@@ -1,6 +1,7 @@
 """Judge whether a text is a table or prose, for files whose ending, such as `.txt` or `.data`, does not show it.
 
-Either mistake would silently train the wrong model. So there is a third verdict, "unclear", on which the caller asks.
+Either mistake would silently train the wrong model. So there is a third verdict, "unclear", on which the caller asks
+the person to choose. Lines of prose that each carry a class label are unclear too, since they may be texts to classify.
 A "value" is a cell that looks like a number or a date. The limits in this module are judgements, not measurements.
 """
 
@@ -14,7 +15,8 @@ from fedbus.data.tables.marks import is_value
 
 Verdict = Literal["table", "unclear", "text"]
 LABELLED_LINE = re.compile(r"(?P<label>[A-Za-z][\w-]*[:_]\w+|[a-z]+|[-+]?\d+) +(?P<text>\S.*)")
-"""A line such as `DESC:manner How …`, `spam Win …` or `1 Good …`. Speakers have a capital or end with a colon."""
+"""A label and its text, as in `DESC:manner How …`, `spam Win …` or `1 Good …`. The speakers of a play, such as `Romeo`
+or `romeo:`, do not match."""
 _LABEL_PATTERNS = (r"^([\w+-]+)[,;|\t]", r"^([-+]?\d+) ", r"[,;|\t@]\s*([\w+-]+)$")
 """A label can be a first word before a separator, a first number before a blank, or a last word after a separator."""
 _TABLE_SHARE = 0.95
@@ -22,7 +24,7 @@ _TABLE_SHARE = 0.95
 _REGULAR_SHARE = 0.8
 """Smallest share of lines with the same number of cells in a text that may be a table."""
 _FEWEST_ROWS = 3
-"""Fewer lines have the same number of cells by chance."""
+"""Fewest rows of a table. Two lines of prose often have the same number of cells by chance."""
 _VALUE_SHARE = 0.4
 """Share of values above which cells are not prose. It admits a column of numbers beside one of words."""
 _LABELLED_SHARE = 0.9
@@ -43,14 +45,14 @@ def judge(text: str) -> Verdict:
     """
     dialect = find_dialect(text)
     rows = filled_rows(text, dialect)
-    width, count = usual_width(rows)
+    width, regular_count = usual_width(rows)
     regular = [row for row in rows if len(row) == width]
     if width > 1:
-        is_very_regular = count >= _FEWEST_ROWS and count >= _TABLE_SHARE * (len(rows) - 1)
+        is_very_regular = regular_count >= _FEWEST_ROWS and regular_count >= _TABLE_SHARE * (len(rows) - 1)
         if is_very_regular and _look_like_cells(regular, dialect):
             return "table"
         distinct_rows = set(map(tuple, regular))
-        if count >= _REGULAR_SHARE * len(rows) and len(distinct_rows) >= _FEWEST_ROWS:
+        if regular_count >= _REGULAR_SHARE * len(rows) and len(distinct_rows) >= _FEWEST_ROWS:
             return "unclear"
     words = re.findall(r"[^\s,;:|]+", text[:_PEEKED_LENGTH])
     has_labels = _has_labels(text) or begins_with_labels(text)
@@ -61,16 +63,20 @@ def judge(text: str) -> Verdict:
 def _look_like_cells(rows: list[list[str]], dialect: Dialect) -> bool:
     """Return whether rows of equal width have a separator that is rare in prose, or the typical content of columns."""
     if dialect.separator in "\t;|":
-        # Programs end their lines with a semicolon, and indent them with a tab. Neither gives two filled cells.
+        # Source code also has semicolons and tabs, but at the ends of its lines, which gives only one filled cell.
         filled_cells = (sum(bool(cell.strip()) for cell in row) for row in rows)
         if any(count > 1 for count in filled_cells):
             return True
     below_header = rows[1:]
+    # `has_columns` looks for three or more columns, mostly of numbers or of short words that recur.
     return share_of_values(below_header) > _VALUE_SHARE or has_columns(below_header)
 
 
 def begins_with_labels(text: str) -> bool:
-    """Return whether each line has one of a few labels, a blank and words, and no separator makes columns of them."""
+    """Return whether nearly all lines look like `spam Win now`: one of a few labels, a blank and a text.
+
+    Return False if a separator also divides most lines into equally many cells, because that is an ordinary table.
+    """
     lines = _first_lines(text)
     matches = filter(None, map(LABELLED_LINE.fullmatch, lines))
     labels = [match["label"] for match in matches if any(map(str.isalpha, match["text"]))]
@@ -94,7 +100,7 @@ def _has_labels(text: str) -> bool:
 
 
 def _are_labels(words: list[str], lines: int, lines_per_label: int) -> bool:
-    """Return whether nearly all lines gave one of the words, and these are a few that recur."""
+    """Return whether `words`, at most one from each of `lines` lines, cover nearly all lines and recur like classes."""
     return len(words) > _LABELLED_SHARE * lines and 2 <= len(set(words)) <= len(words) / lines_per_label
 
 

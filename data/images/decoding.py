@@ -1,6 +1,7 @@
 """Decode image files with Pillow, and resize them for a model.
 
-Grey images with more than 8 bits per pixel, such as X-rays, are scaled to 8 bits, with one range for all of a source.
+Grey images with more than 8 bits per pixel, such as X-rays, are called deep, and are scaled to 8 bits. To keep their
+brightness comparable, a caller merges the `read_levels` of all its images, and passes that range to `read_image`.
 """
 
 from __future__ import annotations
@@ -66,7 +67,7 @@ class Levels(NamedTuple):
             return GreyRange(black=0, white=2 ** max(8, int(self.highest).bit_length()) - 1)
         if self.lowest < self.highest:
             return GreyRange(black=self.lowest, white=self.highest)
-        # The images have a single value, which is bright if it is close to 1.
+        # All pixels have the same value. Widen the range to include 0 and 1, so that scaling does not divide by zero.
         return GreyRange(black=min(0, self.lowest), white=max(1, self.highest))
 
 
@@ -100,6 +101,7 @@ def open_upright(source: Path | IO[bytes]) -> tuple[Image.Image, tuple[int, int]
     with _opened(source) as image:
         width, height = image.size
         upright = _decode_upright(image)
+        # If the EXIF rotation has turned landscape into portrait or the reverse, the original's sides swap too.
         if (upright.width < upright.height) != (width < height):
             width, height = height, width
         return _with_channels(_eight_bits(upright, None), 3), (width, height)
@@ -172,11 +174,13 @@ def _open(source: Path | IO[bytes]) -> Image.Image:
         try:
             return JpegImageFile(source)
         except SyntaxError:
+            # This is how Pillow reports that the file is no JPEG. Raise the first error then.
             pass
         raise
 
 
 def _check_size(image: Image.Image) -> None:
+    """Raise ImageFileError if an image is too large or empty, or needs an external program, before it is decoded."""
     width, height = image.size
     # A progressive JPEG file can only be decoded in full.
     jpeg = image.format in ("JPEG", "MPO") and not image.info.get("progressive")
@@ -203,7 +207,7 @@ def _eight_bits(image: Image.Image, grey_range: Callable[[], GreyRange] | None) 
         # Pillow's own conversion would clip at 255.
         image = _scaled_to_eight_bits(image, _levels_of(image).range() if grey_range is None else grey_range())
     if (factor := _reduction(image)) > 1:
-        # The colours of a palette have no averages.
+        # Reducing averages adjacent pixels, which makes no sense for the indices of a palette. So convert them first.
         mode = "L" if image.mode in ("1", "L") else "RGB"
         if _has_transparency(image):
             mode = "RGBA"
@@ -219,6 +223,7 @@ def _reduction(image: Image.Image) -> int:
 
 
 def _resized(image: Image.Image, target: ImageFormat, resizing: Resizing) -> NDArray[np.uint8]:
+    """Convert, resize and crop an image to the target's format."""
     image = _with_channels(image, target.channels)
     (width, height), (left, top) = placement(image.size, target, resizing)
     if width * height > MAX_PIXELS:
@@ -236,7 +241,9 @@ def placement(
 ) -> tuple[tuple[int, int], tuple[int, int]]:
     """Return the width and height to resize an image to, and the left and top of the part to crop.
 
-    `size` is the width and height of the image.
+    `size` is the width and height of the image. `resizing` either scales its `shortest_edge` and keeps the aspect
+    ratio, or stretches it to the size `whole`. To match the library that a model was trained with, `resizing.rounded`
+    names the one length that is rounded to the nearest pixel instead of down.
     """
     round_margin = round if resizing.rounded == "crop" else floor
     if resizing.shortest_edge is not None:

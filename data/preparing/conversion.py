@@ -2,6 +2,9 @@
 
 The result is a list of one or two `Examples`. The first has the examples on which the users train. The second, if one
 was requested, has the held-out examples for evaluation. Image files are converted by `fedbus.data.images` instead.
+
+The content is a `Table`, `Texts` (a mapping from each user to running text, for a language model), `LabelledTexts` to
+classify, or `Examples` with images that were stored as arrays. A user is a participant who owns some of the examples.
 """
 
 from __future__ import annotations
@@ -44,7 +47,7 @@ def examples_of(
         other: another source with the examples to hold out.
         share: fraction of `content` to hold out instead: whole users, or else random rows or the end of each text.
         classes: class names of an existing model, if the examples are for one.
-        values: number of values that this model takes.
+        values: length of this model's input vector.
         like: an earlier dataset. The examples get its columns and classes, and those of other classes are skipped.
         seed: random seed for shuffling rows.
         note: receives a sentence on each guess, and on skipped data.
@@ -69,15 +72,18 @@ def examples_of(
             parts = vectors_of(content, options, splitter, classes=classes, values=values, other=held_out, note=note)
         else:
             parts = _split(vectors_like(content, schema, options, skip_unknown=True, note=note), splitter)
+        # A separate held-out table is encoded with the schema of the training rows. A class that this schema lacks is
+        # an error, unless the schema is that of an earlier dataset.
         users_schema = parts[0].table
         if held_out is not None and users_schema is not None:
             parts.append(vectors_like(held_out, users_schema, options, skip_unknown=schema is not None, note=note))
     elif isinstance(content, Mapping):
         parts = split_windows([text for text in contents if isinstance(text, Mapping)], options, splitter)
-    elif texts and _are_tokens(model_classes, options):
+    elif texts and _is_language_model(model_classes, options):
         note("the classes of the texts are not used, because the model learns to continue texts")
         parts = split_windows(list(map(without_labels, texts)), options, splitter)
     else:
+        # Texts or images to classify.
         if texts:
             parts = classified_parts(texts, options, note)
         else:
@@ -94,7 +100,7 @@ def examples_of(
     return with_classes(parts, classes)
 
 
-def _are_tokens(classes: Sequence[str] | None, options: SourceOptions) -> bool:
+def _is_language_model(classes: Sequence[str] | None, options: SourceOptions) -> bool:
     """Return whether the classes of a model are the tokenizer's vocabulary, which makes it a language model."""
     if not classes:
         return False
@@ -102,9 +108,9 @@ def _are_tokens(classes: Sequence[str] | None, options: SourceOptions) -> bool:
 
 
 def _in_classes(examples: Examples, classes: Sequence[str], note: Note | None) -> Examples:
-    """Return examples with labels in the spelling of the classes, without those of other classes.
+    """Return the examples whose label is one of `classes`, with each label spelled as it is there.
 
-    `note` receives their number. Without `note`, raise PreparationError if there are any.
+    With `note`, examples of other classes are skipped and reported to it. With None, they raise PreparationError.
     """
     labels = labels_in(examples.entries)
     names = dict(zip(labels, as_classes(labels, classes), strict=True))
@@ -118,12 +124,15 @@ def _in_classes(examples: Examples, classes: Sequence[str], note: Note | None) -
     kept = [index for index, entry in enumerate(entries) if entry.label not in unknown]
     if unknown and note is not None:
         note(f"skipped {count_of(len(entries) - len(kept), 'example')} of other classes: {some_of(unknown)}")
-    return replace(examples, entries=entries).divided([kept])[0]
+    # Unlike `at`, `divided` keeps the list of skipped rows.
+    (remaining,) = replace(examples, entries=entries).divided([kept])
+    return remaining
 
 
 def _split(examples: Examples, splitter: Splitter) -> list[Examples]:
     """Return the shuffled examples of the users, followed by the held-out ones if the splitter has a share."""
     entries = examples.entries
+    # The splitter takes the classes into account. The numeric label of a regression, a quantity, gives it none.
     is_quantity = examples.table is not None and isinstance(examples.table.label, QuantityLabel)
     labels = [None if is_quantity else entry.label for entry in entries]
     return examples.divided(splitter.indices([entry.user for entry in entries], labels, examples.origin))

@@ -2,6 +2,8 @@
 
 These are pairs (x, y), dictionaries of columns or of splits, data frames, and datasets of torch and Hugging Face. They
 are recognised by their attributes, so that none of these libraries has to be installed or imported.
+
+A "part" is a split that the object brings along, such as train or test. A "user" is the owner of some examples.
 """
 
 from __future__ import annotations
@@ -39,6 +41,7 @@ _PixelRanges = dict[str, tuple[Any, Any]]
 def with_tables(request: Preparation, users: Any = None) -> Preparation:
     """Return a request with tables in place of the Python objects that are its source and its held-out examples.
 
+    `request.held_out` is a share of the source, a separate source, or None to use the source's own part for evaluation.
     `users` has the user of each example of the source. Raises TableError for objects of an unknown form.
     """
     source: Any = request.source
@@ -47,6 +50,7 @@ def with_tables(request: Preparation, users: Any = None) -> Preparation:
     if not isinstance(source, Path):
         parts = _parts(source, request, ranges, users)
         notes: list[str] = []
+        # If the request asks for its own split (a share, by user, or the latest rows), the existing parts are pooled.
         divides_anew = isinstance(held_out, float) or request.split or (request.latest and held_out is None)
         if divides_anew:
             source = merge_parts(Path(_NAME), parts, request, notes.append)
@@ -54,9 +58,10 @@ def with_tables(request: Preparation, users: Any = None) -> Preparation:
             source, *for_evaluation = choose_parts(Path(_NAME), parts, request, notes.append)
             held_out = for_evaluation[0] if for_evaluation else None
         else:
+            # The held-out examples come from elsewhere, so only the source's training part is used.
             source = parts.get(TRAIN, next(iter(parts.values())))
         source = source.noting(*notes)
-        # The second of a pair is the label, even if an input has a usual name of labels.
+        # Name the y of a pair (x, y) as the label. Otherwise, a column of x with a name like "class" could be guessed.
         if not request.label:
             request = replace(request, label=None if request.text else source.label)
     elif users is not None:
@@ -82,14 +87,16 @@ def _parts(source: Any, options: SourceOptions, ranges: _PixelRanges, users: Any
             raise TableError(f"user has {len(users)} entries for {rows} examples", hint="name the user of each example")
     if _is_frame(source):
         return {TRAIN: table}
+    # A column called "user" names the users, unless an option gives it another purpose or names other users.
     has_free_user_column = "user" in table.columns and "user" not in options.column_names
     if has_free_user_column and not table.user and not options.user:
         table = replace(table, user="user")
+    # Names of arrays can mark parts too, as x_train and x_test do.
     return {part: _with_pixels(arrays, ranges) for part, arrays in array_parts(table, options).items()}
 
 
 def _splits(source: Mapping[str, Any]) -> dict[str, Any]:
-    """Return the entries whose keys only name a part, as "val" does. The one for training comes first."""
+    """Return the entries by part, training first. A key such as "val" counts, but not one with more, like "x_val"."""
     splits = {}
     for key in (TRAIN, *source):
         parsed = part_name(key)
@@ -117,6 +124,7 @@ def _table(source: Any) -> Table:
     columns: dict[str, Any] = {}
     for name, values in _named(source).items():
         if _is_frame(values) and not is_label_name(str(name)):
+            # The x of a pair can be a whole data frame, whose columns all become inputs.
             columns |= table_of_frame(values).columns
         elif hasattr(values, "__len__") and not isinstance(values, str):
             unique_name = f"{name}_" if name in columns else str(name)
@@ -125,6 +133,7 @@ def _table(source: Any) -> Table:
         raise TableError(f"{_NAME} has no examples", hint=_HINT)
     if [*columns] == ["x", "y"] and all(isinstance(cell, str) for cell in columns["x"]):
         columns = {"text": columns["x"], "y": columns["y"]}
+    # Only a pair declares its label, which is the last column.
     label = list(columns)[-1] if type(source) is tuple else None
     return replace(with_features(_NAME, columns, features), label=label)
 
@@ -199,7 +208,11 @@ def _column(name: str, values: Any) -> NDArray[Any]:
 
 
 def _with_pixels(table: Table, ranges: _PixelRanges) -> Table:
-    """Convert the columns that look like images to uint8 [n, height, width, channels], and add them to `ranges`."""
+    """Convert the columns that look like images to uint8 [n, height, width, channels], and add them to `ranges`.
+
+    These are finite arrays with four axes, with 1 or 3 channels either first, as in torch, or last. Arrays that are
+    uint8 already stay as they are.
+    """
     for name, array in table.columns.items():
         if array.ndim != 4 or array.dtype in (np.uint8, object) or not np.isfinite(array).all():
             continue

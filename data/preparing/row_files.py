@@ -8,6 +8,9 @@
     activity_labels.txt        a list with the names of the classes
 
 Only examples and labels are required. The files may be tables, arrays or lines of text.
+
+A *part* is a split such as train or test. `part_name` divides a name like X_train into its `part`, "train", and the
+`rest`, "x". A name that mentions no part belongs to `WHOLE`. A *list* is a file with the names of columns or classes.
 """
 
 from __future__ import annotations
@@ -63,6 +66,7 @@ def read_row_files(folder: Path, files: Sequence[Path], options: SourceOptions) 
     paths = {path.relative_to(folder).as_posix(): path for path in files}
     files_by_part = {part: _belonging_together(members) for part, members in _group_files(paths).items()}
     main_part = TRAIN if TRAIN in files_by_part else WHOLE
+    # The files of a part are in the order examples, labels, users.
     has_labels = len(files_by_part[main_part]) >= 2
     if not has_labels:
         return {}
@@ -70,7 +74,7 @@ def read_row_files(folder: Path, files: Sequence[Path], options: SourceOptions) 
     used = [path for members in files_by_part.values() for path in members]
     nearby = list(files)
     if part_name(folder.absolute().name).part != WHOLE:
-        # The lists of names are beside the folder `train`.
+        # The caller named a folder such as `train` itself, so the lists of names may be in its parent.
         nearby += sorted(folder.absolute().parent.glob("*.txt"))
     lists = [path for path in nearby if path not in used]
 
@@ -79,6 +83,7 @@ def read_row_files(folder: Path, files: Sequence[Path], options: SourceOptions) 
     for part in (main_part, *other_parts):
         if not files_by_part[part]:
             continue
+        # If a file has to be converted before it can be read, the error's advice covers all used files.
         with converting(folder, used):
             table = _read_joined(folder, files_by_part[part], lists, options)
         if table:
@@ -138,7 +143,8 @@ def _belonging_together(files: Sequence[Path]) -> list[Path]:
     lists = set(filter(_is_list, files))
     assigned = {*labels, *users, *lists}
     inputs = _likely_inputs([path for path in files if path not in assigned])
-    if not lists.issuperset(labels):
+    has_other_label_file = not lists.issuperset(labels)
+    if has_other_label_file:
         # Beside y.txt, labels.txt has the names of the classes.
         labels = [path for path in labels if path not in lists]
     if len(inputs) != 1 or len(labels) > 1 or len(users) > 1:
@@ -159,7 +165,7 @@ def _likely_inputs(files: list[Path]) -> list[Path]:
 
 
 def _read_joined(folder: Path, files: Sequence[Path], lists: Sequence[Path], options: SourceOptions) -> Table | None:
-    """Return the files of `_belonging_together` side by side, or `None` if they are not examples and their labels."""
+    """Join the files of examples, labels and users, in this order, into one table, or return None if unsuitable."""
     tables = _read_each(files, options)
     if not tables:
         return None
@@ -182,6 +188,7 @@ def _read_joined(folder: Path, files: Sequence[Path], lists: Sequence[Path], opt
 
     notes = examples.notes
     if _FIRST_COLUMN in columns:
+        # The file of the examples has no header, so look for a list that names its columns.
         header = _find_list(lists, _COLUMN_NAMES, count=len(examples.columns))
         if header:
             names = make_unique([*header.names.values(), *added])
@@ -195,11 +202,16 @@ def _read_joined(folder: Path, files: Sequence[Path], lists: Sequence[Path], opt
     table = replace(examples.with_columns(columns), source=str(folder), label=label, user=user, notes=notes)
     if label is not None and columns[label].ndim == 1:
         table = _with_class_names(table, label, lists)
+    # Arrays need further tidying, such as turning one-hot labels into class ids.
     return arranged(table, options, needs_label=False) if array_format(files[0]) else table
 
 
 def _read_each(files: Sequence[Path], options: SourceOptions) -> list[Table]:
-    """Return a table for each file, or no tables if the first file has neither rows of values nor labelled lines."""
+    """Return a table for each file, or an empty list if the files are not examples with their labels.
+
+    The first file is a table, or has one text on each line. Any prose has lines, so it counts as texts only if its name
+    says so, or if the other files look like labels for exactly these lines.
+    """
     first, *rest = files
     is_named_text = _is_named_text(first)
     if not is_named_text and (has_table(first) or _read_numbers(first) is not None):
@@ -219,7 +231,7 @@ def _read_each(files: Sequence[Path], options: SourceOptions) -> list[Table]:
 
 
 def _could_label(table: Table, rows: int) -> bool:
-    """Return whether a table has so many rows, and the values of its last column occur at least twice on average."""
+    """Return whether a table has `rows` rows, and its last column's values recur like classes: twice on average."""
     if len(table) != rows:
         return False
     last_column = list(table.columns)[-1]
@@ -231,6 +243,7 @@ def _new_column(examples_path: Path, examples: Table, path: Path, table: Table) 
 
     It may repeat columns of the examples, such as an id. Raises TableError if these or the numbers of rows differ.
     """
+    # Columns with an empty header, such as the index that pandas writes, do not count. A single column is always new.
     names = [name for name in table.columns if name not in table.nameless]
     repeated = []
     if len(names) > 1:

@@ -5,6 +5,8 @@ table, so that held-out rows and the tables of other sites fit the same model.
 
 A gap is a missing value, and a user is the owner of some rows. A label is a class or a quantity. A quantity is stored
 as the nearest of some fixed numbers, its levels, which then serve as classes.
+A schema column's `gap` is the number that fills its gaps, or None if rows with a gap are skipped. A gap code is a
+number such as -9 that stands for a gap. The notation is a table's decimal sign and its order of day and month.
 """
 
 from __future__ import annotations
@@ -58,29 +60,30 @@ def vectors_of(
 ) -> list[Examples]:
     """Infer the schema of a table, and convert its rows into vectors: for users, and for a held-out share if any.
 
-    `classes` and `values` are the classes and the number of values of the model to train, if there is one. `note`
-    receives a sentence on each guess, and on skipped data. `other` is a separate table of held-out rows.
+    `classes` and `values` are the classes and the input length of the model to train, if there is one. `note` receives
+    a sentence on each guess, and on skipped data. `other` is a separate table of held-out rows. It is not converted
+    here, and can only add levels to a quantity.
 
     Raises QuestionError if the label or the notation is unclear, and TableError if the table has no usable column.
     """
-    # These notes follow those on the whole schema.
+    # Collect the notes on details, to report them after the summary of the schema, which is known only at the end.
     details: list[str] = []
     user = options.user or table.user
     label = options.label or table.label
     _check_names(table, options, label, user)
 
     # 1. Find the label, and empty the cells that --gap-code names.
-    others = [name for name in table.columns if name not in (user, *options.without)]
-    candidates = options.column or others
+    usable_names = [name for name in table.columns if name not in (user, *options.without)]
+    candidates = options.column or usable_names
     rows = _Rows(table, [*candidates, label] if label else list(candidates), options, details.append)
     contents = rows.contents
     if label is None:
-        label = find_label(table.source, contents.of(name for name in others if name not in options.column))
+        label = find_label(table.source, contents.of(name for name in usable_names if name not in options.column))
     codes = parse_codes(options.gap_code, table, label)
     if codes and not rows.clear(codes):
         details.append("warning: no cell has a number of --gap-code")
 
-    # 2. Read the labels.
+    # 2. Read the labels. Guess their type, unless --predict states it or the file declares class names.
     contents = rows.contents
     is_guess = options.predict is None and label not in table.classes
     quantity = options.predict == "quantity"
@@ -93,7 +96,8 @@ def vectors_of(
     else:
         rows.read_classes(label, classes or ())
         if is_guess and not classes:
-            check_recurring(table.source, label, rows.labels.tolist(), contents.of(others))
+            # Refuse a label whose values hardly recur, because they cannot be classes.
+            check_recurring(table.source, label, rows.labels.tolist(), contents.of(usable_names))
 
     # 3. Choose and encode the inputs.
     input_names = [name for name in table.columns if name not in (label, user)]
@@ -134,6 +138,7 @@ def vectors_of(
 
 
 def _with_gap_codes(column: Column, codes: GapCodes) -> Column:
+    """Record a column's gap codes in the schema, so that other tables with this schema are read in the same way."""
     if column.type == "number" and column.name in codes:
         return column.model_copy(update={"gap_codes": codes[column.name]})
     return column
@@ -170,6 +175,7 @@ def vectors_like(
         schema = schema.model_copy(update={"user": options.user})
     label = schema.label
     names = [*(column.name for column in schema.columns), label.name]
+    # Give the table the schema's column names, where its own differ only in case or blanks.
     table = with_joined_label(table, label.name).naming([*names, *filter(None, [schema.user])])
     # This raises TableError if the table lacks the label.
     table.column(label.name, "--label")
@@ -182,17 +188,19 @@ def vectors_like(
     else:
         rows.read_classes(label.name, label.classes)
         classes = set(label.classes)
-        others = {row: text for row, text in enumerate(rows.labels.tolist()) if text not in classes}
-        if others:
-            unknown = sorted(set(others.values()))
+        unknown_rows = {row: text for row, text in enumerate(rows.labels.tolist()) if text not in classes}
+        if unknown_rows:
+            unknown = sorted(set(unknown_rows.values()))
             if not skip_unknown:
                 how = (
                     ": prepare the users' table without --held-out and with -o users, then run fedbus data prepare "
                     f"{quote(table.source)} --like users -o held_out"
                 )
                 raise unknown_classes_error(table.source, unknown, label.classes, how)
-            note(f"skipped {count_of(len(others), 'row')} whose class the schema does not have: {some_of(unknown)}")
-            rows.skip({row: f"the schema has no class {quoted(text)}" for row, text in others.items()})
+            note(
+                f"skipped {count_of(len(unknown_rows), 'row')} whose class the schema does not have: {some_of(unknown)}"
+            )
+            rows.skip({row: f"the schema has no class {quoted(text)}" for row, text in unknown_rows.items()})
     rows.read_values(schema.columns, schema.user, fill=False, known=False)
     all_rows = list(range(len(rows.labels)))
     return rows.examples(schema, [all_rows])[0]
@@ -202,6 +210,7 @@ class _Rows:
     """The rows of a table on their way to vectors. Each step skips the rows that it cannot use.
 
     Attributes:
+        contents: the parsed columns of `table`. Both are replaced whenever cells are emptied or rows are skipped.
         labels: class of each row as a string, or its quantity as float64 [n], once they are read.
         values: values of each row, float32 [n, values] with NaN for gaps, once they are read.
         origin: the rows of the table that these values come from, for the later checks of the data.
@@ -266,7 +275,10 @@ class _Rows:
         self.skip(dict.fromkeys(rows, f"no label in column {label}"))
 
     def read_values(self, columns: Sequence[Column], user: str | None, *, fill: bool, known: bool) -> None:
-        """Encode the columns, and skip rows with gaps that neither `fill` nor the columns fill.
+        """Encode the columns as `values`, and skip the rows whose gaps cannot be filled.
+
+        With `fill` (--gaps fill), only rows without any value are skipped. Otherwise, a row is skipped if it has a gap
+        in a column that has no number to fill it with.
 
         `known` is true if the columns were inferred from this table, and false if they are those of another one.
         Raises TableError if no row is left.
@@ -279,7 +291,8 @@ class _Rows:
         missing = np.isnan(self.values)
         for column, span in positions_of(columns):
             if isinstance(column, CategoryColumn):
-                # An empty cell has no category. It is a gap only if the whole row is empty.
+                # An empty cell is encoded as all zeros, which is a valid input. It counts as missing only with `fill`,
+                # so that the test below can recognise a row that is completely empty.
                 missing[:, span] = fill & ~self.values[:, span].any(axis=1, keepdims=True)
             elif column.gap is not None:
                 missing[:, span] = False
@@ -306,7 +319,8 @@ class _Rows:
         """Say how many rows have a gap. This is a warning if they are many, or more than half of one class."""
         sentence = f"skipped {count_of(len(rows), 'row')} with a gap"
         of_class = ""
-        if self.labels.dtype == object:
+        has_classes = self.labels.dtype == object
+        if has_classes:
             of_class = _describe_loss("class", self.labels.tolist(), rows, above=0.5)
         if not of_class and len(rows) <= _WARNING_SHARE * len(self.table):
             return sentence
@@ -360,6 +374,7 @@ def _input_columns(rows: _Rows, names: Sequence[str], label: str, values: int | 
             hint=f"if it has the labels of files, see {OTHER_DATA}",
         )
     if options.column:
+        # The person has chosen the columns with --column, so they need no warning.
         return selection
     if counts := column_of_counts(selection.columns):
         rows.note(
@@ -417,7 +432,8 @@ def labels_of(
         return [None] * len(table)
     if label in table.classes:
         return table.texts(label, "--label")
-    # Formats that declare their classes have a mark of their own for gaps.
+    # `marks` says whether a label such as NA is a class or a gap. A file that declares the column's categories
+    # (`nominal`) has its own mark for gaps, so NA is a class there.
     marks = options.label_marks
     if not marks and label in table.nominal:
         marks = "class"

@@ -3,6 +3,9 @@
 A folder of texts may just as well be prose for a language model, sorted by author or year. So the folders count as
 classes only if an option, their names or the look of their files speak for it. Otherwise `folders.py`, the caller, goes
 on to read the files as prose.
+
+`Folders` is the tuple of folder names above a file, such as ("train", "pos"). Each level of it can stand for the part
+(train or test), the class, or the user who owns the texts. `--classes-from` names the level of the classes, from 1.
 """
 
 from __future__ import annotations
@@ -27,9 +30,9 @@ from fedbus.data.wording import Note, count_of, printable, some_of
 _UNLABELLED_NAME = re.compile(r"unsup(ervised)?|unlabell?ed", re.IGNORECASE)
 _USUAL_CLASS = re.compile(r"pos(itive)?|neg(ative)?|(.*_)?(spam|ham)", re.IGNORECASE)
 _PROSE_ENDING = re.compile(r"(\.(te?xt|eml|msg|\w*\d\w*))?", re.IGNORECASE)
-"""Endings of messages and articles. Those of source code and of manuals are missing."""
+"""File endings of messages and articles, which may be none, or an id with digits. Those of source code do not match."""
 _MANY_TEXTS = 20
-"""Fewest texts in a typical folder for which folders with any names are classes. Fewer are usually a person's files."""
+"""Fewest texts in a typical folder for it to be a class whatever its name. Fewer are usually one person's files."""
 _SHORT_TEXT_BYTES = 20_000
 """Most bytes of a typical text to classify. Longer ones are usually books or chapters."""
 _JUDGED_FILES = 50
@@ -52,26 +55,28 @@ def read_text_classes(
 ) -> dict[str, LabelledTexts]:
     """Return the labelled texts of each part, such as train and test. The result is empty if there are no classes.
 
-    `find_folder_layout` describes which folders are classes or users.
+    Folders that `--without` names, or that are called "unlabelled" or the like, are skipped.
 
     Raises QuestionError if several levels can be the classes, and TextError if `options.encoding` does not fit.
     """
     folders_of = {path: path.relative_to(folder).parts[:-1] for path in files if path.is_file()}
     names = {name for folders in folders_of.values() for name in folders}
     unwanted = {*options.without, *filter(_UNLABELLED_NAME.fullmatch, names)}
-    counts = Counter(folders for folders in folders_of.values() if unwanted.isdisjoint(folders))
+    file_counts = Counter(folders for folders in folders_of.values() if unwanted.isdisjoint(folders))
 
-    sample = _sample(folders_of, counts)
+    sample = _sample(folders_of, file_counts)
     if not sample or sum(map(is_text, sample)) < _TEXT_SHARE * len(sample):
         return {}
     expects_classes = (
         options.classes_from is not None
         or any(map(_USUAL_CLASS.fullmatch, names))
-        or _are_messages(sample, median(counts[folders_of[path]] for path in sample))
+        or _are_messages(sample, median(file_counts[folders_of[path]] for path in sample))
     )
 
+    # `layout.roles` gives each folder its class and its user. An ambiguous layout is worth a question to the person
+    # only if the texts seem to have classes at all.
     try:
-        layout = find_folder_layout(counts, classes_from=options.classes_from)
+        layout = find_folder_layout(file_counts, classes_from=options.classes_from)
     except QuestionError as error:
         if not expects_classes:
             return {}
@@ -82,7 +87,8 @@ def read_text_classes(
         if len(classes) < 2:
             return {}
         if not expects_classes or look_like_users(classes):
-            level = min(folders.index(classes[0]) for folders in counts if classes[0] in folders) + 1
+            # Leave the files to be read as prose, but mention the option that overrules this guess.
+            level = min(folders.index(classes[0]) for folders in file_counts if classes[0] in folders) + 1
             note(
                 f"a model learns to continue these texts; if the folders {some_of(classes, 3)} are their classes, add "
                 f"--classes-from {level}"
@@ -99,7 +105,7 @@ def read_text_classes(
     )
     if layout.note:
         note(layout.note)
-    parts = find_parts(counts, classes_from=options.classes_from)
+    parts = find_parts(file_counts, classes_from=options.classes_from)
     return _read_files(folder, folders_of, layout, parts, options.encoding, note)
 
 
@@ -113,7 +119,7 @@ def _sample(folders_of: Mapping[Path, Folders], wanted: Collection[Folders]) -> 
 
 
 def _are_messages(files: Sequence[Path], per_folder: float) -> bool:
-    """Return whether a sample of files consists of short prose from folders with many files."""
+    """Return whether the sampled files are short prose, and `per_folder`, the typical count of files, is large."""
     if per_folder < _MANY_TEXTS or median(path.stat().st_size for path in files) > _SHORT_TEXT_BYTES:
         return False
     return sum(map(_is_prose, files)) >= _TEXT_SHARE * len(files)
@@ -157,6 +163,7 @@ def _read_files(
         note(f"skipped {count_of(len(skipped), 'file')} without a class or a text: {some_of(skipped, 3)}")
     if guesses:
         note(f"the encoding of {count_of(len(guesses), 'file')} is a guess: {guesses[0]}")
+    # `zip` turns the rows into the four columns that `LabelledTexts` takes.
     return {part: LabelledTexts(*zip(*rows, strict=True)) for part, rows in rows_by_part.items()}
 
 

@@ -1,7 +1,11 @@
 """Hash the content of each example into a 64-bit number, its key. Equal examples have equal keys.
 
-A site holds out examples by their keys (`split.py`), so sorting or editing its file moves no other example between
-training and evaluation. Any change to this arithmetic would move them.
+A site, such as a hospital, decides by an example's key whether to hold it out (`split.py`). So sorting or editing its
+file moves no other example between training and evaluation. Any change to this arithmetic would move them.
+
+A key must also survive an export in another format or notation, so cells are hashed by their meaning: 1, "1.0" and
+"yes" are equal. A column is either a typed array or `Cells`, which lists the distinct `values`, and in `codes` each
+row's index among them. A gap is an empty cell, or a word of `NONE` such as "missing". Sums of keys wrap around.
 """
 
 from __future__ import annotations
@@ -67,7 +71,8 @@ def _bytes_of(image: ImageSource) -> bytes:
 def key_columns(contents: Contents) -> list[str]:
     """Return the columns that make up the content of a row. Ids do not, because a deletion may renumber them."""
     names = [name for name in contents if not is_id_column(name, contents)]
-    # Rows that were copied with their running number must not make it look like a measurement.
+    # A running number is an id too, whatever its name. Look for it among the distinct rows only, because duplicated
+    # rows repeat their number, and the column would then no longer look like a counter.
     _, distinct_rows = np.unique(row_keys(contents, [*contents]), return_index=True)
 
     def counts_rows(name: str) -> bool:
@@ -84,15 +89,20 @@ def row_keys(contents: Contents, names: Iterable[str]) -> Keys:
     keys = np.zeros(len(table), np.uint64)
     for name in names:
         cell_keys = _cell_keys(table.cells(name), contents.notation).reshape(len(table), -1)
+        # A cell can be an array. The salt ties each value to its column and position, so the order of the sum is free.
         for position, column in enumerate(cell_keys.T):
             salt = text_keys([f"{name}[{position}]"])
             # Gaps and zeros add nothing, because sparse formats do not write them.
             keys += np.where(column == 0, column, _mixed(column ^ salt))
+    # `_mixed` maps 0 to 0. Adding 1 gives a row of zeros a key that looks as random as the others.
     return _mixed(keys + np.uint64(1))
 
 
 def exact_row_keys(contents: Contents) -> Keys:
-    """Return keys from all columns that also tell a gap from a zero, as a site's counts do."""
+    """Return keys from all columns that, unlike `row_keys`, tell a gap from a zero.
+
+    They serve to detect edited rows. Replacing a gap by 0 is such an edit, since it changes the counts a site reports.
+    """
     keys = row_keys(contents, contents)
     for name in contents:
         gaps = _gaps(contents.table.cells(name)).reshape(len(keys), -1)
@@ -112,9 +122,13 @@ def _gaps(cells: NDArray[Any] | Cells) -> NDArray[np.bool_]:
 
 
 def _cell_keys(cells: NDArray[Any] | Cells, notation: Notation) -> Keys:
-    """Return a key for each cell. A cell is read by itself, because one row can change the type of a whole column."""
+    """Return a key for each cell: that of its number if it is a number, a date, yes or no, or else that of its text.
+
+    The column's inferred type is not used, because one new row could change it, and with it the keys of all rows.
+    """
     if not isinstance(cells, Cells):
         if cells.dtype.kind == "M":
+            # Dates count as days since 1970.
             return _number_keys((cells - np.datetime64(0, "us")) / np.timedelta64(1, "D"))
         if cells.dtype.kind in "biuf":
             return _number_keys(cells)

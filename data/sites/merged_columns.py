@@ -1,8 +1,11 @@
 """Merge the sites' summaries of each input column into its encoding in their common schema.
 
-`merging.py` calls this for `fedbus site schema`. `columns` is always one column's summary by the name of the site, with
-its sums and its frequent values. Sites hide values that fewer than `--min-count` rows have. Disagreements are passed to
-`conflict` as sentences.
+Sites, such as hospitals, share no rows, so `fedbus site schema` derives the encoding from their summaries. In all
+functions, `columns` maps each site's name to its summary of the same column. A summary counts the filled cells
+(`count`) and the empty ones (`gaps`), and contains `sums` for mean and deviation, or the `frequent` values. For
+privacy, sites hide values that fewer than `--min-count` rows have. `conflict` receives a sentence on each disagreement.
+
+In the schema, a column's `gap` is the number that fills its empty cells, which is the mean over all sites.
 """
 
 from __future__ import annotations
@@ -44,7 +47,7 @@ _LAST_DAY = 2_932_800
 
 
 class Input(NamedTuple):
-    """A column of the schema. If it needs scaling, `sums` has the sites' sums for each of its values."""
+    """A column of the schema. If it needs scaling, `sums[position][site]` has the sums for each number in its cells."""
 
     column: Column
     sums: Sequence[Sequence[Sums]] = ()
@@ -55,63 +58,73 @@ def merge_column(name: str, columns: BySite, sites: Sequence[str], conflict: Not
     types = {column.type for column in columns.values()}
     if types == {"id"}:
         return LeftOutColumn(name=name, reason=ID)
-    filled = {site: column for site, column in columns.items() if _shows_its_type(column)}
-    if misfit := _misfit(columns, filled, sites):
+    informative = {site: column for site, column in columns.items() if _shows_its_type(column)}
+    if misfit := _misfit(columns, informative, sites):
         conflict(f"{name} {misfit}, so it is left out")
         return LeftOutColumn(name=name, reason=f"it {misfit}")
     if "text" in types:
         return LeftOutColumn(name=name, reason=FREE_TEXT)
-    if "id" in types or not filled:
+    if "id" in types or not informative:
         return LeftOutColumn(name=name, reason="no site has enough cells or a frequent value")
     empty = [site for site, column in columns.items() if column.gaps > column.count]
     if empty:
         conflict(f"{name} is empty in most rows of {listed(empty)}")
 
-    types = {column.type for column in filled.values()}
+    types = {column.type for column in informative.values()}
     if "yes-no" in types:
-        mean, _ = moments(sums for column in filled.values() for sums in column.sums)
+        mean, _ = moments(sums for column in informative.values() for sums in column.sums)
         return Input(YesNoColumn(name=name, gap=mean))
     if "words" in types:
-        return Input(_categories(name, filled, conflict))
-    if types == {"number"} and not names_places(name, filled):
-        filled = {**in_usual_unit(name, filled, conflict)}
-    return _numbers_or_dates(name, filled, are_dates="date" in types) or _without_deviation(name, columns, conflict)
+        return Input(_categories(name, informative, conflict))
+    # Sites that seem to use another unit would spoil the scaling, so their sums are dropped. A column that identifies
+    # the site or its region, such as a postcode, is exempt, because it differs between sites by nature.
+    if types == {"number"} and not names_places(name, informative):
+        informative = {**in_usual_unit(name, informative, conflict)}
+    return _numbers_or_dates(name, informative, are_dates="date" in types) or _without_deviation(
+        name, columns, conflict
+    )
 
 
-def _numbers_or_dates(name: str, filled: BySite, *, are_dates: bool) -> Input | None:
+def _numbers_or_dates(name: str, informative: BySite, *, are_dates: bool) -> Input | None:
     """Describe a column by its pooled mean and deviation. Return None if the sums show only one value."""
     # A cell may be an array, so this has the sums of all sites for each position in it.
-    sums_by_value = [*zip(*(column.sums for column in filled.values() if column.sums), strict=False)]
+    sums_by_value = [*zip(*(column.sums for column in informative.values() if column.sums), strict=False)]
     mean, deviation = moments(sums for value in sums_by_value for sums in value)
     if not deviation:
         return None
+    # Sites do not reveal their smallest and largest values, so the range is estimated from the deviation.
     low = mean - SPREAD * deviation
     high = mean + SPREAD * deviation
     if are_dates:
         first = math.floor(min(max(low, _FIRST_DAY), _LAST_DAY))
         return Input(DateColumn(name=name, first=str(np.datetime64(first, "D")), gap=mean - first), sums_by_value)
-    unit = max(column.unit for column in filled.values())
+    # `max` prefers any unit to the empty string of a site that names none.
+    unit = max(column.unit for column in informative.values())
     return Input(
         NumberColumn(name=name, low=low, high=high, gap=mean, width=len(sums_by_value), unit=unit), sums_by_value
     )
 
 
 def _shows_its_type(column: ColumnSummary) -> bool:
+    """Return whether a summary shows what the column contains. It does not if all its cells are empty or hidden."""
     return bool(column.sums or column.frequent or column.type == "id")
 
 
-def _misfit(columns: BySite, filled: BySite, sites: Sequence[str]) -> str:
+def _misfit(columns: BySite, informative: BySite, sites: Sequence[str]) -> str:
     """Return why the sites cannot encode a column alike, or an empty text."""
     lacking = [site for site in sites if site not in columns]
     if lacking:
         return f"is missing at {listed(lacking)}"
-    if differing := difference(filled):
+    if differing := difference(informative):
         return f"has {differing}"
     return ""
 
 
 def _categories(name: str, columns: BySite, conflict: Note) -> CategoryColumn:
-    """Unite the sites' frequent words. Report a site that shares none of its words with another one."""
+    """Unite the sites' frequent words, and keep the most frequent ones as categories.
+
+    Report a site that shares none of its words with another one, unless the column names sites or regions.
+    """
     sites_by_word = sites_by_value(columns, category_key)
     if len(columns) > 1 and not names_places(name, columns):
         for site in columns:
@@ -122,7 +135,11 @@ def _categories(name: str, columns: BySite, conflict: Note) -> CategoryColumn:
 
 
 def _without_deviation(name: str, columns: BySite, conflict: Note) -> LeftOutColumn:
-    """Leave out a column whose sums show one value. The values that the sites hide may have any size."""
+    """Leave out a column whose sums show only one value, and report it if that is due to hidden values.
+
+    A site that has summed fewer cells than are filled hides the others. These may have any size, so the column is not
+    constant, but cannot be scaled either.
+    """
     hiding = [site for site, column in columns.items() if _summed(column) < column.count]
     if not hiding:
         return LeftOutColumn(name=name, reason=CONSTANT)
@@ -140,7 +157,11 @@ def _summed(column: ColumnSummary) -> int:
 
 
 def scaling_of(inputs: Sequence[Input]) -> Scaling:
-    """Return the mean and deviation of each input. Numbered ones of similar size, such as pixels, share theirs."""
+    """Return the mean and deviation with which all sites standardise each input.
+
+    The inputs of a series, such as pixel1 and pixel2, share theirs if their magnitudes are similar. Inputs without
+    sums, such as categories, get 0 and 1, which leave them as they are.
+    """
     sums = {name: value for column, by_value in inputs for name, value in zip(names_of(column), by_value, strict=False)}
     scales = {name: moments(sums.get(name, ())) for column, _ in inputs for name in names_of(column)}
     for series in series_of(sums).values():
@@ -150,7 +171,7 @@ def scaling_of(inputs: Sequence[Input]) -> Scaling:
             scales |= dict.fromkeys(series, shared)
     for column, _ in inputs:
         if isinstance(column, DateColumn):
-            # The sums count days from 1970, and the examples from the column's first day.
+            # The sums count days from 1970, but the examples from the column's first day. `gap` is the mean from there.
             _, deviation = scales[column.name]
             scales[column.name] = column.gap or 0, deviation
     means, deviations = zip(*scales.values(), strict=True)

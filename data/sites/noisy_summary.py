@@ -1,7 +1,11 @@
-"""Summarise a table for a site with a privacy budget. Only the names, types and units of its columns are exact.
+"""Summarise a site's table with differential privacy, so that the sites can agree on a schema without revealing rows.
 
-One row moves all counts together by at most 1 in the L2 norm. A word leaves only if its noisy count is so large that
-a word of a single row almost never reaches it (Wilkins et al. 2022, arXiv 2202.01100).
+Only the names, types and units of the columns are exact. All counts get Gaussian noise. One row changes the counts of
+a column by at most 1 in the L2 norm. Each column gets a share of the privacy budget, and its counts are scaled by the
+square root of that share before the noise is added. The shares sum to 1, so the whole summary has a sensitivity of 1.
+
+Merely naming a rare word would reveal its row. So a word is reported only if its noisy count is so large that the word
+of a single row almost never reaches it (Wilkins et al. 2022, arXiv 2202.01100).
 """
 
 from __future__ import annotations
@@ -24,13 +28,21 @@ from fedbus.data.tables.notation import Notation, unit_of
 from fedbus.data.tables.table import Cells, Table
 
 _WEIGHT_OF_WORDS = 3.0
-"""A column of words gets so many times the budget of another one. Its counts must stand out at a single site."""
+"""A column of words gets so many times the budget of another column. A word must pass the threshold at a single site,
+whereas the histograms of numbers are added up over all sites."""
 _DECIDING_CELLS = 10
-"""So many cells, and most of the filled ones, give a column a unit or another type than numbers."""
+"""Fewest cells that must agree to give a column a unit, or a type such as date. They must also be half of the filled
+cells. A column with fewer filled cells is reported as plain numbers."""
 
 
 class Noise(NamedTuple):
-    """Adds noise with this deviation to counts. ``delta`` is the chance allowed for naming a single row's word."""
+    """The Gaussian mechanism for counts with a sensitivity of 1.
+
+    Attributes:
+        add: returns counts with noise.
+        deviation: the standard deviation of this noise.
+        delta: the accepted probability of reporting a word that only one row has.
+    """
 
     add: Callable[[Floats], Floats]
     deviation: float
@@ -49,7 +61,7 @@ class _Column(NamedTuple):
 
 
 def noisy_summary(table: Table, notation: Notation, noise: Noise, allowed: Collection[str]) -> Summary:
-    """Summarise all rows. Columns of ids are only named, unless they are `allowed`.
+    """Summarise all rows. Columns that are named like ids get no counts, unless the site has `allowed` them.
 
     Raises TableError if the header looks like a row of data, which must not leave the site.
     """
@@ -62,6 +74,7 @@ def noisy_summary(table: Table, notation: Notation, noise: Noise, allowed: Colle
     rows = _part_of(noise, 1 / weights).add(np.array([len(table)], np.float64))[0]
     described = [_described(column, notation, _part_of(noise, column.weight / weights)) for column in columns]
     withheld = [ColumnSummary(name=name, type="id") for name in ids]
+    # Exact summaries hide values with fewer than `min_count` rows. Here, the noise protects them instead.
     return Summary(
         version=1, data="table", min_count=0, training_examples=max(0, round(rows)), columns=(*withheld, *described)
     )
@@ -74,7 +87,8 @@ def _part_of(noise: Noise, share: float) -> Noise:
 
 
 def _column(name: str, cells: Cells, notation: Notation) -> _Column:
-    """Give a column the type of most cells, so that an odd cell does not show in it."""
+    """Choose a column's type and unit by majority. They are reported without noise, so one odd cell must not decide."""
+    # Words such as "missing" count as empty cells here.
     filled = cells.without(NONE)
     majority = max(_DECIDING_CELLS, filled.filled / 2)
 
@@ -116,5 +130,6 @@ def _frequent(cells: Cells, noise: Noise) -> dict[str, int]:
     counts = _word_counts(cells)
     words = sorted(word for word in counts if 0 < len(word) <= MAX_CLASS_NAME)
     noisy = noise.add(np.array([counts[word] for word in words], np.float64)).tolist()
+    # The quantile of a small delta is negative, so the threshold lies several deviations above 1.
     threshold = 1 - noise.deviation * NormalDist().inv_cdf(noise.delta)
     return {word: round(count) for word, count in zip(words, noisy, strict=True) if count > threshold}

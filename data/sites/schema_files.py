@@ -1,7 +1,10 @@
 """Read a `schema.json` as the description of a dataset whose examples are elsewhere.
 
-The coordinator of a run with sites has no data, only their common schema. Turning that into a dataset manifest without
-examples lets it build a model and start a run in the usual way.
+In a run at sites, such as hospitals, the server has no data, only the sites' common schema. Turning that into a dataset
+manifest without examples lets it build a model and start a run in the usual way.
+
+A schema describes a table (`SchemaFile`), or images or texts (`ExampleSchema`). Only the second has a key "kind".
+A table's label has classes, or for a regression *levels*: the numbers to which it is rounded, which serve as classes.
 """
 
 from __future__ import annotations
@@ -39,7 +42,10 @@ _UNSCALED = 0.0, 1.0
 
 
 def read_schema(path: Path) -> tuple[DatasetManifest, ExampleSchema | None]:
-    """Return a manifest without examples, and the schema itself unless it is a table's. Raise PreparationError."""
+    """Return a manifest without examples, and the schema of images or texts. A table's schema is in the manifest.
+
+    Raises PreparationError if the file cannot be read or is invalid.
+    """
     with reading(path, PreparationError, OSError, ValueError, hint=_HINT):
         text = read_limited_text(path)
     try:
@@ -71,28 +77,35 @@ def is_schema(path: Path) -> bool:
 
 def described_by(path: Path) -> DatasetManifest:
     """Return the manifest of a dataset folder, or that of a schema."""
+    # `is_schema` does not read an oversized file. Pass it to `read_schema`, whose error explains the problem.
     is_too_large = path.is_file() and path.stat().st_size > MAX_DESCRIPTION_BYTES
     if is_too_large or is_schema(path):
-        return read_schema(path)[0]
+        manifest, _ = read_schema(path)
+        return manifest
     return load_dataset(path, verify=False).manifest
 
 
 def _example_fields(schema: ExampleSchema) -> dict[str, Any]:
+    """Return the manifest's fields for images or texts. The tokens of texts to classify are their bytes."""
     vocabulary = len(BYTES) if schema.kind == "texts" else None
     return {"classes": schema.classes, "image": schema.image, "tokens": schema.tokens, "vocabulary": vocabulary}
 
 
 def _table_fields(file: SchemaFile) -> dict[str, Any]:
-    """Complete a schema that may have been edited, so that no site scales or fills by its own rows, or drops any."""
+    """Return the manifest's fields for a table, and complete what a schema that was edited by hand may lack.
+
+    Each column gets a scaling and a value for its empty cells. Otherwise, each site would derive them from its own
+    rows, or skip incomplete rows, and the sites would not encode their data alike.
+    """
     label = file.label
     classes = label.classes if isinstance(label, ClassLabel) else tuple(map(level_name, label.levels))
     _check_table(file, len(classes))
     names = file.value_names
     scales = _known_scales(file)
     columns = tuple(_with_gap(column, scales) for column in file.columns)
-    # The columns that are left out would tell each site what the others have.
+    # All sites receive this schema. The list of unused columns would reveal to each what the others record.
     table = file.table.model_copy(update={"columns": columns, "left_out": ()})
-    # fedbus writes null for values that stay as they are. A schema that was written by hand lacks the field.
+    # "scaling": null turns standardisation off. If the field is absent, as in a handwritten schema, it is derived.
     scaling = None
     if file.scaling or "scaling" not in file.model_fields_set:
         mean, deviation = zip(*(scales.get(name, _UNSCALED) for name in names), strict=True)
@@ -105,6 +118,7 @@ def _check_table(file: SchemaFile, classes: int) -> None:
     names = Counter(column.name for column in file.columns)
     if classes < 2 or not names or file.label.name in names:
         raise ValueError("it needs a column, and a label with two classes that is not among its columns")
+    # In survival data, the event is the column that says whether the time in the label is censored.
     if file.event and file.event in (*names, file.label.name):
         raise ValueError(f"its event {file.event!r} is also its label or one of its columns")
     if classes > MAX_CLASSES:
@@ -118,7 +132,11 @@ def _check_table(file: SchemaFile, classes: int) -> None:
 
 
 def _known_scales(file: SchemaFile) -> dict[str, tuple[float, float]]:
-    """Return the mean and the deviation of values by name. A column that was renamed or added has only its range."""
+    """Return the mean and the deviation of each input by name.
+
+    The stored scaling lacks a column that was renamed or added by hand. Its scale then follows from its range, which
+    is taken to reach `SPREAD` deviations to each side of the mean.
+    """
     scales = {}
     for column in file.columns:
         if isinstance(column, NumberColumn):

@@ -1,7 +1,10 @@
 """Describe how a site divides its examples into training and held-out data, in the form that it stores for each run.
 
-`split.py` applies the rule. It decides by an example's key, a hash of its content, where earlier versions decided by
-its position in the file. This module is separate so that loading a site's state imports no file reader.
+A site is a participant with its own data, such as a hospital. Its file may change between runs, but an example that a
+model was trained on must not be held out later, or the scores would be too high. So `split.py` decides by an example's
+*key*, a hash of its content. Earlier versions of fedbus decided by its position in the file.
+
+This module is separate so that loading a site's state imports no file reader.
 """
 
 from __future__ import annotations
@@ -19,8 +22,11 @@ class Split(Frozen):
         trained, held_out: the keys of the encoded examples that these runs have had on each side, in hexadecimal.
     """
 
+    # If true, the examples keep the sides that their positions gave them. `first_keys` finds them again after edits.
     by_position: bool = False
     columns: tuple[str, ...] = ()
     first_keys: tuple[int, ...] = ()
+    # Each is an array of 64-bit keys, written as one string. `known_sides.py` uses them to move an example back to the
+    # side on which earlier runs had it.
     trained: str = ""
     held_out: str = ""

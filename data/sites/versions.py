@@ -1,7 +1,10 @@
 """Count the rows in which two versions of a site's data differ.
 
-If a site sent sums over two nearly equal versions, their difference would reveal the changed rows. To notice that, it
-keeps a key, a hash of the content, for each row of the data about which it has answered.
+A site, such as a hospital, sends only sums over its rows. But if it sent sums over two nearly equal versions of its
+data, their difference would reveal the changed rows. To notice that, it keeps a *key*, a hash of the content, for each
+row of every version from which it has sent results.
+
+`Keys | int` stands for the keys of some rows, or only for their number if a table lacks the columns to compare.
 """
 
 from __future__ import annotations
@@ -18,7 +21,10 @@ from fedbus.data.tables.table import Table
 
 
 def compared_columns(source: SiteSource, allowed: Collection[str]) -> tuple[str, ...]:
-    """Return the columns on which answers can depend. An export may renumber the ids, which would hide a change."""
+    """Return the columns of a table by which versions are compared: all but ids, unless the site has `allowed` those.
+
+    An export may renumber the ids. All rows would then seem to differ, although the sums differ in only a few.
+    """
     if not isinstance(source.data, Table):
         return ()
     used = {*key_columns(source.contents), *allowed}
@@ -26,7 +32,8 @@ def compared_columns(source: SiteSource, allowed: Collection[str]) -> tuple[str,
 
 
 def version_keys(source: SiteSource, columns: Sequence[str]) -> list[Keys | int]:
-    """Return the keys of the data, and of separate held-out data. A table without ``columns`` gives only its length."""
+    """Return two entries: the keys of the site's data, and those of its separate held-out file, which may be empty."""
+    # `whole_table` includes the columns that the site now leaves out, by which an earlier version may be compared.
     has_whole_table = isinstance(source.data, Table) and source.whole_table is not None
     parts = (source.whole_table if has_whole_table else source.data, source.held_out)
     return [_keys_of(part, source, columns) for part in parts]
@@ -36,10 +43,13 @@ def _keys_of(part: SitePart | None, source: SiteSource, columns: Sequence[str]) 
     if part is None:
         return np.empty(0, np.uint64)
     if isinstance(part, Mapping):
+        # Running text for a language model is compared line by line.
         lines = (line for text in part.values() for line in text.splitlines())
         return text_keys(line for line in lines if line.strip())
     if not isinstance(part, Table):
+        # For images and prepared examples, a new label is a change too. The `Split` matters only for tables.
         return paired_keys(source.keys_of(part, Split()), label_keys(part))
+    # Find the columns also if their names now differ in case or blanks.
     table = part.naming(columns)
     if not columns or any(name not in table.columns for name in columns):
         return len(table)
@@ -51,10 +61,12 @@ def differing_rows(before: Keys | int, now: Keys | int) -> int:
     """Return the fewest rows to add, remove or edit between two versions. An int is a version's number of rows."""
     if isinstance(before, int) or isinstance(now, int):
         return abs(_length(now) - _length(before))
+    # Count for each distinct key how many more rows have it now than before.
     _, groups = np.unique(np.concatenate([before, now]), return_inverse=True)
     surplus = np.bincount(groups, weights=np.repeat([-1, 1], [len(before), len(now)]))
     added = surplus[surplus > 0].sum()
     removed = -surplus[surplus < 0].sum()
+    # An edited row appears as one added and one removed, and must count only once.
     return int(max(added, removed))
 
 

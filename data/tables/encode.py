@@ -1,4 +1,8 @@
-"""Convert the cells of a table into the values of examples, as its schema describes them."""
+"""Convert the cells of a table into the input vectors of a model, as the table's schema describes them.
+
+Numbers stay as they are, yes and no become 1 and 0, and a date becomes the days since its column's `first` day.
+Categories are one-hot encoded, with one more position for all words that the schema does not list.
+"""
 
 from __future__ import annotations
 
@@ -30,8 +34,9 @@ def encode(table: Table, columns: Sequence[Column], contents: Contents, *, known
     Args:
         table: the table. It may have its columns in another order than the schema, and further ones.
         columns: the columns of the schema.
-        contents: the contents of the table.
-        known: the schema describes this table, not another one, so its words and ranges need no check.
+        contents: the table's columns, each parsed as the type that its own cells suggest.
+        known: whether the schema was inferred from this very table. If not, unknown words and numbers outside the
+            schema's range are reported in the notes.
 
     Raises TableError if a column is missing, or if most of its cells cannot be read as its type.
     """
@@ -51,6 +56,7 @@ def encode(table: Table, columns: Sequence[Column], contents: Contents, *, known
         content = contents[column.name]
         unit = column.unit if isinstance(column, NumberColumn) else ""
         if content.kind != kind or content.unit != unit:
+            # The cells suggest another type or unit than the schema has. The schema decides, so parse them again.
             content = read_as(kind, table.cells(column.name), contents.notation, unit=unit)
         if isinstance(column, CategoryColumn):
             unknown += _encode_words(column, content, target, known)
@@ -82,27 +88,29 @@ def positions_of(columns: Sequence[Column]) -> Iterator[tuple[Column, slice]]:
 
 
 def _encode_words(column: CategoryColumn, content: Content, target: NDArray[np.float32], known: bool) -> list[str]:
-    """Write 1 for the category of each row, and 0 for the others. Return notes on unknown words."""
+    """Write one-hot rows into `target`, with only zeros for an empty cell. Return a note on unknown words, if any."""
     cells = content.cells
     assert cells is not None
     index = {category: number for number, category in enumerate(column.categories)}
     folded = {category_key(category): number for category, number in index.items()}
     words = [as_text(value) or "" for value in cells.values]
-    other = len(index)
-    numbers = [index.get(word, folded.get(category_key(word), other)) for word in words]
+    # Look up each distinct word as it is, and then regardless of case. Unknown words share the last position.
+    unknown_position = len(index)
+    numbers = [index.get(word, folded.get(category_key(word), unknown_position)) for word in words]
+    # `codes` has each row's index among the distinct words. That of an empty cell is -1, which selects the appended -1.
     positions = np.array([*numbers, -1])[cells.codes]
     target[:] = 0
     filled = np.flatnonzero(positions >= 0)
     target[filled, positions[filled]] = 1
-    unknown = [word for word, number in zip(words, numbers, strict=True) if number == other]
+    unknown = [word for word, number in zip(words, numbers, strict=True) if number == unknown_position]
     if known or not unknown:
         return []
-    count = int(np.count_nonzero(positions == other))
+    count = int(np.count_nonzero(positions == unknown_position))
     return [f"{column.name}: {count_of(count, 'word')} not in the schema, such as {quoted(unknown[0])}"]
 
 
 def _check_readable(table: Table, name: str, content: Content, unit: str) -> list[str]:
-    """Return a note on cells that count as gaps because they cannot be read. Raise TableError if there are many."""
+    """Return a note on cells that count as empty because they cannot be read. Raise TableError if there are many."""
     if not content.unreadable:
         return []
     row, cell = content.example

@@ -1,7 +1,7 @@
 """Represent a numeric label, such as a price, by a limited number of levels.
 
-Datasets and events store each label as the index of a class. So a quantity is rounded to the nearest of its levels,
-which are stored as classes whose names are numbers.
+Datasets and events store each label as the index of a class. So the label of a regression, called a *quantity*, is
+rounded to the nearest of some fixed numbers, its *levels*. These are stored as classes whose names are the numbers.
 """
 
 from __future__ import annotations
@@ -16,9 +16,10 @@ from fedbus.data.tables.content import MANY_CLASSES, Content
 MAX_LEVELS = 1_000
 """Maximum number of levels of a quantity. The steps between them are far smaller than a model's error."""
 _MOSTLY_DISTINCT = 0.8
-"""Share of distinct numbers above which a short table's label is a quantity. Classes would recur even there."""
+"""A label with few distinct numbers is a quantity if they exceed this share of the rows, which only happens in a short
+table. Classes would recur even there."""
 _ROWS_PER_CLASS = 10
-"""Rows for each distinct number below which a label with many of them is a quantity."""
+"""Fewest rows that an average class is expected to have. Numbers that recur less often are a quantity."""
 
 
 def is_quantity(content: Content) -> bool:
@@ -27,6 +28,7 @@ def is_quantity(content: Content) -> bool:
     Evidence: its numbers seldom recur, or it has many and some are fractions.
     Limits: it misses whole amounts that recur often, such as ages in a long table. `checks/amounts.py` warns of those.
     """
+    # `filled` counts the cells that are not empty. Arrays in cells, and too few rows to judge, give no quantity.
     if content.kind != "number" or content.numbers.ndim > 1 or content.filled < _ROWS_PER_CLASS:
         return False
     if content.distinct <= MANY_CLASSES:
@@ -37,7 +39,7 @@ def is_quantity(content: Content) -> bool:
 def levels_of(quantities: NDArray[np.float64]) -> tuple[float, ...]:
     """Return the levels that a dataset distinguishes: the distinct quantities, or quantiles if there are too many.
 
-    Levels have nine digits, like their names.
+    Levels are rounded to nine significant digits, so that each equals the number in its class name.
     """
     levels = np.unique(quantities)
     if len(levels) > MAX_LEVELS:
@@ -51,8 +53,9 @@ def level_name(level: float) -> str:
 
 
 def nearest_levels(quantities: NDArray[np.float64], levels: Sequence[float]) -> list[str]:
-    """Return the name of the level nearest to each quantity."""
+    """Return the name of the level nearest to each quantity. The levels ascend, and a tie goes to the lower one."""
     values = np.array(levels)
+    # Find the two levels around each quantity, or the outermost two. With a single level, both indices become 0.
     above = np.searchsorted(values, quantities).clip(1, max(1, len(values) - 1))
     below = above - 1
     above = above.clip(max=len(values) - 1)

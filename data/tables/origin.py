@@ -1,4 +1,8 @@
-"""Link examples to their rows, so that the split and the check can read columns that are no inputs."""
+"""Link encoded examples to the rows of the table that they were made from.
+
+The split into training and held-out data, and the checks for faults such as leaks, need columns that the model does
+not get, such as dates and ids.
+"""
 
 from __future__ import annotations
 
@@ -17,6 +21,7 @@ class Origin:
     """The table that some examples were made from.
 
     Attributes:
+        contents: the whole table, with its parsed columns by name.
         rows: index of each example's row, int64 [n].
         label: the column with the labels.
         subject: the column with the texts or images, unless the examples are vectors.

@@ -6,11 +6,12 @@ import re
 import unicodedata
 
 _FULL_WIDTH = {0xFF01 + offset: 0x21 + offset for offset in range(94)} | {0x3000: " ", 0x200B: None, 0xFEFF: None}
-"""Wide forms of ASCII characters, which Japanese and Chinese keyboards write, and characters without a width."""
+"""Translates the wide forms of the 94 visible ASCII characters and of the space, which Japanese and Chinese keyboards
+write, to ASCII. It also removes the zero-width space and the byte order mark."""
 
 
 def plain(text: str) -> str:
-    """Return a text without blanks at its ends, in the usual form of each character.
+    """Return a text without blanks at its ends, with wide characters as ASCII, and with accents composed (NFC).
 
     Macs write accents as separate characters in file names, which some programs copy into tables.
     """
@@ -31,10 +32,10 @@ def folded(name: str) -> str:
 
 
 def without_stop(word: str) -> str:
-    """Return a word without a full stop at its end. `Oslo.` is `Oslo`, and some published tables end each row so."""
+    """Remove one final full stop, with which some published tables end each row. Keep a lone `.` and an ellipsis."""
     return word[:-1] if word.endswith(".") and word[-2:-1] not in ("", ".") else word
 
 
 def category_key(word: str) -> str:
-    """Return what the spellings of a category have in common."""
+    """Return a key that is equal for spellings of a category that differ only in case or a final full stop."""
     return without_stop(word).casefold()

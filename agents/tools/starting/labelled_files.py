@@ -1,7 +1,8 @@
-"""Read the held-out or trusted examples of a run with visitors.
+"""Read the operator's labelled files for a run in which the visitors of a website train the model.
 
-The operator names these files, to measure the model or to start it from. They are converted as ``fedbus data prepare``
-would. But a run has none of that command's options, so advice that names one is replaced by what to change in the file.
+Held-out examples measure the model. Trusted examples are a few of each class, from which the first model is computed.
+Both are converted by the code of ``fedbus data prepare``, whose messages often advise an option of that command. The
+operator cannot pass such options when starting a run, so this module rewrites the advice as a change to the file.
 """
 
 from __future__ import annotations
@@ -24,6 +25,7 @@ from fedbus.data.tables.table import Table
 from fedbus.data.wording import Note, count_of, some_of
 
 _OPTION = re.compile(r"(?<!\S)--[a-z]")
+"""Finds a command-line option in a message."""
 _INSTEAD_OF_OPTION = {
     "--encoding": "save the file as UTF-8",
     "--dates": "write dates as 2026-12-31",
@@ -34,7 +36,10 @@ _INSTEAD_OF_OPTION = {
 
 
 def read_labelled(path: Path, preparation: Preparation, model: ModelFacts, listener: PreparationListener) -> Dataset:
-    """Convert the file or folder of a preparation. Each note and each ``FedbusError`` names it."""
+    """Convert the file or folder at ``path`` into a dataset for the model, as ``preparation`` requests.
+
+    The listener receives notes on guesses and skipped examples. Each note and each ``FedbusError`` names the path.
+    """
     notes: list[str] = []
     with listener.reading(preparation) as progress:
         try:
@@ -45,8 +50,10 @@ def read_labelled(path: Path, preparation: Preparation, model: ModelFacts, liste
             error.args = (_naming(path, error.message),)
             if _OPTION.search(error.hint):
                 error.hint = _instead_of_options(error.hint) or _usual_form(model)
+                # Tracebacks show the hint from the exception's notes, which still contain the old one.
                 error.__notes__ = [error.hint]
             raise
+    # The preparation does not split the examples, so there is only one dataset.
     dataset = data.datasets[-1]
     skipped = [f"{entry.source} ({entry.reason})" for entry in dataset.manifest.skipped]
     if skipped:
@@ -57,7 +64,7 @@ def read_labelled(path: Path, preparation: Preparation, model: ModelFacts, liste
 
 
 def _with_text_columns(path: Path, preparation: Preparation, classes: Sequence[str], note: Note) -> Preparation:
-    """Choose the two columns of a table, whose other columns would otherwise become the model's input."""
+    """Select the text and the label column if the file is a table. Its other columns would otherwise become inputs."""
     if not path.is_file() or is_archive(path):
         return preparation
     table = read_source(path, preparation)
@@ -83,6 +90,7 @@ def _without_options(note: str) -> str:
 
 
 def _instead_of_options(advice: str) -> str:
+    """Return the change to the file that replaces the advised option, or an empty string if there is none."""
     return next((change for option, change in _INSTEAD_OF_OPTION.items() if option in advice), "")
 
 

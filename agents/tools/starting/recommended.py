@@ -2,6 +2,9 @@
 
 The defaults cannot change, because released commands must keep their results. So the demo and runs with a pretrained
 model add these settings and say so, and the dashboard's form offers them.
+
+Two aggregation strategies make a pretrained model forget less than plain averaging does. ``Anchored`` pulls it towards
+its initial weights. ``Whitened`` rescales the updates of a linear head by their second moments.
 """
 
 from __future__ import annotations
@@ -21,7 +24,7 @@ from fedbus.artifacts.manifest import VIT_PREFIX, load_manifest
 
 Text = TypeVar("Text", bound=str)
 ENCODING = "topk:0.04"
-"""Encoding for a head with the classes of ImageNet, of which a user changes few. docs/examples/vit.md measures it."""
+"""Sends the 4 % of an update that change most. A user changes few of ImageNet's classes (docs/examples/vit.md)."""
 
 
 class Recommendation(NamedTuple):
@@ -42,21 +45,22 @@ class Recommendation(NamedTuple):
 
 
 def recommended_strategy(users: Path, artifacts: Path) -> str | None:
-    """Return a strategy with which this model forgets less on the users' dataset than with the default, or None."""
+    """Return the name of the strategy for the folders of a dataset and a model, or None to keep the default."""
     if is_sample(users) and artifacts.resolve() == DEFAULT_ARTIFACTS.resolve():
         return Anchored.NAME
     manifest = load_manifest(artifacts, verify=False)
-    fits = not manifest.new_classes and Whitened().fits([tensor.shape for tensor in manifest.trainable])
-    return Whitened.NAME if fits else None
+    # Whitening is for a linear head that has already learned its classes, and has as many as the strategy expects.
+    can_whiten = not manifest.new_classes and Whitened().fits([tensor.shape for tensor in manifest.trainable])
+    return Whitened.NAME if can_whiten else None
 
 
 def recommended_settings(chosen: Draft, users: Path, artifacts: Path) -> list[Recommendation]:
-    """Return recommendations for the settings that are not chosen, for a dataset and the folder of a model."""
+    """Return recommendations for a dataset and a model, except for the settings that the requester has ``chosen``."""
     strategy = recommended_strategy(users, artifacts)
     if strategy is None:
         return []
     if chosen.is_on(PROTECTION):
-        # A protected run has no single updates, which whitening needs.
+        # With secure aggregation, the server sees only the sum of the updates, but whitening needs each of them.
         strategy = Anchored.NAME
     found = []
 
@@ -68,10 +72,14 @@ def recommended_settings(chosen: Draft, users: Path, artifacts: Path) -> list[Re
     is_overruled = fields.STRATEGY in chosen and chosen.get(fields.STRATEGY) != strategy
     if strategy == Whitened.NAME and not is_overruled:
         manifest = load_manifest(artifacts, verify=False)
-        # A row that is cut leaves the directions of the user's features, and whitening magnifies that error.
-        encoding = f"{ENCODING}/{manifest.trainable[0].shape[1]}"
+        # With "/ROW_LENGTH", the encoding keeps or drops all weights of a class together. A partly sent row would no
+        # longer point in the directions of the user's features, and whitening would magnify that error.
+        head_weights = manifest.trainable[0]
+        encoding = f"{ENCODING}/{head_weights.shape[1]}"
         recommend(fields.ENCODING, encoding, "sends only the classes that change most")
+        # Clients that train only on misclassified images add augmented copies of them, unless that is turned off.
         has_copies = chosen.written(fields.AUGMENTED_COPIES) != 0 and chosen.get(fields.TRAIN_ON) != "all"
-        if has_copies and VIT_PREFIX in manifest.files:
+        has_frozen_vit_layers = VIT_PREFIX in manifest.files
+        if has_copies and has_frozen_vit_layers:
             recommend(fields.CORRECTIONS, "fast", "skips half the patches of each copy")
     return found

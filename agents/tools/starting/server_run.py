@@ -1,7 +1,11 @@
 """Prepare a run whose examples are on the server, where they are divided among simulated users.
 
-This is the kind of run without sites and visitors, whether it is live or a simulation. Its users train a model from
-artifacts, or train with the requester's own code, or compute the sums of a fit (a linear or additive model).
+In the other kinds of run, the data belong to sites, such as hospitals, or to the visitors of a website. This kind can
+be live, on a broker, or a simulation. Its users train a model from artifacts (its ONNX files), or run the requester's
+own code, or compute the sums from which the server solves a *fit*, which is a linear or additive model.
+
+A request's ``draft`` contains its settings before validation. Its ``conventions`` preserve small differences between
+the released ways to start a run. Data are *raw* if they have not been converted into a dataset folder yet.
 """
 
 from __future__ import annotations
@@ -27,7 +31,10 @@ from fedbus.data.errors import PreparationError
 
 
 class RunOnServer(RunKind):
-    """Prepares runs with data on the server. Requests for the same data share datasets and artifacts."""
+    """Prepares runs with data on the server. Requests for the same data share datasets and artifacts.
+
+    ``RunPreparer`` calls ``prepare`` and then ``label`` for each request.
+    """
 
     def __init__(self, workspace: Workspace) -> None:
         super().__init__(workspace)
@@ -37,32 +44,37 @@ class RunOnServer(RunKind):
         """Return the run, after converting raw data and building a model if the request needs that."""
         request, code = read_code(request)
         check_sources(request)
-        # A built model replaces this source in the next step.
+        # Read this now, because ``_with_data`` replaces ``sources.model`` by the artifacts that it builds.
         is_pretrained = request.source(fields.MODEL) is not None
 
         if code and code.data:
-            # Code that reads the data needs no datasets.
+            # The requester's code loads the data itself, so no dataset has to be prepared.
             request = replace(request, draft=convert_counts(request.draft))
         else:
             request = self._with_data(request)
 
         if request.draft.is_on(fields.FIT):
-            users = sources_in(request.draft, request.folder).users
-            request = with_task_type(request, manifest_in(users))
+            # The dataset decides the task type of a fit, such as classification or regression.
+            training_folder = sources_in(request.draft, request.folder).users
+            request = with_task_type(request, manifest_in(training_folder))
         elif is_pretrained or request.conventions.always_recommends:
             request = self._with_recommendations(request)
 
+        # Both validate the draft. The first also writes the default settings of the strategy into the run's config.
         resolver = resolve_and_check if request.conventions.stores_defaults else resolve
         run = resolver(request.draft, request.folder, request.origin)
         return with_code(run, code) if code else run
 
     def label(self, run: PreparedRun) -> None:
-        """Let the run's labeller label the held-out part of raw data."""
+        """Label the held-out examples as the run's settings say, if ``prepare`` has converted them without labels."""
         if isinstance(run.sources, RunSources):
             self._data.label_once(run.sources.evaluated_on, run.config.labelling)
 
     def shared_settings(self, request: RunRequest, *, needs_artifacts: bool) -> Draft:
-        """Adapt the common settings of an experiment to its data. Raw data stay, because runs can label differently."""
+        """Adapt the settings that all runs of an experiment share to its data.
+
+        Raw data are not converted yet, because each run may label them differently.
+        """
         trains_artifacts = request.source(fields.CODE) is None and not names_fit(request)
         if needs_artifacts and trains_artifacts and not is_raw(request.source(fields.DATA)):
             check_sources(request)
@@ -70,6 +82,7 @@ class RunOnServer(RunKind):
         draft = request.draft
         if not request.conventions.converts_counts:
             return draft
+        # A quorum that is a number of updates becomes a fraction of the users, whose number only a dataset can supply.
         if quorum_count(draft) and fields.USERS not in draft:
             raise WrongUsageError("with data that are not prepared, a count for `quorum.fraction` needs `users`")
         return convert_counts(draft)
@@ -79,10 +92,12 @@ class RunOnServer(RunKind):
         request = self._data.with_datasets(request)
         request = self._data.with_artifacts_and_partition(request)
         if request.conventions.converts_counts:
+            # A run's config needs the quorum as a fraction, and counts the users of edge sites among ``users``.
             return replace(request, draft=convert_counts(request.draft))
         return request
 
     def _with_recommendations(self, request: RunRequest) -> RunRequest:
+        """Add recommended values for settings that the request leaves open, and report each to the requester."""
         sources = sources_in(request.draft, request.folder)
         subject = "the demo" if request.conventions.always_recommends else "this model"
         for recommendation in recommended_settings(request.draft, sources.users, sources.artifacts):
@@ -99,6 +114,7 @@ def check_sources(request: RunRequest) -> None:
         )
     if request.draft.is_on(fields.VISITORS):
         raise WrongUsageError("only a live run can have visitors", hint="use fedbus run start")
+    # These sources belong to runs at sites. A simulation with own code may use them too, except for the schema.
     for field in (fields.SCHEMA, fields.CODE, fields.INITIAL, fields.PYTHON):
         if request.source(field) is None:
             continue

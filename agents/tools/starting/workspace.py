@@ -1,4 +1,4 @@
-"""Hold what the requests of one ``RunPreparer`` share: folders for the files that it writes, and its listener."""
+"""Provide folders and report messages while ``RunPreparer`` turns requests into runs that are ready to start."""
 
 from __future__ import annotations
 
@@ -12,9 +12,12 @@ from fedbus.bus.process.files import temporary_folder
 
 
 class Workspace:
-    """The place in which runs are prepared. An experiment prepares many similar ones, so lines can be reported once.
+    """The folders and the listener that all requests of one ``RunPreparer`` share.
+
+    An experiment prepares many similar runs, so ``note_once`` and ``warn_once`` drop repeated messages.
 
     Args:
+        listener: shows notes, warnings and progress to the person who starts the run.
         data_folder: a lasting folder for the files of a single request, or None for temporary folders.
     """
 

@@ -1,7 +1,8 @@
 """Run an edge site on this machine: a broker connected to the hub's broker, a labeller and a gateway.
 
-The hub is the main fedbus instance, which plans the rounds and aggregates the updates of all edges. The examples of the
-edge's users stay on this machine.
+The hub is the main fedbus instance, which plans the rounds and aggregates the updates of all edges. An edge is a branch
+of it that keeps the examples of some users on its own machine. The edge's labeller labels them, and its gateway passes
+them to the clients that train.
 """
 
 from __future__ import annotations
@@ -29,7 +30,7 @@ from fedbus.bus.process.tasks import background
 from fedbus.bus.schemas.payload import EDGE
 
 AGENTS = ("labeller", "gateway")
-"""The agents of an edge. The others run only at the hub."""
+"""The server processes of an edge. All others run only at the hub."""
 HUB_TIMEOUT_S = 3.0
 """Seconds to wait for the hub before the next attempt, and before the first log line about it."""
 
@@ -71,14 +72,17 @@ async def running_edge(
         ProcessFailedError: the labeller or the gateway exits soon after every start.
     """
     check_environment()
+    # Refuse an invalid folder before any process starts.
     read_edge(folder)
     hubs = hub_urls(hub)
     store.mkdir(parents=True, exist_ok=True)
-    # These are logins of the edge's own broker. Only that broker's config has the login at the hub.
+    # These passwords are for the edge's own broker. The agents never get the hub's password, which is part of ``hubs``.
     passwords = agreed.passwords if agreed and agreed.passwords else new_passwords()
-    # FEDBUS_GATEWAY_JOIN_TOKEN is ignored here. It may be the hub's token, which must not open the edge's examples.
+    # Clients present the join token to the gateway. FEDBUS_GATEWAY_JOIN_TOKEN is ignored here, because it may be the
+    # hub's token, which must not give access to the edge's examples.
     earlier_token = agreed.join_token if agreed else ""
     join_token = earlier_token or secrets.token_urlsafe(16)
+    # ``keep_broker`` starts the broker on a free port (0), sets ``ready``, and restarts the broker whenever it exits.
     ready: asyncio.Future[EmbeddedServer] = asyncio.get_running_loop().create_future()
     async with background(keep_broker(store / "link", 0, passwords, ready, hubs=hubs)):
         connection = InstanceInfo(nats_url=(await ready).url, passwords=passwords, join_token=join_token)

@@ -1,8 +1,9 @@
 """Run a complete fedbus on this machine, for ``fedbus up``, ``fedbus demo`` and ``fedbus.local``.
 
 ``running_system`` starts the broker, and then each *agent* (a server process, such as the gateway) under a supervisor.
-Further processes follow if they are needed: clients, an exporter of traces, and the operator's *helper*, which removes
-the masks from the sums of protected runs.
+Further processes follow if they are needed: clients, an exporter of traces, and the operator's *helper*. A helper is a
+party to secure aggregation: in a *protected* run, clients mask their updates, and helpers let the server unmask the
+sum. An *edge site* is another machine with its own examples and gateway, whose broker connects to this one, the hub.
 """
 
 from __future__ import annotations
@@ -80,6 +81,7 @@ class System:
     def agent(self, name: str) -> Command:
         """Return the command for one of the ``agents``."""
         role = role_of(name)
+        # ``OWN`` is the ``python -m`` of this interpreter.
         argv = (*OWN, f"fedbus.agents.{role}")
         # A ChainMap refers to `self.environment`, so a restarted agent gets variables set after its first start.
         environment = ChainMap(
@@ -88,6 +90,7 @@ class System:
         return Command(name, argv, self.logs / f"{name}.log", environment)
 
     def _port_of(self, name: str) -> str:
+        """Return the value of ``FEDBUS_METRICS_PORT`` for an agent."""
         if not self.metrics_port:
             # An empty value hides the variable that this process inherited, because agents cannot share a port.
             return "" if self.metrics_port is None else "0"
@@ -112,7 +115,7 @@ class System:
         return Command(f"helper-{name}", argv, self.logs / f"helper-{name}.log", environment, is_optional=True)
 
     async def start_helper_when_needed(self) -> None:
-        """Start the operator's helper as soon as a run names it, or at once if it still has keys of runs."""
+        """Start the operator's helper as soon as a run names it, or at once if it still stores keys of earlier runs."""
         # These modules take 0.1 s to import, which passes here while the agents start.
         from fedbus.agents.helper.folder import stored_runs
         from fedbus.agents.helper.service import until_needed
@@ -162,7 +165,7 @@ def gateway_environment(store: Path, host: str, port: int) -> dict[str, str]:
 def _previous_port(store: Path, host: str) -> int:
     """Return the port of the store's previous gateway if it is free, else 0.
 
-    A browser keeps its stored results for each port, so it would lose them with another one.
+    A browser keeps its storage apart for each origin, so it would lose its stored results if the port changed.
     """
     try:
         port = urlsplit((store / GATEWAY_FILE).read_text().strip()).port or 0

@@ -5,6 +5,7 @@ faster way for the most common convolutions.
 
 torch's tracer calls each function in place of the operator that the table at the end names, with the same arguments. A
 function returns `NotImplemented` to leave the operator as it is. An "extent" is the size of a tensor along one axis.
+In the `_backward` functions, `gradient` is that of the operator's result, and `positions` counts its windows per axis.
 """
 
 from __future__ import annotations
@@ -136,8 +137,10 @@ def max_pool_backward(
     size = math.prod(kernel)
     positions = gradient.shape[-2:]
     windows_touch = stride == kernel and padding == [0, 0] and dilation == [1, 1]
-    if windows_touch and images.shape[-2:] == _times(positions, kernel):
+    if windows_touch and images.shape[-2:] == _tiled_extents(positions, kernel):
         return _max_of_tiles_backward(gradient, images, kernel)
+    # Find the maximum of each window again, and give it the window's gradient. A plane is one channel of one image, and
+    # `windows` is [values of a window, windows, planes].
     planes = images.reshape(1, -1, *images.shape[-2:]).movedim(1, -1)
     (windows,) = extract_windows(planes, kernel, stride, padding, dilation, positions, pad_value=-math.inf)
     numbers = torch.arange(size).reshape(size, 1, 1)
@@ -162,6 +165,7 @@ def _adaptive_max_pool_backward(gradient: Tensor, images: Tensor, indices: Tenso
 def _max_of_tiles_backward(gradient: Tensor, images: Tensor, kernel: _Extents) -> Tensor:
     """Compute the gradient for windows that tile the image, without copying values into windows and back."""
     down, across = kernel
+    # Each of the `rows` below is one band of an image, `down` pixels high, in which `count` windows lie side by side.
     count = gradient.shape[-1]
     # Multiplying by this matrix repeats the value of each window for all its pixels. Runtimes do this faster than
     # copying or comparing single values.
@@ -200,6 +204,7 @@ def average_pool_backward(
     if divisor_override:
         gradient = gradient / divisor_override
     else:
+        # Divide by the height of each window, and then by its width. Windows at the border can be smaller.
         for axis in (0, 1):
             counted = padding[axis] if count_include_pad else 0
             sizes = _window_sizes(
@@ -212,7 +217,8 @@ def average_pool_backward(
     return _input_gradient(planes, repeat, images.shape[-2:], stride, padding, (1, 1)).reshape(images.shape)
 
 
-def _times(positions: _Extents, kernel: _Extents) -> tuple[int, ...]:
+def _tiled_extents(positions: _Extents, kernel: _Extents) -> tuple[int, ...]:
+    """Return the height and width that so many windows cover if they lie side by side."""
     return tuple(count * size for count, size in zip(positions, kernel, strict=True))
 
 
@@ -243,6 +249,7 @@ def _mean_matrix(extent: int, count: int) -> Tensor:
     """Return the weight of each value in each mean along an axis, float32 [count, extent]."""
     window = torch.arange(count).unsqueeze(1)
     value = torch.arange(extent)
+    # As in torch, the start of a window is rounded down and its end up, so adjacent windows can overlap.
     start = window * extent // count
     end = ((window + 1) * extent + count - 1) // count
     return ((start <= value) & (value < end)) / (end - start)
@@ -268,6 +275,7 @@ def _gelu(values: Tensor, approximate: str = "none") -> Any:
 
 
 def _gelu_backward(gradient: Tensor, values: Tensor, approximate: str = "none") -> Any:
+    """Multiply the gradient by cdf(x) + x * density(x), the derivative of `_gelu`."""
     if approximate != "none":
         return _TORCH_DECOMPOSITIONS[aten.gelu_backward.default](gradient, values, approximate=approximate)
     scaled = values * math.sqrt(0.5)
@@ -291,6 +299,7 @@ def _layer_norm_backward(
     values_gradient = weight_gradient = bias_gradient = None
     needs_values, needs_weight, needs_bias = output_mask
     if needs_values:
+        # With g = gradient * weight and the normalised input n, this is (g - mean(g) - n * mean(g * n)) / deviation.
         scaled = gradient if weight is None else gradient * weight
         slope = (scaled * centred).mean(axes, keepdim=True) * inverse_deviation * inverse_deviation
         values_gradient = (scaled - scaled.mean(axes, keepdim=True) - centred * slope) * inverse_deviation

@@ -26,17 +26,19 @@ def estimate_memory(parts: SplitModel) -> MemoryEstimate:
     """Estimate the memory that an engine needs to predict and to train, in bytes.
 
     A forward pass needs the inputs and the result of its largest operator. A training step also keeps the results of
-    the operators in the trained part. Operators in `_FREE_OPERATORS` do not count.
+    the operators after the frozen backbone (`parts.trained`) for the backward pass. Operators in `_FREE_OPERATORS` do
+    not count. The fields `…_per_image` are per example, whatever kind of data the model takes.
     """
     peak = max(result + sum(inputs) for result, inputs in _sizes(parts.whole))
     parameters = sum(parameter.numel() for parameter in parts.model.parameters())
     kept = sum(result for result, _ in _sizes(parts.trained))
     if parts.statistics:
-        # Batch norms that use the statistics of the batch also keep their centred inputs.
+        # The model trains the statistics of its batch norms. In that mode, each of them also keeps its centred input.
         norms = parts.trained.graph.find_nodes(op="call_function", target=torch.ops.aten.batch_norm.default)
         kept += sum(_values_per_example(node.meta.get("val")) for node in norms)
+    trained_parameters = parts.layout.count
     return MemoryEstimate(
-        parameters=_FLOAT_BYTES * (parameters + _VECTORS_OF_TRAINING * parts.layout.count),
+        parameters=_FLOAT_BYTES * (parameters + _VECTORS_OF_TRAINING * trained_parameters),
         forward_per_image=_FLOAT_BYTES * peak,
         step_per_image=_FLOAT_BYTES * (peak + kept),
     )
@@ -46,7 +48,7 @@ def _sizes(graph: GraphModule) -> list[tuple[int, list[int]]]:
     """Return the number of values per example in the result and in the inputs of each operator."""
     sizes = {node: _values_per_example(node.meta.get("val")) for node in graph.graph.nodes}
     for node in graph.graph.find_nodes(op="call_function", target=LOOP):
-        # onnxruntime holds the results of a loop twice while it puts the batch on their first axis.
+        # A loop is a recurrent layer. onnxruntime holds its results twice while it puts the batch on their first axis.
         sizes[node] = 2 * sum(map(_values_per_example, node.meta["val"]))
     ignored = tuple(f"aten.{name}." for name in _FREE_OPERATORS)
     operators = []

@@ -49,6 +49,7 @@ def prune_positions(graph: Graph) -> None:
         sources = _sources(node, selection.axis)
         if sources is not None:
             selected[node] = selection, sources
+    # From the beginning, shrink these nodes. An input that has already shrunk to one position then needs no slice.
     for node in graph.nodes:
         if node in selected:
             with graph.inserting_before(node):
@@ -63,6 +64,7 @@ def _needed_position(node: Node, user: Any, selected: Mapping[Node, tuple[_Posit
         axis = axis % len(extents) - len(extents)
         return _Position(axis, position % extents[axis]) if _has_several(extents[axis]) else None
     if user in selected:
+        # The user computes only one position itself. It needs the same one of this input, unless it needs all of it.
         (_, position), sources = selected[user]
         if source_axis := sources[node]:
             return _Position(source_axis, position)
@@ -82,6 +84,7 @@ def _compute_one(graph: Graph, node: Any, selection: _Position, sources: _Source
         sizes[selection.axis] = 1
         node.args = (node.args[0], sizes)
     node.meta["val"] = node.meta["val"].narrow(selection.axis, position, 1)
+    # The only remaining position now has the index 0.
     for user in list(node.users):
         if user.target is aten.select.int:
             user.args = (node, user.args[1], 0)
@@ -98,6 +101,7 @@ def _sources(node: Any, axis: int) -> _Sources | None:
         return None
     # The usual case: the same axis of the first input, and all of the other inputs, such as weights.
     of_first = {**dict.fromkeys(inputs), inputs[0]: axis}
+    # Linear layers and layer norms mix values along the last axis, and a softmax along the axis in its argument.
     if node.target in (aten.linear.default, aten.layer_norm.default):
         return of_first if axis != -1 else None
     if node.target is aten.softmax.int:
@@ -117,11 +121,12 @@ def _sources(node: Any, axis: int) -> _Sources | None:
     if node.target is aten.permute.default:
         return {inputs[0]: node.args[1][axis] % ndim - ndim}
     if node.target in (*_RESHAPES, aten.flatten.using_ints):
-        # A reshape keeps the axis if all sizes up to it stay the same. As text, the batch size can be compared too.
+        # A reshape keeps the axis if all sizes up to it stay the same. The batch size is a symbol, so compare as text.
         before = _extents(inputs[0])
         end = ndim + axis + 1
-        same = list(map(str, before[:end])) == list(map(str, _extents(node)[:end]))
-        return of_first | {inputs[0]: end - 1 - len(before)} if same else None
+        keeps_axis = list(map(str, before[:end])) == list(map(str, _extents(node)[:end]))
+        input_axis = end - 1 - len(before)
+        return of_first | {inputs[0]: input_axis} if keeps_axis else None
     if node.target in _IDENTITIES or torch.Tag.pointwise in getattr(node.target, "tags", ()):
         return {value: None if _is_broadcast(value, axis) else axis for value in inputs}
     return None
@@ -133,6 +138,7 @@ def _is_broadcast(node: Node, axis: int) -> bool:
 
 
 def _has_several(extent: Any) -> bool:
+    """Return whether an axis has a fixed size above 1. The symbolic batch size does not count."""
     return isinstance(extent, int) and extent > 1
 
 

@@ -3,6 +3,9 @@
 This works on the exported `torch.fx` graph, so it needs no knowledge of the architecture. The backbone is also called
 the prefix, its result the features, and the trained part the suffix. `source` is the node of the model's input, and the
 "users" of a node are the nodes that read its result.
+
+`node.meta["val"]` is a tensor without data that has the shape of the node's result. Its batch size is a symbol, so this
+module compares sizes as text.
 """
 
 from __future__ import annotations
@@ -54,7 +57,8 @@ def _sides(graph: Graph, source: Node, trainable: Set[str]) -> tuple[set[Node], 
         elif not _is_size(node) and any(value in frozen for value in inputs):
             frozen.add(node)
     for node in graph.find_nodes(op="call_function", target=aten.slice.Tensor):
-        # If the trained part also uses the whole tensor, it can slice the tensor itself instead of taking a second one.
+        # If only trained nodes read a slice, and trained nodes also read the tensor that it is cut from, move the slice
+        # to the trained part. The backbone then passes on one tensor instead of two.
         if (
             node in frozen
             and all(user in trained for user in node.users)
@@ -118,10 +122,12 @@ def _size_of(graph: Graph, placeholder: Node, features: Node, size: Node) -> Nod
 
 
 def _is_size(node: Node) -> bool:
+    """Return whether a node only reads the size of a tensor's axis, such as the batch size, and none of its values."""
     return node.target is aten.sym_size.int
 
 
 def _has_batch_axis(features: Node, source: Node) -> bool:
+    """Return whether the features are floats [n, ...], where n is the batch size of the model's input."""
     value = features.meta["val"]
     if not isinstance(value, torch.Tensor):
         return False
@@ -131,14 +137,13 @@ def _has_batch_axis(features: Node, source: Node) -> bool:
 
 
 def _pack_token_ids(whole: GraphModule, source: Node, frozen: set[Node], trained: set[Node]) -> set[Node]:
-    """Let the frozen nodes of a graph pass a single tensor to the trained ones. Return the nodes that are passed on.
+    """Return the frozen nodes that trained ones read, after packing them into one tensor if the model encodes texts.
 
-    The trained layers of a text encoder need an attention mask, which follows from the token ids. A backbone has only
-    one result, so the ids become one more value beside the activations of each token.
+    The trained layers of a text encoder need the activations and an attention mask, which follows from the token ids.
+    But a backbone can have only one result. So the ids [n, tokens] are appended to the activations [n, tokens, width],
+    which gives [n, tokens, width + 1]. The trained part takes the two apart again, and computes the mask itself.
 
-    The tensor has the activations [n, tokens, width] and, as their last value, the model's input [n, tokens]. The
-    trained side gets its own copies of the nodes that depend on the input but on no weights, such as those of a mask.
-    The graph and both sets are changed in place, unless the nodes that are passed on have another form.
+    Packing changes the graph and both sets in place. For other models, nothing changes.
     """
     graph = whole.graph
     weighted = _dependent_on_weights(whole)
@@ -161,6 +166,8 @@ def _pack_token_ids(whole: GraphModule, source: Node, frozen: set[Node], trained
             hidden: _add_call(graph, aten.slice.Tensor, packed, -1, 0, width),
             source: _add_call(graph, aten.select.int, packed, -1, width),
         }
+    # Copy the nodes that depend on the ids but on no weights, such as those of the mask. The copies read the unpacked
+    # ids. `latest` is the end of the new nodes that directly follow the packed tensor.
     latest = copies[source]
     for node in sorted(frozen - weighted - {source}, key=position.__getitem__):
         # A copy comes after the packed tensor, and after everything that its original uses.

@@ -24,8 +24,9 @@ def extract_windows(
 ) -> Tensor:
     """Return the values under a kernel at each of its positions.
 
-    For images [a, ..., b], the result is [a, values of the kernel, positions, b]. `positions` contains the number of
-    positions along each axis between a and b. The axes a and b, such as batch and channels, stay as they are.
+    For images [a, height, width, b], the result is [a, values of the kernel, windows, b]. The outer axes a and b, such
+    as channels and batch, stay as they are, and there can be any number of spatial axes between them. The sequences
+    have one number for each spatial axis. `positions` counts the windows along it, so it is the size of the output.
     """
     # Behind the image, pad as far as the last window reaches.
     after = []
@@ -38,9 +39,11 @@ def extract_windows(
         widths = zip(reversed(padding), reversed(after), strict=True)
         images = pad(images, [0, 0, *(width for pair in widths for width in pair)], value=pad_value)
     # Compute for each value of each window its index in the flattened image, one axis after the other.
+    # `index` is [values of the kernel, windows] for the axes so far. Each further axis extends both dimensions, by the
+    # rule of row-major order: index * extent + coordinate.
     index = torch.zeros(1, 1, dtype=torch.int64)
-    for size, step, gap, count, extent in zip(kernel, stride, dilation, positions, images.shape[1:-1], strict=True):
-        along_axis = torch.arange(size).unsqueeze(1) * gap + torch.arange(count) * step
+    for size, step, spacing, count, extent in zip(kernel, stride, dilation, positions, images.shape[1:-1], strict=True):
+        along_axis = torch.arange(size).unsqueeze(1) * spacing + torch.arange(count) * step
         index = index[:, None, :, None] * extent + along_axis.unsqueeze(1)
         index = index.flatten(0, 1).flatten(1)
     windows = images.flatten(1, -2).index_select(1, index.flatten())

@@ -2,6 +2,9 @@
 
 That build is the package onnxruntime-training, which derives gradients itself. If only the last layers are trained, the
 model is also written in two parts: the frozen prefix runs once for each example, and the suffix trains on its results.
+
+The mode selects what is trained: "head" is the classifier, "head-weight" the same without its bias, and "last" also
+includes the last `mode.size` encoder blocks. Other modes, such as "full" and "lora", get no separate prefix.
 """
 
 from __future__ import annotations
@@ -32,6 +35,7 @@ from fedbus.artifacts.ort_training.building.graphs import (
 def wants_training_files(model: torch.nn.Module, options: BuildOptions, loss: object) -> bool:
     """Return whether the options ask for these files, and an installed training build supports model and training."""
     is_vit = getattr(getattr(model, "config", None), "model_type", None) == "vit"
+    # These files implement only the cross-entropy (`loss` is None), with plain SGD or AdamW and no FedProx term.
     supported = is_vit and loss is None and options.optimizer != "momentum" and not options.proximal
     return ORT_TRAINING in options.engines and supported and why_no_training_build() is None
 
@@ -43,10 +47,11 @@ def write_training_files(
     example: torch.Tensor,
     options: BuildOptions,
 ) -> tuple[dict[str, NDArray[np.float32]], BackboneSpec | None]:
-    """Write the files of a `TrainableModel` and of its optimizer. `paths` has their keys in the manifest.
+    """Write the files of a `TrainableModel` and of its optimizer to `paths`, whose keys are those of the manifest.
 
-    If the mode trains only the last layers, also write separate files for the frozen backbone and the trained part.
-    Return the result of `write_training_graphs`, and the description of this backbone.
+    `named` contains the model's parameters by name, and `example` is a batch of images for tracing.
+    Return the initial values of the trained parameters, in the order in which onnxruntime stores them, and the
+    description of the frozen backbone, or None if the model is not split.
     """
     mode = parse_mode(options.mode)
     smoothing = options.label_smoothing
@@ -76,6 +81,8 @@ def write_training_files(
 
 
 class _VitPart(torch.nn.Module):
+    """Base of the two parts. Both refer to the same Hugging Face model, `wrapped`, and run different layers of it."""
+
     def __init__(self, whole: Any, mode: TrainMode) -> None:
         super().__init__()
         self.wrapped: Any = whole.wrapped
@@ -96,6 +103,7 @@ class FrozenPrefix(_VitPart):
         hidden: torch.Tensor = vit.embeddings(pixel_values)
         for layer in vit.layers[: self._first_trained]:
             hidden = layer(hidden)
+        # The classifier reads only the class token, which comes first.
         return vit.layernorm(hidden)[:, 0] if self._first_trained is None else hidden
 
 

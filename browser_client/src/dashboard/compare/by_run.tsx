@@ -8,7 +8,10 @@ import { Table } from '../parts/tables';
 export const MAX_RUNS = 6;
 
 export interface Compared {
-  /** The runs' names in dashboard URLs. A run from a file can have the same name in its events as another run. */
+  /**
+   * The name of each of `runs` in dashboard URLs. A run opened from a recorded file has a suffix there, because
+   * the server can have a run of the same name.
+   */
   readonly names: readonly string[];
   readonly runs: readonly OpenRun[];
 }
@@ -19,13 +22,19 @@ export interface ComparedRow {
   readonly cells: readonly ComponentChildren[];
 }
 
-/** Return the title of a run. That of a recording says so if the gateway's run of the same name is among `names`. */
+/**
+ * Return a run's name for display, without the suffix of a recorded file. Add "(recording)" if the comparison also
+ * contains the server's run of the same name.
+ */
 export function titleAmong(name: string, names: readonly string[]): string {
   const title = titleOf(name);
   return title !== name && names.includes(title) ? `${title} (recording)` : title;
 }
 
-/** `first` is the heading above the names of the rows. A long name can break after a dot or an underscore. */
+/**
+ * Render the table. `first` is the heading of the first column, which contains the names of the rows. A long name can
+ * break after a dot or an underscore.
+ */
 export function ByRun(props: {
   label: string;
   first: string;
