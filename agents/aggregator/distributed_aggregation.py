@@ -1,6 +1,7 @@
 """Split large rounds among several aggregators, which exchange progress reports and partial sums.
 
-``fedbus.agents.core.rounds.partial_sums`` has the rules. This module connects them to the bus.
+Each aggregator adds its share of the updates. After the round has closed, one of them merges the sums of the others.
+``SplitRound`` chooses an aggregator's next step without doing I/O, and this module performs the steps on the bus.
 
 To decide on a round means to close, extend or fail it, or to make its model.
 """
@@ -82,6 +83,7 @@ class DistributedAggregation:
                     self._wake()
 
     def _alive(self) -> set[str]:
+        """Forget the aggregators without a recent heartbeat, and return the ids of the rest, including this one."""
         since = time.monotonic() - DEAD_AFTER_S
         self._last_heartbeats = {
             member: heard_at for member, heard_at in self._last_heartbeats.items() if heard_at >= since
@@ -119,6 +121,8 @@ class DistributedAggregation:
         async def report(through: int) -> None:
             await self._report(split, through)
 
+        # The step "add" needs no case below. It means that this aggregator takes over the work of others, so
+        # ``split.wanted()`` returns their updates in the next pass.
         while await self._add(aggregation, split.wanted(), report):
             self._check_at[key] = datetime.now(UTC) + REPORT_INTERVAL
             await self._report(split)
@@ -146,6 +150,7 @@ class DistributedAggregation:
             await self._bus.publish_live(report)
 
     async def _merge(self, aggregation: RoundAggregation, split: SplitRound, merge: Merge) -> None:
+        """Add another aggregator's partial sum. If it is lost or invalid, a later step adds its updates instead."""
         try:
             async with self._bus.objects.local(merge.sum) as total:
                 await asyncio.to_thread(aggregation.sum.merge, merge.updates, total)

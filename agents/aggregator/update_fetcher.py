@@ -1,4 +1,7 @@
-"""Read a round's updates from the object store in batches, and read the next batch while the aggregator adds one."""
+"""Read a round's updates from the object store in batches, and read the next batch while the aggregator adds one.
+
+``pending.update`` is the event that submitted an update, and ``pending.update.update`` is the reference to its bytes.
+"""
 
 from __future__ import annotations
 
@@ -66,9 +69,10 @@ async def fetch_in_order(
 
 @contextlib.asynccontextmanager
 async def _fetch_batch(objects: ObjectStore, batch: Sequence[PendingUpdate]) -> AsyncIterator[Sequence[FetchedUpdate]]:
+    """Yield the updates of a batch with their bytes. The files of large ones stay open until the block ends."""
     refs = [pending.update.update for pending in batch]
     if all(ref.size <= SHORT_BYTES for ref in refs):
-        # The object store can read many objects of at most SHORT bytes with few requests.
+        # The object store can read many small objects with few requests.
         yield [FetchedUpdate(*pair) for pair in zip(batch, await objects.get_all(refs), strict=True)]
         return
     async with contextlib.AsyncExitStack() as files:

@@ -91,6 +91,7 @@ class ClientObjects:
         return data
 
     def _remember(self, sha256: str, data: bytes) -> None:
+        """Keep an object in memory, and drop the oldest ones while the total exceeds ``MEMORY_LIMIT_BYTES``."""
         if sha256 not in self._memory:
             self._memory[sha256] = data
             self._memory_bytes += len(data)
@@ -100,7 +101,8 @@ class ClientObjects:
 
     async def path(self, ref: Ref) -> Path:
         """Return the path of a file with the object's bytes. Raises the same errors as ``get``."""
-        # The gateway chooses ``ref.name``. If that selected the file, a cached object could pass for another one.
+        # The file is named by the digest, which is checked. ``ref.name`` is not, so with it the gateway could make one
+        # cached object pass for another.
         path = self._folder / f"sha256-{ref.sha256}"
         async with self._fetching.setdefault(ref.sha256, asyncio.Lock()):
             if not path.exists() or path.stat().st_size != ref.size:
@@ -177,6 +179,7 @@ class ClientObjects:
             except RequestRefusedError as error:
                 raise ObjectMissingError(f"the gateway refuses to send {ref.sha256} (status {error.status})") from None
             if answer.headers.get("content-type", "").startswith("text/html"):
+                # The gateway never sends an object as HTML, so something else has answered, such as a proxy.
                 raise ForeignAnswerError(answer.status_code, "it is a web page")
             is_resumed = answer.status_code == httpx.codes.PARTIAL_CONTENT
             with part.open("ab" if is_resumed else "wb") as file:

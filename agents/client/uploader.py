@@ -1,4 +1,9 @@
-"""Upload updates to the gateway. After a lost connection, a large one resumes at the offset that the gateway names."""
+"""Upload updates to the gateway. After a lost connection, a large one resumes at the offset that the gateway names.
+
+A small update travels in one frame. For a large one, the client sends ``UploadBegin``, the chunks and ``UploadCommit``,
+and the gateway acknowledges the received bytes with ``UploadOffset``. In both cases, the gateway's last answer is its
+*verdict*: ``UploadAccepted`` or ``UploadRejected``.
+"""
 
 from __future__ import annotations
 
@@ -57,9 +62,11 @@ class Uploader:
     def receive_error(self, error: ErrorMessage) -> None:
         """Pass an error of the gateway to the upload that it ends, which would otherwise wait for its verdict."""
         if error.upload is None:
-            # Earlier gateways do not name the upload in these two errors. To begin another one again does no harm.
+            # Earlier gateways do not name the upload if their disk is full ("spool") or they are busy. So all uploads
+            # begin again, which does no harm to those that were not meant.
             concerned = list(self._answers) if error.code in ("spool", "busy") else []
         else:
+            # With "unknown_lease", the task no longer belongs to this client, so its upload ends without a verdict.
             concerned = [error.upload] if error.code in (*_BEGIN_AGAIN, "unknown_lease") else []
         for number in concerned:
             if (answers := self._answers.get(number)) is not None:

@@ -36,13 +36,16 @@ class StoreDamage:
         """Note an event of a run whose start was not read. An earlier lost event may have been that start."""
         data = stored.event.data
         is_after_gap = any(lost < stored.sequence for lost in self._bus.unreadable)
+        # Three events are no sign of a lost start: a round can be requested for an unknown run, and the other two
+        # name a run that has ended.
         if is_after_gap and not isinstance(data, RoundStarted | RunFinished | OpenRunsCheckpoint):
             self._orphans.setdefault(data.run, stored.event)
 
     async def fail_runs(self, runs: Iterable[RunState], agent: Driver) -> list[str]:
-        """Set ``problem`` in the followed runs that have lost an event, and return their names.
+        """Mark the runs that have lost an event with a ``problem``, by which the dispatcher fails them.
 
-        A run that has lost its start has no state, so ``agent`` publishes its failure at once.
+        Return their names. A run that has lost its start has no state to mark, so ``agent`` publishes its failure at
+        once, and it is not in the result.
         """
         if (lost := self._bus.unreadable) == self._checked:
             return []

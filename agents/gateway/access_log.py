@@ -1,7 +1,8 @@
 """Write the gateway's entries in the audit trail of sites, the institutions that train on their own data.
 
 An entry records which token has read a site's summary, updates or scores, or that a second process has tried to use a
-site's token. A ``Grant`` describes the token of a request.
+site's token. A ``Grant`` describes the token of a request, and ``grant.site`` is set if that token belongs to a site.
+``SiteData`` names a site, a run and a kind of data. ``SiteDataIndex`` tracks which objects contain such data.
 
 Callers wait for the entry before they send the data, so a crash cannot lose it.
 """
@@ -45,7 +46,8 @@ class AccessLog:
         """Record that a token gets an object, if it has updates or scores of sites."""
         if grant.site is not None:
             return
-        # The gateway has skipped the events of runs that ended before its start.
+        # The gateway has skipped the events of runs that ended before its start. So the index first reads the updates
+        # and scores of each run with sites (the keys of ``sites_of``), once.
         for run in self._index.sites_of.keys() - self._indexed_runs:
             subjects = [filter_of(kind, run=run) for kind in (UpdateSubmitted, UserEvaluated)]
             async for stored in stored_events(self._bus, subjects):
@@ -55,9 +57,11 @@ class AccessLog:
 
     async def refused(self, grant: Grant, site: str, address: str) -> None:
         """Record that a second process has used the token of a site."""
+        # The entry concerns no run, and the text in place of the kind of data becomes its detail.
         await self._write("refused", grant, SiteData(site, None, f"a second process at {address:.64}"))
 
     async def _write(self, action: Action, grant: Grant, data: SiteData) -> None:
+        """Add an entry to the trail, unless this token already has one about the same data in the current period."""
         if (period := int(time.time() // PERIOD_S)) != self._period:
             self._period = period
             self._written.clear()

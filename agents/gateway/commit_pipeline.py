@@ -55,6 +55,7 @@ class CommitPipeline:
     update of more than ``SHORT_BYTES`` bytes (512 KiB) is checked and stored alone, so that it does not delay others.
 
     Args:
+        spool: the files of the uploads that arrived in chunks. An upload of one frame has its bytes in ``upload.data``.
         start: starts a coroutine as a background task.
         report: gets each update once, with its error or with None.
     """
@@ -90,6 +91,7 @@ class CommitPipeline:
             self._start(self._run_batches(stage))
 
     async def _run_batches(self, stage: _Stage) -> None:
+        """Run a stage until its queue is empty. Then remove the queue, so that ``_add`` starts the stage anew."""
         waiting = self._waiting[stage]
         try:
             # Updates that arrive in the same iteration of the event loop share the first batch.
@@ -101,6 +103,8 @@ class CommitPipeline:
             del self._waiting[stage]
 
     async def _check(self, batch: Sequence[_Commit]) -> None:
+        """Validate the uploads, in a thread if they are large together, and pass the valid ones on to ``_store``."""
+
         def check_all() -> list[Exception | None]:
             return [self._check_one(commit) for commit in batch]
 
@@ -127,6 +131,7 @@ class CommitPipeline:
     async def _store(self, batch: Sequence[_Commit]) -> None:
         """Store the updates and the states of their users. An update with a wrong digest gets no reference."""
         try:
+            # ``_add`` gives a large update a batch of its own.
             if batch[0].size > SHORT_BYTES:
                 await self._store_large(batch[0])
             else:
@@ -142,7 +147,8 @@ class CommitPipeline:
                 self._add(self._publish, commit)
 
     async def _store_small(self, batch: Sequence[_Commit]) -> None:
-        # Updates share objects. Each state is a separate one, because clients download it by its digest.
+        """Store the updates together in shared objects. ``put_parts`` returns None for one with a wrong digest."""
+        # Each state is a separate object, because clients download it by its digest.
         states = [bytes(commit.checked.state) for commit in batch if commit.checked.state is not None]
         state_refs = iter(await self._bus.objects.put_all(states))
         contents = [bytes(commit.checked.update) for commit in batch]
@@ -151,7 +157,7 @@ class CommitPipeline:
             if commit.checked.state is None:
                 digests.append(commit.effect.upload.sha256)
             else:
-                # The upload's digest also covers the state.
+                # The announced digest covers update and state together, so the update alone needs a new one.
                 digests.append(hashlib.sha256(content).hexdigest())
         update_refs = await self._bus.objects.put_parts(contents, digests=digests)
         for commit, ref in zip(batch, update_refs, strict=True):
@@ -160,17 +166,19 @@ class CommitPipeline:
                 commit.state = next(state_refs)
 
     async def _store_large(self, commit: _Commit) -> None:
+        """Store one update as its own object. With a wrong digest, ``commit.update`` stays None."""
         objects = self._bus.objects
         upload = commit.effect.upload
         if commit.checked.state is None:
             with contextlib.suppress(ObjectCorruptError):
-                # ``put_file`` would hash the bytes twice, and a complete upload does not change.
+                # ``put_file`` would hash the bytes twice, in case the file changes. A complete upload does not change.
                 commit.update = await objects.put(commit.checked.update, sha256=upload.sha256)
         else:
             commit.state = await objects.put(commit.checked.state)
             commit.update = await objects.put(commit.checked.update)
 
     async def _publish(self, batch: Sequence[_Commit]) -> None:
+        """Publish ``update.submitted`` for each stored update, and report the results to the core."""
         now = time.monotonic()
         events = []
         for commit in batch:
@@ -191,6 +199,7 @@ class CommitPipeline:
                 self._report(commit.effect, None)
 
     def _fail(self, batch: Sequence[_Commit], error: Exception) -> None:
+        """Report an error for each update. It is also logged, unless it is an ordinary refusal of a client's update."""
         if not isinstance(error, UpdateRefusedError):
             log.error("an update could not be committed", exc_info=error, extra=batch[0].effect.upload.lease.about)
         for commit in batch:

@@ -5,11 +5,18 @@ from __future__ import annotations
 from html import escape
 
 PAGE_CLIENTS = 200
-"""Suggested limit for the clients of a public token, so that those of other tokens still find room."""
+"""Suggested limit for the clients of the public token in a page, so that the gateway keeps room for other clients."""
 
 
 def embed_code(gateway: str, token: str, *, owner: str, policy: str = "") -> list[str]:
-    """Return the two lines of HTML. The consent names ``owner``, and links to the address ``policy``."""
+    """Return two lines of HTML: the script, and the element that asks a visitor for consent and then trains.
+
+    Args:
+        gateway: the gateway's URL.
+        token: the access token, which every visitor can read in the page.
+        owner: the name of the website's owner, which the request for consent shows.
+        policy: the URL of the privacy policy, to which that request links.
+    """
     gateway = gateway.rstrip("/")
     values = {"gateway": gateway, "token": token, "owner": owner, "policy": policy}
     attributes = " ".join(f'{name}="{escape(value)}"' for name, value in values.items())

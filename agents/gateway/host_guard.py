@@ -73,6 +73,7 @@ class HostGuard:
         else:
             takes_post = any(path.fullmatch(scope["path"]) for path in self._post_paths)
             methods = (*METHODS, "POST") if takes_post else METHODS
+            # A WebSocket has no method to check, and a browser's CORS preflight uses OPTIONS on any path.
             if scope["type"] != "http" or scope["method"] in methods or is_preflight(scope):
                 await self._app(scope, receive, send)
                 return

@@ -3,6 +3,9 @@
 Secret objects, such as held-out examples, are hidden from every token. Three kinds of token get only the objects that
 ``ObjectsByRun`` lists for their runs: a token for one run, that of a site, and that of a researcher. A researcher also
 gets the summaries that sites offer of their data. A ``Grant`` describes the token of a request.
+
+A *site* is an institution with its own data, and a *researcher* starts runs at sites. After its start, a gateway reads
+the open runs first. ``wait_for_recall`` waits until it has also read the finished ones.
 """
 
 from __future__ import annotations
@@ -40,14 +43,16 @@ class ObjectVisibility:
                 if not await self._of_runs.has(grant.run, sha256):
                     return True
         if self._driver.runs.is_secret(sha256) is None:
-            # No open run needs the object. Whether it is secret depends on finished runs.
+            # None means undecided: no open run needs the object, and a finished run that is unread may make it secret.
             await self._driver.wait_for_recall()
         if self._driver.runs.is_secret(sha256):
             return True
         return await self._is_secret_sum(sha256, grant)
 
     async def _is_for_researcher(self, sha256: str, researcher: str) -> bool:
+        """Return whether the object is a site's offered summary, or is shared by one of the researcher's runs."""
         for site in self._presence.states():
+            # A site no longer offers its summary if its token was revoked, or if it has declined to send a new one.
             is_offered = site.state != "revoked" and site.withheld != "declined"
             if is_offered and site.summary and site.summary.sha256 == sha256:
                 return True
@@ -59,6 +64,7 @@ class ObjectVisibility:
         return False
 
     async def _is_of_site(self, sha256: str, site: str) -> bool:
+        """Return whether the site may get the object as part of one of its runs. The newest run is searched first."""
         await self._driver.wait_for_recall()
         async with asyncio.timeout(LAG_S):
             for run in self._driver.runs.of_sites[site][::-1]:
@@ -67,13 +73,18 @@ class ObjectVisibility:
         return False
 
     async def _is_secret_sum(self, sha256: str, grant: Grant) -> bool:
-        """Return whether the object has class sums. They can reveal examples, so only administrators read them."""
+        """Return whether the object contains class sums that this token must not read.
+
+        Class sums are a user's summed embeddings. They can reveal examples, so only administrators read them.
+        """
+        # These tokens have passed the lists of ``ObjectsByRun``, which never contain class sums.
         gets_only_listed = grant.run or grant.site or grant.researcher
         if gets_only_listed or grant.allows("admin"):
             return False
         sums = self._driver.runs.secret_sums
         for run in list(sums.open_runs):
-            # An event feed can name an object before this gateway has read the event.
+            # A client can learn a digest from an event before this gateway has read that event and marked the object as
+            # secret. So the gateway first catches up with the run.
             if newest := await self._bus.newest(events_of(run)):
                 await self._driver.reached(newest.sequence)
         return sha256 in sums

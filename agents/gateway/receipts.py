@@ -41,7 +41,7 @@ _EVENTS = (RoundPlanned, TaskAssigned, UpdateSubmitted, UpdateRejected, RoundClo
 
 
 class ReceiptPath:
-    """The endpoint. The token is public, so it reads the events of only one round at a time."""
+    """The endpoint. Any visitor can call it, so it limits the broker's load by reading one round at a time."""
 
     def __init__(self, driver: CoreDriver) -> None:
         self._driver = driver
@@ -61,6 +61,8 @@ class ReceiptPath:
         return JSONResponse(receipt.model_dump(mode="json"))
 
     async def _find(self, started: RunStarted, number: int) -> Receipt:
+        """Return a receipt that is not cached yet, and cache it if it is final. An unfinished round's is empty."""
+        # ``NO_LAST_ROUND`` is the number of rounds of an endless run, so no round has a higher number.
         if number > NO_LAST_ROUND or not await self._has_ended(started.run, number):
             return Receipt(is_final=False, counted={})
         key = started.run, number
@@ -83,6 +85,7 @@ class ReceiptPath:
         return False
 
     async def _read(self, started: RunStarted, number: int) -> Receipt:
+        """Replay a round's events with the aggregator's rules, and return its receipt. A failed round's is empty."""
         state = round_state(started, number)
         subjects = [filter_of(event_type, run=started.run, round=str(number)) for event_type in _EVENTS]
         async for stored in stored_events(self._driver.bus, subjects):

@@ -34,8 +34,10 @@ class _Index:
     """The objects that a run's events name, up to the stream sequence ``through``.
 
     Attributes:
+        digests: the objects that all participants of the run may download.
         states: by user, the digest of the state that the user's latest task begins with.
-        has_secret_state: whether the server state contains the class sums of single users.
+        has_secret_state: whether the server state contains class sums. These are the summed embeddings of single
+            users, and can reveal their examples.
     """
 
     through: int = 0
@@ -45,6 +47,7 @@ class _Index:
     reading: asyncio.Lock = field(default_factory=asyncio.Lock)
 
     def has(self, sha256: str, site: str | None) -> bool:
+        """Return whether the object is shared or a user's state. A site is one user, and gets only its own state."""
         if sha256 in self.digests:
             return True
         if site:
@@ -55,8 +58,9 @@ class _Index:
 class ObjectsByRun:
     """The artifacts, models, specs, examples and evaluations of runs, and the states that their latest tasks need.
 
-    Updates and the sums of masks are left out, because visitors train on private examples. So is everything that
-    ``_shared_by`` does not list. Only runs with a token are indexed, so clients cannot make the gateway read others.
+    Whatever ``_shared_by`` does not list is left out. That includes updates and the sums of their masks, which could
+    reveal private examples. Callers take the run's name from a token's rights and never from a request, so clients
+    cannot make the gateway index other runs.
     """
 
     def __init__(self, bus: EventBus) -> None:
@@ -79,6 +83,7 @@ class ObjectsByRun:
         # Without a result, the run has not started yet, or its newest message is invalid.
         if newest is None and await self._bus.find(filter_of(RunStarted, run=run)) is None:
             return False
+        # If the newest message is invalid, its sequence is unknown, so the index always reads on.
         wanted = index.through + 1 if newest is None else newest.sequence
         if wanted > index.through:
             async with index.reading:
@@ -92,6 +97,7 @@ class ObjectsByRun:
         return await self.has(run, sha256) and sha256 in self._indexes[run].digests
 
     async def _read(self, run: str, index: _Index) -> None:
+        """Add the objects of the run's events after ``index.through`` to the index."""
         async with contextlib.aclosing(stored_events(self._bus, events_of(run), after=index.through)) as events:
             async for stored in events:
                 data = stored.event.data
@@ -106,7 +112,7 @@ class ObjectsByRun:
         """Return the objects of an event that all participants of its run may download."""
         match data:
             case RunStarted():
-                # The dataset is secret if it refers to held-out examples.
+                # A dataset that refers to held-out examples is listed too. ``ObjectVisibility`` hides it as a secret.
                 return [data.dataset, data.artifacts, data.base_model, *await self._files_of(data.artifacts)]
             case ImagesLabelled():
                 return [data.shard]
@@ -115,6 +121,7 @@ class ObjectsByRun:
             case TaskAssigned():
                 return [data.shard, data.spec]
             case ModelPublished():
+                # A statistical model also has a document with its estimates.
                 return [data.model, data.fit.result if data.fit else None]
             case ModelEvaluated():
                 return [data.details]

@@ -26,7 +26,8 @@ from fedbus.bus.process.files import write_atomically
 
 log = logging.getLogger(__name__)
 DASHBOARD = "fedbus.agents.tools.dashboard.routes:with_dashboard"
-"""Import path of the default ``Routing``. The gateway knows nothing else of the dashboard's forms and uploads."""
+"""Import path of the default ``Routing``, which adds the dashboard's routes to the gateway's. It is resolved at run
+time, so that the gateway's code does not depend on the dashboard."""
 
 
 class TlsFilesError(FedbusError):
@@ -77,6 +78,7 @@ async def running_gateway(bus: Bus, settings: GatewaySettings, routing: Routing 
                 await asyncio.to_thread(write_atomically, settings.url_file, f"{listener.url}\n".encode())
             log.info("listening on %s", listener.url)
             if not is_loopback(settings.host):
+                # Other machines can connect, so remind the operator that one client can ruin a run without clipping.
                 log.info("%s", UNCLIPPED)
             try:
                 yield listener.url
@@ -85,6 +87,7 @@ async def running_gateway(bus: Bus, settings: GatewaySettings, routing: Routing 
 
 
 def _tls(settings: GatewaySettings) -> ssl.SSLContext | None:
+    """Return the server's TLS context, or None without a certificate. The certificate's file may contain the key."""
     if settings.tls_cert is None:
         if settings.tls_key is not None:
             raise TlsFilesError("there is a TLS key, but no certificate", hint="set FEDBUS_GATEWAY_TLS_CERT, too")

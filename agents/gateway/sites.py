@@ -3,7 +3,8 @@
 A site lists its runs there. It sends a summary of its data, its consent to each run, and its scores of each model as
 sums over its examples. Its tasks and updates go through the WebSocket. In events, a site is a ``user``.
 
-The gateway takes the site's name from its token. The checks ask the broker, because another gateway may be ahead.
+The gateway takes the site's name from its token, which ``request.scope[GRANT]`` describes. The checks read events from
+the broker and not from memory, because the site may have learnt of them through a gateway that has read further.
 """
 
 from __future__ import annotations
@@ -66,7 +67,7 @@ class SitePaths:
 
         async def handled(request: Request) -> Response:
             if (site := request.scope[GRANT].site) is None:
-                # A gateway without tokens lets everybody in, until it has read the first invitation.
+                # Such a request gets here only while the gateway requires no tokens, before the first site is invited.
                 return PlainTextResponse("this gateway has invited no site [role]\n", 403)
             is_post = request.method == "POST"
             if is_post and self._posts[site] >= MAX_POSTS:
@@ -88,7 +89,10 @@ class SitePaths:
         return JSONResponse([state.model_dump(mode="json", exclude={"summary"}) for state in self._presence.states()])
 
     async def runs(self, request: Request) -> Response:
-        """Return the open runs that name the site. Wait while the digest of the response is that of ``?known=``."""
+        """Return the open runs that name the site, as a long poll.
+
+        The site passes the digest of its last response as ``?known=``, and the gateway waits for a different response.
+        """
         site = request.scope[GRANT].site
 
         def listed() -> SiteRuns:
@@ -113,12 +117,16 @@ class SitePaths:
         return PlainTextResponse("stored\n", 201)
 
     async def status(self, request: Request) -> Response:
-        """Keep what the site says about itself."""
+        """Keep the site's status in memory: its privacy budget, and why it withholds its summary, if it does."""
         self._presence.statuses[request.scope[GRANT].site] = await read_body(request, SiteStatus)
         return PlainTextResponse("stored\n", 201)
 
     async def joined(self, request: Request) -> Response:
-        """Publish a site's answer to a run. If its version cannot take part, tell both it and the coordinator."""
+        """Publish a site's answer to a run: its consent, or the ``problem`` that keeps it from taking part.
+
+        Sites with the protocol's first revision cannot send class sums (summed embeddings). If the run needs them, the
+        gateway publishes the problem "outdated" in place of the site's answer.
+        """
         joined = await read_body(request, UserJoined)
         started = await self._open_run(request, joined)
         is_outdated = started.config.has_class_sums and has_first_revision(request.scope)
@@ -126,12 +134,13 @@ class SitePaths:
             return await self._publish_answer(joined)
         response = await self._publish_answer(UserJoined(run=joined.run, user=joined.user, problem="outdated"))
         if joined.problem is None:
-            # The site logs this, and then reports a problem. It would end if that report were refused too.
+            # Only a consent is refused. The site logs the error and answers again with a problem. That second answer
+            # must succeed, because the site's process would end otherwise.
             raise InvalidRequestError("this run needs class sums: upgrade fedbus at this site, and start it again")
         return response
 
     async def _publish_answer(self, joined: UserJoined) -> Response:
-        """Publish ``user.joined`` with the next ``attempt``, unless the site's latest one says the same."""
+        """Publish ``user.joined``. Its ``attempt`` numbers the site's answers, and a repeated one keeps its number."""
         latest = await self._newest(UserJoined, run=joined.run, user=joined.user)
         if latest is None:
             attempt = 1
@@ -159,7 +168,7 @@ class SitePaths:
             content = sums.model_dump_json().encode()
             ref = reference_to(hashlib.sha256(content).hexdigest(), len(content), JSON_TYPE)
             event = event.model_copy(update={"sums": ref})
-            # A second answer for the round must not fill the object store.
+            # Only a round's first evaluation is stored. Otherwise a site could fill the store with ever new sums.
             if await self._bus.find(event_subject(event)) is None:
                 await self._bus.objects.put(content, media_type=JSON_TYPE)
         return await self._publish(event)
@@ -176,6 +185,7 @@ class SitePaths:
         raise InvalidRequestError(f"round {event.round} has no model, or the site has skipped the one before")
 
     async def _newest(self, kind: type[P], **tokens: str) -> P | None:
+        """Return the newest event of this type whose subject has these parts, such as ``run="heart"``, or None."""
         stored = await self._bus.newest(filter_of(kind, **tokens))
         if stored and isinstance(stored.event.data, kind):
             return stored.event.data

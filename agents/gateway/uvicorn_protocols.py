@@ -2,6 +2,10 @@
 
 This module has all code of the gateway that depends on private parts of uvicorn and asyncio, which any upgrade of them
 may change.
+
+A connection is aborted if its request takes too long to arrive, or if its peer stops reading. At the limit of
+connections, a new one *evicts* another: first an idle one, then one with a request from an address that has more
+sockets, and never an open WebSocket. The overridden methods are callbacks that asyncio and uvicorn call.
 """
 
 from __future__ import annotations
@@ -113,6 +117,7 @@ def limited_protocols(
             super().connection_made(transport)
 
         def pause_writing(self) -> None:
+            # asyncio calls this when the write buffer is full, and ``resume_writing`` when the peer has read enough.
             self._stall_timer.start(limits.stall_s, self.raw_transport)
             super().pause_writing()
 
@@ -129,6 +134,7 @@ def limited_protocols(
 
         def connection_made(self, transport: asyncio.BaseTransport) -> None:
             self._request_timer = AbortTimer(NO_REQUEST)
+            # All connections share uvicorn's dict, so this one gets a copy. uvicorn passes it on to a WebSocket.
             self.app_state = self.app_state | {_TRANSPORT: transport}
             super().connection_made(transport)
             if len(self.connections) > limits.connections and not evictions.evict_for(self.raw_transport):
@@ -158,6 +164,7 @@ def limited_protocols(
                 evictions.set_idle(self.raw_transport)
 
         def _is_http(self) -> bool:
+            """Return False if the connection has been handed over to the WebSocket protocol."""
             # A closing connection counts, so that it can still be evicted. With TLS, it waits for the peer's closing
             # message, which may take long.
             return self.transport.is_closing() or self.transport.get_protocol() is self
@@ -165,6 +172,7 @@ def limited_protocols(
         def send_400_response(self, msg: str) -> None:
             # The invalid data may follow a valid request. No error response can be sent in the middle of its response.
             if self.cycle is not None and not self.cycle.response_complete:
+                # Tell the application that still serves the valid request that its client is gone.
                 self.cycle.disconnected = True
                 self.cycle.message_event.set()
             if self.conn.our_state in (h11.IDLE, h11.SEND_RESPONSE):
@@ -191,6 +199,7 @@ def limited_protocols(
             if self.scheme == "https":
                 super().data_received(data)
             else:
+                # These are the first bytes of the TLS handshake. Later calls get decrypted data.
                 assert tls is not None
                 _LazyTls(self, tls).begin(self.raw_transport, data)
 
@@ -228,6 +237,7 @@ def limited_protocols(
             super().handle_ping()
 
         async def send(self, message: Any) -> None:
+            """Send a message of the application. The one that completes the handshake protects it from eviction."""
             was_open = self.handshake_complete
             await super().send(message)
             if self.handshake_complete and not was_open:
@@ -252,6 +262,7 @@ def limited_protocols(
 
         def connection_lost(self, exc: Exception | None) -> None:
             evictions.remove(self.raw_transport)
+            # Wake any ``send`` that waits for the peer to read.
             self.writable.set()
             super().connection_lost(exc)
 

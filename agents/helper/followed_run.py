@@ -4,6 +4,10 @@ Clients mask their updates, and encrypt the seed of each mask for the helper as 
 helper checks the seals, and *answers* with the sum of the masks. ``HelperRun`` decides all that, and this module does
 the I/O. The gateway's feed yields the stored events, then None once it has caught up, and then the new events.
 
+The helper's folder keeps the run's key for seals, and a *journal* of its answers. Two different answers for one round
+could reveal an update by their difference. So each answer is written before it is sent, and the helper gives a run up
+if the events show an answer that the journal lacks.
+
 After a lost connection, the helper reads its folder and the run's events again from the start, as after a crash. So
 there is only one way to recover, and it never depends on what was in memory.
 """
@@ -95,24 +99,25 @@ class _FollowedRun:
         self._folder = folder
         self._started = started
         self._noise_source = noise_source
-        self._place = folder.place_of(started, event_id)
+        self._run_folder = folder.place_of(started, event_id)
         self._stored: StoredRun | None = None
+        """The run's key, signed promises and journal. None until they exist, and after the helper has given up."""
         self._rules: HelperRun | None = None
         self._has_joined = False
         self._is_caught_up = False
         self._problem = ""
         """Why the helper sends nothing more for this run."""
-        self._held = Counter[int]()
+        self._held_bytes = Counter[int]()
         """Bytes of the events of each unfinished round."""
 
     async def take(self, item: FeedEvent | None) -> bool:
         """Apply the next item of the feed, and send what is due. Return False if the run has finished."""
         data = None if item is None else item.stored.event.data
         if isinstance(data, RunFinished):
-            if self._folder.delete(self._place):
+            if self._folder.delete(self._run_folder):
                 self._log(logging.INFO, f"the run is {data.status}; deleted its key and its journal")
             return False
-        is_reported = self._is_caught_up and bool(self._problem)
+        was_problem_logged = self._is_caught_up and bool(self._problem)
         if item is None:
             self._is_caught_up = True
         if not self._problem:
@@ -121,8 +126,9 @@ class _FollowedRun:
             # The helper goes on reading, to delete the key at the run's end.
             self._rules = None
             self._stored = None
-            # Among the stored events, the run's end may still follow. A missing key is no problem then.
-            if self._is_caught_up and not is_reported:
+            # The problem is logged once, and only after catching up. Until then, the run may turn out to have finished,
+            # in which case its key was deleted on purpose.
+            if self._is_caught_up and not was_problem_logged:
                 self._log(logging.ERROR, f"not answering for this run: {self._problem}")
         return True
 
@@ -130,7 +136,7 @@ class _FollowedRun:
         """Apply an item of the feed. Return the problem if the helper must give the run up, or else an empty text."""
         try:
             if self._stored is None:
-                self._use(self._folder.load(self._place))
+                self._use(self._folder.load(self._run_folder))
             if item is None:
                 await self._join()
                 await self._act()
@@ -141,6 +147,7 @@ class _FollowedRun:
         except (GatewayUnreachableError, OSError):
             raise
         except RequestRefusedError as error:
+            # With these two codes, the gateway rejects the message itself, so a new connection would not help.
             if error.status not in (HTTPStatus.BAD_REQUEST, HTTPStatus.CONFLICT):
                 raise
             return error.message
@@ -148,7 +155,8 @@ class _FollowedRun:
             hint = f" ({error.hint})" if error.hint else ""
             return f"{error.message}{hint} [{error.code}]"
         except Exception as error:
-            # The operator writes the events. No combination of them may stop the helper's other runs.
+            # The events come from the server's operator, whom a helper does not trust. No combination of them may stop
+            # the helper's other runs.
             return f"its events cannot be used ({type(error).__name__})"
         return ""
 
@@ -180,21 +188,21 @@ class _FollowedRun:
         answered = stored.answers if stored else {}
         if isinstance(data, MasksSummed) and data.helper == self._folder.name and data.round not in answered:
             raise HelperFolderError(
-                f"round {data.round} has an answer that is not in the journal in {self._place}",
+                f"round {data.round} has an answer that is not in the journal in {self._run_folder}",
                 hint="the folder may be a copy or a backup",
             )
         if self._rules is not None and isinstance(data, RoundPayload):
             self._rules.fold(event)
-            self._held[data.round] += size
+            self._held_bytes[data.round] += size
             if isinstance(data, ModelPublished | RoundFailed):
-                del self._held[data.round]
-            if self._held.total() > MAX_HELD_BYTES:
+                del self._held_bytes[data.round]
+            if self._held_bytes.total() > MAX_HELD_BYTES:
                 raise FedbusError(f"its unfinished rounds have more than {MAX_HELD_BYTES >> 20} MiB of events")
 
     async def _join(self) -> None:
         """Create the run's key and send the signed terms, unless an earlier connection has done so."""
         if self._stored is None:
-            self._use(self._folder.create(self._place, self._started))
+            self._use(self._folder.create(self._run_folder, self._started))
         assert self._stored is not None
         if not self._has_joined:
             joined = HelperJoined(run=self._started.run, helper=self._folder.name, signed=self._stored.signed)

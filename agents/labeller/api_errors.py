@@ -1,7 +1,7 @@
 """Interpret the errors of OpenAI-compatible servers: what went wrong, and what the operator can do about it.
 
 Servers differ in their texts and in their use of status codes. A message is one line without secrets, with a hint that
-fits the present command.
+fits the present command. ``CommandContext`` supplies that command's names of options.
 """
 
 from __future__ import annotations
@@ -77,7 +77,10 @@ _ORGANISATION = re.compile(r"\borg-\w+")
 
 
 def kind_of(error: openai.APIStatusError) -> Kind:
-    """Return why the server refused a request."""
+    """Return why the server refused a request.
+
+    Codes and texts are checked before the status, because 429 can also mean missing credit or an oversized request.
+    """
     codes = _codes(error)
     text = words_of(error)
     status = error.status_code
@@ -90,6 +93,7 @@ def kind_of(error: openai.APIStatusError) -> Kind:
         return "size"
     if _is_temporary(error):
         return "temporary"
+    # A 429 gets here only if the server forbids a retry.
     if status in (*_ACCOUNT_STATUS, 429):
         return "account"
     if status == 404:
@@ -279,6 +283,7 @@ class Messages:
         """Return what the operator can change if a request got no answer, or an empty string."""
         if is_unconnected(error):
             return "start the server, or correct OPENAI_BASE_URL"
+        # ``NoReply.reason`` is "late" after a timeout, and "page" if a web page came back in place of a completion.
         reason = error.reason if isinstance(error, NoReply) else ""
         if reason == "late" or isinstance(error, openai.APITimeoutError):
             if self.thinks_too_long:

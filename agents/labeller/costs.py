@@ -32,8 +32,8 @@ from fedbus.data.encodings import parse_toml, read_text
 _DATED = re.compile(r"-\d{4}-\d{2}-\d{2}$")
 _MILLION = 1_000_000
 _DEFAULT_IMAGE = {"image_base": 85.0, "image_tile": 170.0}
-"""Tokens of an image for an entry without them. The numbers are those of GPT-4o. It needs more tokens for a small image
-than GPT-6, so the estimated cost is probably not too low."""
+"""Tokens of an image for a model whose entry states none. The numbers are those of GPT-4o, which needs more tokens for
+a small image than GPT-6. So the estimated cost is probably not too low."""
 CHARACTERS_PER_TOKEN = 3.0
 """Low on purpose, so that a text is not estimated too short. English text has about four."""
 _MESSAGE_TOKENS = 12
@@ -44,7 +44,8 @@ patches. These are 2,942 tokens at 1.2 per patch."""
 _CACHED_FROM = 1_024
 """Tokens from which OpenAI writes a prompt into its cache, without being asked to."""
 _WRITE_FACTOR = 1.25
-"""Price of such a token divided by that of other input, for an entry without ``cache_write``. It is that of GPT-6."""
+"""Price of a token that is written into the cache, divided by that of other input. This ratio of GPT-6 applies to each
+entry without ``cache_write``."""
 Detail = Literal["low", "high"]
 T = TypeVar("T")
 
@@ -172,6 +173,7 @@ def _table(text: str) -> ModelTable:
 
 
 def _complete(facts: ModelFacts, table: ModelTable) -> ModelFacts:
+    """Fill in what an entry omits: the file's date and source, and the default tokens of an image."""
     tokens = {} if facts.model_fields_set & {"image_base", "image_tile", "image_patch"} else _DEFAULT_IMAGE
     return facts.model_copy(
         update={"as_of": facts.as_of or table.as_of, "source": facts.source or table.source, **tokens}
@@ -249,11 +251,11 @@ def estimate(
     requests = math.ceil(images / images_per_request)
     text = prompt.system + prompt.schema_text(min(images, images_per_request)) if images else ""
     per_image = image_tokens(like.shape[0], like.shape[1], prompt.detail, facts) + _MESSAGE_TOKENS
-    shared = math.ceil(len(text) / CHARACTERS_PER_TOKEN) + 2 * _MESSAGE_TOKENS
-    prompt_tokens = requests * shared + images * per_image
-    longest = shared + min(images, images_per_request) * per_image
+    text_tokens = math.ceil(len(text) / CHARACTERS_PER_TOKEN) + 2 * _MESSAGE_TOKENS
+    prompt_tokens = requests * text_tokens + images * per_image
+    largest_prompt = text_tokens + min(images, images_per_request) * per_image
     completion_tokens = images * prompt.answer_tokens + requests * _MESSAGE_TOKENS
-    cost = facts.cost(prompt_tokens, completion_tokens, per_request=longest)
+    cost = facts.cost(prompt_tokens, completion_tokens, per_request=largest_prompt)
     return Estimate(images, requests, prompt_tokens, completion_tokens, cost)
 
 

@@ -54,6 +54,7 @@ def answers_in(values: Sequence[Any], keys: Sequence[str]) -> list[str] | None:
         level = [inner for value in level for inner in _inside(value)]
     if by_key.keys() == set(keys):
         return [by_key[key] for key in keys]
+    # Answers are matched by their order only if nothing is ambiguous: there is one value, and it names no image.
     if by_key or len(values) > 1:
         return None
     return _listed_answers(values[0], len(keys))

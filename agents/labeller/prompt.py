@@ -28,6 +28,7 @@ _INSTRUCTIONS = (
     f"write the class exactly as given. If no class fits, or you cannot tell, write: {UNKNOWN}"
 )
 _MODES = {1: "L", 2: "LA", 3: "RGB", 4: "RGBA"}
+"""Pillow's mode for each number of channels."""
 
 
 class MalformedReply(Exception):
@@ -68,6 +69,7 @@ class Prompt:
     @property
     def answer_tokens(self) -> int:
         """Upper estimate of the tokens in the answer about one image."""
+        # Allow 12 tokens for the key and the punctuation, and one for every 3 characters of the longest answer.
         return 12 + math.ceil(max(len(name) for name in (*self.names, UNKNOWN)) / 3)
 
     def schema(self, images: int) -> dict[str, Any]:
@@ -107,6 +109,7 @@ class Prompt:
 
     def most_answer_tokens(self, images: int) -> int:
         """Return the token limit of a reply: twice the estimate, to bound the price of a reply that does not end."""
+        # The 16 tokens are for what surrounds the answers, such as the braces.
         return 2 * (16 + images * self.answer_tokens)
 
     def read(self, text: str, images: int) -> list[str]:

@@ -41,7 +41,7 @@ def _parameters(value: Any) -> Any:
 
 
 def _probability(value: object, validate: Callable[[object], float]) -> float:
-    """Say how to write a probability, which people tend to give in percent."""
+    """Validate a probability. The error explains how to write one, because people tend to give it in percent."""
     try:
         return validate(value)
     except ValidationError:
@@ -113,6 +113,7 @@ class LabellerSettings(BaseSettings):
             return None
         try:
             parts = urlsplit(url)
+            # Reading ``port`` raises ValueError if the port is not a number or is out of range.
             is_complete = parts.scheme in ("http", "https") and bool(parts.hostname) and parts.port != 0
         except ValueError:
             is_complete = False

@@ -1,4 +1,9 @@
-"""Names of the points in the code at which a test can kill a process, see ``fedbus.bus.process.crash_points``."""
+"""Names of the points in the code at which a test can kill a process, to check that a run recovers.
+
+An agent calls ``crash_point(name)`` of ``fedbus.bus.process.crash_points``, which kills the process if the variable
+``FEDBUS_CRASH_AT`` names that point. A name consists of the agent's role and the step that it has reached. The name of
+each new call must be added here.
+"""
 
 from __future__ import annotations
 
@@ -64,8 +69,9 @@ PROTECTED_POINTS = (
     "helper.key_deleted",
     "gateway.sum_put",
 )
-"""Reached only in protected runs."""
+"""Reached only in protected runs, in which helpers remove the masks from the sum of the updates."""
 POINTS = (*LABELLER, *DISPATCHER, *AGGREGATOR, *EVALUATOR, *GATEWAY, *CLIENT)
+"""The points of an ordinary successful run, including those of ``IN_CHUNKS``."""
 
 
 def check_crash_points() -> None:

@@ -1,7 +1,7 @@
-"""Keep the results of frozen layers in a file that all processes of this account share.
+"""Cache the outputs of a model's frozen layers in a file that all processes of this system account share.
 
-A client that begins again, another client on the same machine and the next run then find the results of an image, which
-take a large model up to a second to compute.
+A large model needs up to a second to compute these *results* for one image. With the cache, a restarted client, another
+client on the same machine and the next run can reuse them.
 """
 
 from __future__ import annotations
@@ -13,12 +13,12 @@ from pathlib import Path
 from fedbus.agents.runtime.machine import cache_folder
 
 MAX_BYTES = 4 << 30
-"""Largest size of all results. Those of 14,000 images take 43 MB if a ViT-base trains its head, and 8 GB with its last
-block."""
+"""Largest size of all results. For 14,000 images and a ViT-base, they take 43 MB if only the head is trained, and 8 GB
+if the last block is trained too."""
 _KEPT_SHARE = 0.9
-"""Share of the results that is kept when the limit is reached."""
+"""Share of the limit to which the store shrinks when it has exceeded the limit."""
 _CHECKS = 20
-"""How often a process checks the limit while it stores as many bytes as the limit allows."""
+"""A process checks the size each time it has stored ``1 / _CHECKS`` of the limit, because a check scans the table."""
 _WAIT_S = 20.0
 """Seconds to wait for another process that writes to the file."""
 _SCHEMA = "CREATE TABLE IF NOT EXISTS features (number INTEGER PRIMARY KEY, key BLOB UNIQUE, value BLOB)"
@@ -34,6 +34,7 @@ class SharedFeatures:
     def __init__(self, path: Path, *, most_bytes: int = MAX_BYTES) -> None:
         self._most_bytes = most_bytes
         self._unchecked = most_bytes
+        """Bytes stored since the last check of the size. It starts at the limit, so that the first write checks."""
         try:
             path.parent.mkdir(parents=True, exist_ok=True)
             self._database = _opened(str(path))
@@ -62,6 +63,7 @@ class SharedFeatures:
             log.warning("a result cannot be stored: %s", error)
 
     def _forget(self) -> None:
+        """Delete the oldest entries if the store is too large. Their number is estimated from the mean entry's size."""
         count, size = self._database.execute("SELECT COUNT(*), TOTAL(LENGTH(value)) FROM features").fetchone()
         if size > self._most_bytes:
             kept = int(count * _KEPT_SHARE * self._most_bytes / size)

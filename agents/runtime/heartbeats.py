@@ -1,4 +1,9 @@
-"""Collect the status values that this process adds to its heartbeats."""
+"""Collect the status values that this process adds to its heartbeats.
+
+A heartbeat is a periodic message with a flat mapping, its ``state``. A value about one run has the key "NAME RUN".
+Parts of an agent register counts with ``in_heartbeats``. The labeller, which asks a model's API for labels, also
+reports why it waits: a *delay* before its next request, or a *silence* after requests that it has sent.
+"""
 
 from __future__ import annotations
 
@@ -17,9 +22,10 @@ STORAGE = "storage"
 DELAY = "delay"
 """Start of the keys under which a labeller reports why it waits for its API.
 
-A space and the run's name follow. They are missing in heartbeats of older versions. The value is a sentence.
+A space and the run's name follow, except in heartbeats of older versions. The value is a sentence.
 """
 _Source = Callable[[], int | Mapping[str, int]]
+"""Returns one count, or a count for each run by the run's name."""
 _sources: list[tuple[str, _Source]] = []
 _reasons: dict[str, str] = {}
 """By run, the reason why its labelling waits before it sends the next request."""
@@ -65,7 +71,7 @@ def in_heartbeats(name: str, source: _Source) -> Iterator[None]:
 
 
 def report_delay(run: str, reason: str) -> None:
-    """Add to the heartbeats why a run's labelling waits before its next request. An empty reason removes the entry."""
+    """Report why a run's labelling waits before its next request, and end its silence. "" ends the delay too."""
     _silences.pop(run, None)
     _reasons.pop(run, None)
     if reason:
@@ -73,7 +79,7 @@ def report_delay(run: str, reason: str) -> None:
 
 
 def report_silence(run: str, reason: str) -> None:
-    """Add to the heartbeats that requests in flight get no answer. ``is_delayed`` ignores this."""
+    """Report that requests in flight get no answer, or end that with "". ``is_delayed`` ignores a silence."""
     _silences.pop(run, None)
     if reason:
         _silences[run] = reason

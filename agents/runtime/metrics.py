@@ -49,6 +49,7 @@ class Telemetry:
         self.bus = bus
         self._measuring = asyncio.Lock()
         self._cached: tuple[float, Measured] | None = None
+        """The monotonic time of the latest request for the broker's metrics, and its result."""
 
     def is_ready(self) -> bool:
         """Return whether the agent is connected, can store, and has read all events that existed at its start."""
@@ -79,6 +80,7 @@ class Telemetry:
 
         async def readyz(_: Request) -> Response:
             why = self.why_not_ready()
+            # Lost events are listed for the operator, but do not make the agent unready.
             lost = self.bus.unreadable if self.bus else ()
             gaps = [
                 f"event {sequence} of the stream cannot be read: the broker's store is damaged"
@@ -96,6 +98,7 @@ class Telemetry:
         return [Route("/healthz", healthz), Route("/readyz", readyz), metrics_route]
 
     async def _values(self) -> list[MetricValue]:
+        """Return all current metrics. Without a connection to the broker, only three basic ones exist."""
         build = {
             "role": self._role,
             "version": importlib.metadata.version("fedbus"),
@@ -122,6 +125,7 @@ class Telemetry:
 
 
 def _bus_metrics(bus: Bus) -> list[MetricValue]:
+    """Return what this agent has counted about its own connection and consumers."""
     totals = bus.statistics()
     counters = {
         "events_published": (totals.published, "events that this agent published"),
@@ -148,6 +152,7 @@ def _bus_metrics(bus: Bus) -> list[MetricValue]:
 
 
 def _broker_metrics(measured: Measured) -> list[MetricValue]:
+    """Return what the broker reports: the backlog of each consumer, and the number of dead letters."""
     values = []
     for name, backlog in measured.backlogs.items():
         labels = {"consumer": name}

@@ -57,7 +57,10 @@ def own_id() -> str:
 
 
 def edge_of(agent: str) -> str:
-    """Return the edge site of an agent from its id in heartbeats, which is ``EDGE-`` followed by `own_id`."""
+    """Return the name of an edge site from the id of one of its agents, which is "<name>-<own_id>" in heartbeats.
+
+    An edge site is a remote location that keeps its own data and runs its own agents.
+    """
     # `own_id` has two parts, and the name of an edge may contain hyphens.
     return agent.rsplit("-", 2)[0]
 
@@ -73,16 +76,19 @@ def main(role: str, body: Body) -> None:
         description=f"Run the {role} until Ctrl-C.",
         epilog="Its settings come from the environment: see docs/reference/settings.md.",
     ).parse_args()
+    # Logging is configured twice, so that an error in the settings for logging can be logged too.
     configure(role)
     try:
         configure(role, json=ProcessSettings().log_json)
         warn_of_misspelled(log.warning)
         check_crash_points()
+        # Delete the temporary folders of processes that have ended.
         remove_left_behind()
         asyncio.run(run_agent(role, body, load_settings=BrokerDiscovery(role).load_settings, gone_s=EXIT_TIMEOUT_S))
     except FedbusError as error:
         _fail(error)
     except ValueError as error:
+        # pydantic reports an invalid environment variable as a ValueError. Any other one keeps its traceback.
         if (wrong := wrong_setting(error)) is None:
             raise
         _fail(wrong)
@@ -159,12 +165,13 @@ async def _serve_metrics(role: str) -> AsyncIterator[Callable[[Bus], None]]:
 
 
 async def _send_heartbeats(bus: Bus, role: str) -> None:
+    """Publish this process's status every ``HEARTBEAT_S`` seconds until the task is cancelled."""
     process = own_id()
     if bus.connection.user == EDGE:
         # Imported here, because most agents do not need it.
         from fedbus.agents.runtime.location import Location
 
-        # All agents of an edge site log in with the role ``site``, and the broker accepts no other role from them.
+        # All agents of an edge site share the login ``EDGE``, and the broker accepts no other role in their heartbeats.
         role = EDGE
         process = f"{Location.here().edge}-{process}"
     started = time.monotonic()

@@ -66,12 +66,12 @@ class ClientSession:
 
     @property
     def site(self) -> str | None:
-        """The client's site, if it has the token of one."""
+        """The institution, such as a hospital, whose token the client uses. None for other clients."""
         return self.grant.site if self.grant is not None else None
 
     @property
     def is_visitor(self) -> bool:
-        """True if the client takes only places, which it fills with its own examples."""
+        """True if the client is the browser of a website's visitor, which trains only on its own examples."""
         return self.hello is not None and self.hello.visitor and self.site is None
 
     @property
@@ -86,12 +86,12 @@ class ClientSession:
 
     @property
     def can_mask(self) -> bool:
-        """True if the client can do the tasks of protected runs."""
+        """True if the client can mask its updates for secure aggregation, as protected runs require."""
         return self.hello is not None and self.hello.protection
 
     @property
     def can_sum_classes(self) -> bool:
-        """True if the client can do the tasks of runs with class sums."""
+        """True if the client can send its summed embeddings for each class, which some runs use in place of weights."""
         return self.hello is not None and self.hello.class_sums
 
     def is_barred_from(self, run: str) -> bool:
@@ -113,7 +113,10 @@ class ClientSession:
         return self.hello is not None
 
     def pause_s(self, size: int, now: float) -> float:
-        """Return how many seconds to wait after a frame of ``size`` bytes before reading the next one."""
+        """Charge a frame of ``size`` bytes to the rate limits, and return the seconds to wait before the next one.
+
+        The connection's limit counts messages, and the token's limit counts bytes.
+        """
         wait_s = self.rate_limit.delay(1, now)
         return max(wait_s, self.grant.rate_limit.delay(size, now)) if self.grant else wait_s
 
@@ -135,8 +138,8 @@ class Upload:
         data: the whole update if it came in one frame.
         void: the lease has ended, or the upload was stopped. Chunks that still arrive for an ended lease are
             acknowledged but not written.
-        at_work: an operation on its file is running. For an update in one frame: its connection is not read until the
-            commit ends, because too many such updates are in memory.
+        at_work: the connection waits for this upload. An upload in chunks sets it during an operation on its file. An
+            upload in one frame sets it until its commit ends if too many such updates are in memory.
     """
 
     connection: ClientSession

@@ -5,6 +5,9 @@ performs the effects. It passes each frame of a client to ``frame_received``, an
 frame causes to ``take_result``. It also passes on the events of the stream and the tasks of the broker, and calls
 ``tick`` when ``next_tick_at`` is reached. No method blocks. Times are seconds of any monotonic clock.
 
+A *lease* is a client's right to do one task. While a connection is ``busy``, it waits for the result of an effect, and
+the gateway does not read its next frame.
+
 All state is in memory. After a restart, the core restores runs, tasks and leases from the stream, from tasks that the
 broker delivers again, and from the leases that clients name when they reconnect. Bans and the counts of clients'
 faults, such as timeouts, are lost.
@@ -112,11 +115,12 @@ class GatewayCore:
         Args:
             dataset, manifest: the documents that a ``run.started`` names, if they can be read.
         """
+        # If the event ends a round or a run, the clients must stop working on its tasks.
         ended = self.runs.fold(stored, dataset, manifest)
         if ended is not None and self.is_caught_up:
             self.pool.revoke(ended)
         if isinstance(stored.event.data, RoundPlanned):
-            # Some waiting clients may take only the tasks of this run.
+            # Clients that only this run admits had nothing to fetch so far. Its new round brings tasks for them.
             self.pool.fetch()
 
     def left_out(self) -> Counter[str]:
@@ -131,8 +135,13 @@ class GatewayCore:
         return self.pool.is_caught_up
 
     def lease_fetched(self, deliveries: Sequence[TaskDelivery], now: float) -> None:
-        """Lease fetched tasks to waiting clients. Those that are too old for one of the tasks are refused before."""
-        if not self.runs.with_methods.isdisjoint(delivery.stored.event.data.run for delivery in deliveries):
+        """Lease tasks that were fetched from the broker to waiting clients.
+
+        ``with_methods`` are the runs with a training method that earlier versions of the client lack. If a task belongs
+        to such a run, the clients of those versions are disconnected first.
+        """
+        fetched_runs = (delivery.stored.event.data.run for delivery in deliveries)
+        if not self.runs.with_methods.isdisjoint(fetched_runs):
             self.presence.refuse_unable(now)
         self.pool.lease_fetched(deliveries, now)
 
@@ -175,6 +184,7 @@ class GatewayCore:
             case Ping():
                 self.effects.send(connection, Pong())
             case Ready() if self.runs.needs_class_sums(connection):
+                # All runs that the client could join need summed embeddings, which it cannot send.
                 self.presence.refuse_without_class_sums(connection, now)
             case Ready(tasks=tasks):
                 self.pool.request(connection.client, now, tasks)
@@ -187,6 +197,7 @@ class GatewayCore:
                 self.updates.task_failed(connection, message, now)
 
     def _publish_progress(self, connection: ClientSession, message: ProgressMessage, now: float) -> None:
+        """Give the client more time for its task and publish its progress, unless it reports too often."""
         lease = self.pool.lease_of(connection.client, message.lease)
         phase = PHASES.index(message.phase)
         if now - connection.progress_at < PROGRESS_INTERVAL_S and phase <= lease.phase:
@@ -197,11 +208,17 @@ class GatewayCore:
         connection.busy = True
         fields = lease.about | {"client": connection.client, "phase": message.phase, "images_seen": 0}
         details = message.model_dump(exclude={"type", "lease"})
+        # In a protected run, ``public`` returns None, because counts and losses describe one user's examples.
         fields |= self.runs.protection_of(lease.record.task.run).public(details) or {}
         self.effects.add(PublishProgress(connection, Progress.model_validate(fields)))
 
     def take_result(self, step: FrameEffect, result: Result, now: float) -> ClientSession | None:
-        """Continue with a frame after an effect that it caused. Return the connection that may have waited for it."""
+        """Continue with a frame after an effect that it caused. Return the connection that may have waited for it.
+
+        Args:
+            result: the exception if the effect failed. After a success, it is the size of the upload's file for an
+                effect on that file, and None for any other.
+        """
         try:
             match step:
                 case CommitUpdate(upload):
@@ -213,11 +230,13 @@ class GatewayCore:
                 case OpenUpload(upload) | WriteChunk(upload):
                     connection = upload.connection
                     if isinstance(step, WriteChunk) and isinstance(result, int) and not upload.void:
+                        # A stored chunk of an upload that is still wanted is progress, so the client gets more time.
                         self.pool.advance(upload.lease, now)
                     self.uploads.take_result(step, result)
                 case PublishProgress(connection):
                     connection.busy = False
                 case AwaitSequence(connection, _, begin, data):
+                    # The update arrived before this gateway had read its round's plan, and has waited for that event.
                     connection.busy = False
                     if result is not None:
                         raise ProtocolError("busy", "the gateway has not read the round's plan yet; try again later")

@@ -2,8 +2,9 @@
 
 A *place* is a task that any visitor of a website may take, and fill with an update from its own examples.
 
-A visitor chooses its own name, so one person can be many. So the visitors of one network address are limited too.
-Events have no addresses, so each gateway counts them alone, and forgets them when it restarts.
+A visitor chooses its own name, so one person could fill a round under many names. A round therefore limits both the
+places of one visitor (``per_visitor``) and the visitors of one network (``per_address``). Events contain no addresses,
+so each gateway counts the visitors of a network alone, and forgets them when it restarts.
 """
 
 from __future__ import annotations
@@ -37,10 +38,11 @@ class PlaceRules:
         self._leases = leases
 
     def fill(self, lease: Lease) -> None:
-        """Count an accepted update at once. The gateway reads its event later."""
+        """Record that an accepted update has filled a place, so that the limits apply before its event is read."""
         round_ = self._runs.visitor_round(lease.record.task.run, lease.record.task.round)
         if round_ is not None:
             visitor = lease.record.client
+            # The ``user`` of such a task is the name of its place.
             round_.clients.setdefault(visitor, set()).add(lease.record.task.user)
             round_.networks.setdefault(network_of(lease.address), set()).add(visitor)
 
@@ -49,10 +51,12 @@ class PlaceRules:
         round_ = self._runs.visitor_round(run, number)
         if round_ is None or round_.plan is None or round_.over:
             return False
+        # A visitor works on one place of a round at a time. A lease is its right to submit that place's update.
         held = self._leases.within((run, round_.plan.round))
         if any(lease.record.client == visitor.client for lease in held):
             return False
         if filled := round_.clients.get(visitor.client):
+            # This visitor already counts towards the limit of its network.
             return len(filled) < round_.per_visitor
         network = network_of(visitor.address)
         working = {lease.record.client for lease in held if network_of(lease.address) == network}
@@ -61,4 +65,5 @@ class PlaceRules:
 
     def has_any_for(self, visitor: ClientSession) -> bool:
         """Return whether a visitor may take a place in some run now."""
-        return any(self._runs.admits(visitor, run) and self.allows(visitor, run) for run in self._runs.models)
+        open_runs = self._runs.models.keys()
+        return any(self._runs.admits(visitor, run) and self.allows(visitor, run) for run in open_runs)

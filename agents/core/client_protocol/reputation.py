@@ -40,6 +40,7 @@ class Reputation:
         self._clients: OrderedDict[str, int] = OrderedDict()
         self._tokens: OrderedDict[str, int] = OrderedDict()
         self._accepted_at: OrderedDict[str, float] = OrderedDict()
+        """The proven clients, each with the time of its latest accepted update."""
 
     def record_fault(self, client: str, token: str) -> None:
         """Count a fault of the client and of its token."""
@@ -52,7 +53,7 @@ class Reputation:
         self._accepted_at.pop(client, None)
 
     def credit(self, client: str, token: str, done_at: float) -> None:
-        """Remove a fault for an accepted update. ``done_at`` is the time at which its upload was complete."""
+        """Mark the client as proven and remove a fault, for an accepted update whose upload ended at ``done_at``."""
         self._accepted_at.pop(client, None)
         self._accepted_at[client] = done_at
         while len(self._accepted_at) > MAX_REPUTATIONS:
@@ -89,6 +90,7 @@ class Reputation:
 
 
 def _change(faults: OrderedDict[str, int], name: str, by: int) -> None:
+    """Add ``by`` to a count and make it the newest entry. Drop it at 0, and drop the oldest entries over the limit."""
     count = faults.pop(name, 0) + by
     if count > 0:
         faults[name] = count

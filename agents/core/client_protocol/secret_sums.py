@@ -1,7 +1,8 @@
 """Track which stored objects contain class sums, so that the gateway can keep them from other clients.
 
-*Class sums* are the summed embeddings of a user's examples for each class. The sum of a single example is its
-embedding, which can reveal it.
+*Class sums* are the summed embeddings of a user's examples for each class. If a user has only one example of a class,
+the sum is that example's embedding, from which the example may be reconstructed. Updates and the server's state
+contain such sums. The sum of a round's masks is secret too, because it unmasks the total of the round's updates.
 """
 
 from __future__ import annotations
@@ -18,7 +19,7 @@ class SecretSums:
     """The digests of the updates, masks and server states of all runs with class sums.
 
     Attributes:
-        open_runs: those of these runs whose end was not read.
+        open_runs: the runs with class sums whose ``run.finished`` was not read yet, so that more objects may follow.
     """
 
     def __init__(self) -> None:
@@ -30,7 +31,7 @@ class SecretSums:
         return sha256 in self._digests
 
     def fold(self, data: Payload) -> None:
-        """Take an event. That may be repeated, but a run's start has to come first."""
+        """Record the secret objects that an event names. Events may be repeated, but a run's start must come first."""
         if data.run not in self._runs:
             if not (isinstance(data, RunStarted) and data.config.has_class_sums):
                 return
@@ -47,5 +48,6 @@ class SecretSums:
                 self.open_runs.discard(data.run)
 
     def _add(self, ref: Ref) -> None:
-        # Small updates share an object, whose name is not the digest of the update.
+        # Several small updates can be stored in one object. Then ``ref.sha256`` is the digest of the update, and
+        # ``ref.name`` contains that of the whole object. Both must be hidden.
         self._digests.update((ref.sha256, ref.name.removeprefix("sha256-")))

@@ -5,12 +5,16 @@ exceeded its timeout or have been disconnected for some seconds. If a task merel
 back it up (Dean and Ghemawat, MapReduce, OSDI 2004). A client is idle after it has waited ``IDLE_S`` seconds while no
 open task existed that it takes.
 
+A *lease* is a client's right to do a task. It is ``shareable`` once it is overdue or has lasted long enough for a
+backup, and ``committing`` while the gateway stores its update.
+
 A client's capacity and rank depend on its faults and on the speed of its device. A client is *proven* if it has had an
 accepted update since it last exceeded a timeout.
 
 A client *takes* the tasks of a run unless its token is for another run, it has refused the run, or the run is
-protected and the client cannot mask. A task whose examples stay on a device goes only to the token that it names.
-Visitors take only places, in the order in which they have asked.
+protected and the client cannot mask. The server stores a task's examples as ``task.shard``. If they stay on a device,
+the task goes only to the token in ``task.holder``. The *visitors* of a website take only *places*, which are tasks that
+they fill with their own examples, in the order in which they have asked.
 """
 
 from __future__ import annotations
@@ -62,7 +66,8 @@ class RankedQueue:
     moves it back if its rank is worse by then.
 
     Args:
-        waiting: each client's name, its rank and its places in the queue of all waiting clients, lowest first.
+        waiting: each client's name, its rank and its tickets, lowest first. A ticket is a serial number that a client
+            draws for each task that it requests. Among equal ranks, the lowest ticket wins.
 
     Attributes:
         has_open_task: ``TaskScheduler.open_task`` was called for this fetch.
@@ -71,27 +76,27 @@ class RankedQueue:
     def __init__(self, run: str, waiting: Iterable[tuple[str, Rank, Iterable[int]]]) -> None:
         self.run = run
         self.has_open_task = False
-        self._places: dict[str, deque[int]] = {}
+        self._tickets: dict[str, deque[int]] = {}
         self._heap: list[tuple[Rank, int, str]] = []
-        for client, rank, places in waiting:
-            self._places[client] = deque(places)
-            self._heap.append((rank, self._places[client][0], client))
+        for client, rank, tickets in waiting:
+            self._tickets[client] = deque(tickets)
+            self._heap.append((rank, self._tickets[client][0], client))
         heapq.heapify(self._heap)
 
     def next(self, rank_of: Callable[[str], Rank | None]) -> str | None:
         """Remove and return the best client; ``rank_of`` returns a client's current rank, or None without capacity."""
         while self._heap:
-            ranked, place, client = heapq.heappop(self._heap)
+            ranked, ticket, client = heapq.heappop(self._heap)
             rank = rank_of(client)
             if rank is None:
                 continue
             if rank > ranked:
-                heapq.heappush(self._heap, (rank, place, client))
+                heapq.heappush(self._heap, (rank, ticket, client))
                 continue
-            places = self._places[client]
-            places.popleft()
-            if places:
-                heapq.heappush(self._heap, (rank, places[0], client))
+            tickets = self._tickets[client]
+            tickets.popleft()
+            if tickets:
+                heapq.heappush(self._heap, (rank, tickets[0], client))
             return client
         return None
 
@@ -130,8 +135,8 @@ class TaskScheduler:
         self._declined = declined
         self._speeds = speeds
         self._queue: dict[int, str] = {}
-        """The client of each place in the queue, in order. A client has one place for each task that it waits for."""
-        self._places: dict[str, deque[int]] = {}
+        """The client of each ticket in the queue, in order. A client has one ticket for each task that it waits for."""
+        self._tickets: dict[str, deque[int]] = {}
         self._numbers = itertools.count()
         self._since: dict[str, float] = {}
         """When each waiting client began to wait, or when the gateway last got an open task that it takes."""
@@ -151,20 +156,20 @@ class TaskScheduler:
         """
         if len(self._leases.of_client(client)) + self.waits_for(client) + tasks > MAX_SLOTS:
             raise ProtocolError("too_many", f"a client holds or waits for at most {MAX_SLOTS} tasks")
-        places = [next(self._numbers) for _ in range(tasks)]
-        self._queue.update(dict.fromkeys(places, client))
-        self._places.setdefault(client, deque()).extend(places)
+        tickets = [next(self._numbers) for _ in range(tasks)]
+        self._queue.update(dict.fromkeys(tickets, client))
+        self._tickets.setdefault(client, deque()).extend(tickets)
         self._since.setdefault(client, now)
 
     def waits_for(self, client: str) -> int:
         """Return how many tasks this client waits for."""
-        return len(self._places.get(client, ()))
+        return len(self._tickets.get(client, ()))
 
     def forget(self, client: str) -> bool:
         """Remove the client from the queue; return False if it was not there."""
         self._idle.discard(client)
-        for place in self._places.pop(client, ()):
-            del self._queue[place]
+        for ticket in self._tickets.pop(client, ()):
+            del self._queue[ticket]
         return self._since.pop(client, None) is not None
 
     def waiting(self) -> list[tuple[str, Eligibility]]:
@@ -176,7 +181,7 @@ class TaskScheduler:
         """Return how many tasks the waiting clients may get now. After ``MAX_FETCH``, no further client is counted."""
         count = 0
         free_of_token = dict[str, int]()
-        for client, places in self._places.items():
+        for client, tickets in self._tickets.items():
             connection = self._clients.get(client)
             if not connection or self._runs.has_nothing_for(connection):
                 continue
@@ -187,7 +192,7 @@ class TaskScheduler:
                 free_of_token[token] = self._reputation.token_capacity(token) - self._leases.count_of_token(token)
             if free_of_token[token] > 0 and self._has_capacity(client):
                 free = self._reputation.client_capacity(client) - len(self._leases.of_client(client))
-                taken = min(free_of_token[token], free, len(places))
+                taken = min(free_of_token[token], free, len(tickets))
                 free_of_token[token] -= taken
                 count += taken
                 if count >= MAX_FETCH:
@@ -215,7 +220,7 @@ class TaskScheduler:
 
     def is_awaited(self, run: str) -> bool:
         """Return whether a waiting client takes the run's tasks."""
-        return any(self._takes(client, run) for client in self._places)
+        return any(self._takes(client, run) for client in self._tickets)
 
     # The rules
 
@@ -245,6 +250,7 @@ class TaskScheduler:
         return connection is not None and self._runs.admits(connection, run)
 
     def _eligibility(self, client: str) -> Eligibility:
+        """Return which tasks a client may get. A client that is slow with a task of its own backs up no other."""
         takes_long = any(lease.shareable and not lease.committing for lease in self._leases.of_client(client))
         if client not in self._idle or takes_long:
             return Eligibility.ANY
@@ -262,6 +268,7 @@ class TaskScheduler:
         return Eligibility.PROVEN if self._replaceable(holders) is not None else Eligibility.NONE
 
     def _takes_task(self, client: str, task: TaskAssigned) -> bool:
+        """Return whether the run admits the client, and the client has or can download the examples for the task."""
         connection = self._clients.get(client)
         if connection is None or not self._takes(client, task.run):
             return False
@@ -283,12 +290,13 @@ class TaskScheduler:
     def ranked_queue(self, run: str) -> RankedQueue:
         """Rank the waiting clients for a run's open tasks in one fetch."""
         # A site gets only the tasks that name it.
-        others = (client for client in self._places if not self._is_site(client))
+        others = (client for client in self._tickets if not self._is_site(client))
         ranks = {client: self._rank(client) for client in others if self._takes(client, run)}
-        waiting = ((client, rank, self._places[client]) for client, rank in ranks.items() if rank is not None)
+        waiting = ((client, rank, self._tickets[client]) for client, rank in ranks.items() if rank is not None)
         return RankedQueue(run, waiting)
 
     def _rank(self, client: str) -> Rank | None:
+        """Return the client's current rank, or None if it is gone, does not wait, or has no free capacity."""
         connection = self._clients.get(client)
         if connection is None or client not in self._since or not self._has_capacity(client):
             return None
@@ -307,17 +315,18 @@ class TaskScheduler:
         """
         key = key_of(task)
         holders = self._leases.holders(key)
-        is_for_some = holders or self._declined.client_count(key) or task.holder or task.shard is None
-        client = self._choose_for(task, holders) if is_for_some else queue.next(self._rank)
+        # The order of ``queue`` is valid only for an open task that any client can do and that none has declined.
+        needs_own_ranking = holders or self._declined.client_count(key) or task.holder or task.shard is None
+        client = self._choose_for(task, holders) if needs_own_ranking else queue.next(self._rank)
         if client is None:
             return None
         connection = self._clients.get(client)
         if connection is None:
             return None
-        places = self._places[client]
-        del self._queue[places.popleft()]
-        if not places:
-            del self._places[client], self._since[client]
+        tickets = self._tickets[client]
+        del self._queue[tickets.popleft()]
+        if not tickets:
+            del self._tickets[client], self._since[client]
         return ScheduledTask(connection, self._replaceable(holders) if len(holders) == MOST_HOLDERS else None)
 
     def _choose_for(self, task: TaskAssigned, holders: Sequence[Lease]) -> str | None:
@@ -335,7 +344,7 @@ class TaskScheduler:
                 continue
             shares_token = any(lease.record.token == connection.token for lease in holders)
             is_unproven, faults, leases, slowness = usual
-            # A proven visitor must not take the place of a new one.
+            # Visitors are served in the order of their requests. Otherwise proven ones would crowd out newcomers.
             drawbacks = () if connection.is_visitor else (is_unproven, shares_token, faults, leases, slowness)
             rank = (self._declined.by(key, client), *drawbacks)
             if best_rank is None or rank < best_rank:

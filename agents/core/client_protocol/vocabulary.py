@@ -1,9 +1,10 @@
 """Reduce a message to what another version of fedbus can read, so that sites and their gateway upgrade separately.
 
-A *vocabulary* is the JSON Schema of all messages that one version exchanges with sites and helpers. Versions up to the
-commit 09d6d0dc, called revision 1, reject every unknown type, field and value. ``first_vocabulary.json`` has their
-schemas, and never changes. The sender reduces each message for such a version to it, so a new field needs no care
-here. Later versions announce their revision, get whole messages, and reduce those to their own vocabulary.
+A *vocabulary* is the JSON Schema of all messages that one version exchanges with sites (institutions with their own
+data) and helpers (the parties that unmask sums). Versions up to the commit 09d6d0dc, called revision 1, reject every
+unknown type, field and value. ``first_vocabulary.json`` has their schemas, and never changes. A sender reduces each
+message for revision 1 to those schemas, so adding a field to a message needs no change here. Later versions announce
+their revision, get whole messages, and reduce those to their own vocabulary.
 
 For example, ``{"run": "heart", "problem": "new_kind", "new_field": 3}`` becomes ``{"run": "heart", "problem":
 "failed"}``.
@@ -39,8 +40,11 @@ REVISION = 2
 FIRST_REVISION = 1
 """The revision of a site, helper or gateway that names none."""
 STAND_INS = ("failed", "metrics", "strategy_failed", "quorum")
-"""Codes that replace an unknown problem or status, rejection, failure of a round, and reason to close a round. The
-rules treat each like most others of its kind. A missing code would mean that there is no problem."""
+"""Codes that replace an unknown value of an enum. The first one that the enum allows is used.
+
+In order, they stand in for a site's problem or a run's status, the code of a rejection, the failure of a round, and the
+reason to close a round. Readers treat each like most other codes of its enum. Dropping the field instead would tell
+them that there is no problem."""
 Schema = Mapping[str, Any]
 
 _TYPES: dict[str, tuple[type, ...]] = {
@@ -103,7 +107,8 @@ class Vocabulary:
         data = self.reduce(name, event.get("data"))
         if data is None:
             return None
-        # With the default criterion in place of an unknown one, a site would export the wrong round as the best.
+        # ``best_by`` names the criterion for the best round. If the reduction has dropped it, a site would assume the
+        # default criterion and export the wrong round as the best. So the whole event is left out.
         if name == ModelEvaluated.TYPE and data.get("best_by") != event["data"].get("best_by"):
             return None
         return _as_json(event | {"data": data})
@@ -140,6 +145,7 @@ class Vocabulary:
         return value
 
     def _reduce_union(self, value: Any, choices: list[Schema]) -> Any:
+        """Reduce a value to the choice of a union that keeps most of it. Raise ``_Unreadable`` if none fits."""
         results = []
         for choice in choices:
             with contextlib.suppress(_Unreadable):
@@ -149,10 +155,11 @@ class Vocabulary:
                 results.append(reduced)
         if not results:
             raise _Unreadable
-        # The choice that keeps most. A ``RefWithin`` also fits ``Ref``, but would lose its offset.
+        # The first choice that fits may lose data. For example, a ``RefWithin`` fits ``Ref`` without its offset.
         return max(results, key=lambda result: len(_as_json(result)))
 
     def _reduce_object(self, fields: dict[str, Any], schema: Schema) -> dict[str, Any]:
+        """Drop the unreadable fields of an object. Raise ``_Unreadable`` if a required field is missing then."""
         kept = {}
         for name, value in fields.items():
             with contextlib.suppress(_Unreadable):
@@ -191,6 +198,7 @@ def name_of(model: type[BaseModel]) -> str:
 @functools.cache
 def own_vocabulary() -> Vocabulary:
     """Return the vocabulary of this version."""
+    # Both types have the form ``Annotated[A | B | ..., discriminator]``, so the models are two levels down.
     frames = [model for union in (ClientMessage, ServerMessage) for model in get_args(get_args(union)[0])]
     models = [*payloads(), *frames, WholeUpdate, SiteEvaluation, SiteRuns, HelpedRuns]
     references, document = models_json_schema([(model, "validation") for model in models])

@@ -23,17 +23,19 @@ from fedbus.agents.core.schemas.results import LARGEST_COUNT
 Observer = Callable[[NDArray[np.intp]], float]
 """Returns the observed outcome of the rows with these indices."""
 _FEWEST_ROWS = 10
-"""The outcome of a smaller group is mostly chance."""
+"""Fewest rows in a group. The observed outcome of a smaller group would be mostly chance."""
 
 
 def calibration_of(rows: Rows, predictors: Floats, min_count: int = 1) -> tuple[CalibrationGroup, ...]:
-    """Return the groups for classes or a quantity. Of two classes, only the second one gets groups."""
+    """Return the groups for a label that is a class or a number. Each class gets its own groups."""
     label = rows.study.label
     if not label.levels:
+        # A label without levels is a number, which the model predicts in standardised units.
         estimates = label.centre + label.spread * predictors[0]
         return tuple(_groups(0, estimates, _mean_of(rows.labels), min_count))
     probabilities = np.exp(log_probabilities(predictors))
     groups: list[CalibrationGroup] = []
+    # A model with one output has two classes. The plot of class 0 would only mirror that of class 1.
     outcomes = [1] if rows.study.outputs == 1 else range(len(label.levels))
     for outcome in outcomes:
         groups += _groups(outcome, probabilities[outcome], _mean_of(rows.labels == outcome), min_count)
@@ -41,7 +43,7 @@ def calibration_of(rows: Rows, predictors: Floats, min_count: int = 1) -> tuple[
 
 
 def calibration_of_risks(rows: Rows, risks: Floats, min_count: int) -> tuple[CalibrationGroup, ...]:
-    """Return the groups for survival times, given each row's predicted risk until the horizon."""
+    """Return the groups for survival times, given each row's predicted risk of an event up to a fixed time."""
     return tuple(_groups(0, risks, lambda group: observed_risk(rows[group]), min_count))
 
 
@@ -50,7 +52,10 @@ def _mean_of(outcomes: Floats) -> Observer:
 
 
 def _groups(outcome: int, predicted: Floats, observe: Observer, min_count: int) -> Iterator[CalibrationGroup]:
-    """Yield equally large groups of rows with similar predictions. Each has at least ``min_count`` rows."""
+    """Yield equally large groups of rows with similar predictions. Each has at least ``min_count`` rows.
+
+    ``outcome`` is the index of the predicted class, or 0 if the label is a number or a survival time.
+    """
     count = min(CALIBRATION_GROUPS, len(predicted) // max(min_count, _FEWEST_ROWS))
     if not count:
         return
@@ -68,6 +73,7 @@ def pooled_calibration(groups: Iterable[CalibrationGroup]) -> tuple[CalibrationG
 
 
 def _neighbours(ordered: list[CalibrationGroup]) -> list[list[CalibrationGroup]]:
+    """Divide all rows into ``CALIBRATION_GROUPS`` equal parts, and assign each group to the part of its middle row."""
     rows = sum(group.rows for group in ordered)
     parts = defaultdict[int, list[CalibrationGroup]](list)
     rows_before = 0
@@ -79,6 +85,7 @@ def _neighbours(ordered: list[CalibrationGroup]) -> list[list[CalibrationGroup]]
 
 
 def _merged(groups: list[CalibrationGroup]) -> CalibrationGroup:
+    """Return one group with the weighted means of several. Its count is capped at the limit of the schema."""
     rows = [group.rows for group in groups]
     return CalibrationGroup(
         outcome=groups[0].outcome,

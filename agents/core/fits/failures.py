@@ -2,7 +2,10 @@
 
 A *fit* solves a regression by Newton's method from the sums of several sites. The analyst cannot look at their rows, so
 the cause has to be found in the sums. Each site merges or withholds values that fewer than ``--min-count`` of its rows
-have.
+have. A site also refuses a Newton step whose sums would be dominated by a few rows. These are the site's *rules*.
+
+A ``Description`` contains the pooled counts and moments, as one ``Tally`` for each column. ``Tally.merging`` counts the
+sites that may have merged values of that column. ``study.event`` is set only for a survival model.
 """
 
 from __future__ import annotations
@@ -25,7 +28,7 @@ from fedbus.data.wording import count_of, quoted, some_of
 _NOTABLE_SHARE = 1e-3
 """A column takes part in a linear dependence if it adds more than this share of the dependent column's size."""
 _NO_INFORMATION = 1e-6
-"""A smaller entry on the diagonal of the Hessian is the rounding of 0."""
+"""An entry on the diagonal of the Hessian below this value counts as 0, because it is only a rounding error."""
 
 
 def check_size(study: Study, coefficients: int) -> None:
@@ -84,7 +87,8 @@ def constant(tallies: Sequence[Tally], description: Description) -> FitFailedErr
 def singular(model: TableModel, sums: Derivatives, index: int) -> FitFailedError:
     """Return the error for a Hessian whose column ``index`` is a combination of the earlier ones."""
     if model.steps or model.smoothing:
-        # The first Hessian was regular, so the weights of some rows have vanished since.
+        # Dependent columns are not the cause: they would have failed the first step, and a smoothing penalty tolerates
+        # them. Instead, the model predicts some rows so surely that their weights in the Hessian have vanished.
         return diverging(model, strongest_column(model, model.vector))
     names = _column_names(model)
     partners = [names[partner] for partner in _partners(sums.hessian, index) if names[partner]]
@@ -100,9 +104,10 @@ def singular(model: TableModel, sums: Derivatives, index: int) -> FitFailedError
 
 
 def _partners(hessian: Floats, index: int) -> list[int]:
-    """Return the earlier columns from which a column follows."""
+    """Return the earlier columns of which column ``index`` is a linear combination."""
     if index == 0 or hessian[index, index] < _NO_INFORMATION:
         return []
+    # Regress the column on the earlier ones, and compare the size of each contribution with that of the column.
     weights = applied(inverse(hessian[:index, :index]), hessian[index, :index])
     shares = np.abs(weights) * np.sqrt(hessian.diagonal()[:index] / hessian[index, index])
     return [column for column, share in enumerate(shares) if share > _NOTABLE_SHARE]
@@ -116,10 +121,11 @@ def diverging(model: TableModel, column: str) -> FitFailedError:
 
 
 def refused(model: TableModel, sites: int) -> FitFailedError:
-    """Return the error for a step that the rules of so many sites forbid."""
+    """Return the error for a step that ``sites`` sites have refused, because it would rest on too few of their rows."""
     rule = f"the fit does not converge within the rules of {count_of(sites, 'site')}: a step would rest on too few rows"
     small = "Leave a small site out, or ask it for a lower --min-count"
     if model.origin is None:
+        # The fit has taken no step yet, so no coefficient can be the cause.
         return FitFailedError(f"{rule}. {small}")
     column = strongest_column(model, model.vector)
     return FitFailedError(
@@ -139,13 +145,16 @@ def early_end(model: TableModel) -> str:
 
 
 def _on_separation(model: TableModel) -> str:
+    """Return advice on a column that may predict some rows perfectly."""
+    # The additive model's penalty keeps coefficients finite. It does not support survival times, and a model with
+    # ``smoothing`` is additive already.
     has_alternative = not (model.study.event or model.smoothing)
     alternative = ", or use --model additive" if has_alternative else ""
     return f"It may predict some rows perfectly (separation). Leave it out, or merge its rare categories{alternative}"
 
 
 def restless() -> FitFailedError:
-    """Return the error for rows that have changed too often."""
+    """Return the error for a fit that has restarted too often. It restarts whenever the sites' rows change."""
     return FitFailedError(
         f"the fit has begun {MAX_ATTEMPTS} times, because sites left, returned or changed their rows; start another "
         "run with the sites that stay connected, or without --quorum"
@@ -153,7 +162,7 @@ def restless() -> FitFailedError:
 
 
 def strongest_column(model: TableModel, values: Floats) -> str:
-    """Return the name of the column with the largest of these values, of which each coefficient has one."""
+    """Return the name of the column whose value has the largest magnitude. ``values`` has one for each coefficient."""
     named = [(abs(value), name) for value, name in zip(values.tolist(), _column_names(model), strict=True) if name]
     return max(named, default=(0.0, ""))[1]
 

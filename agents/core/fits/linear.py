@@ -1,7 +1,11 @@
 """Fit logistic or multinomial regression, least squares or Cox's model, by maximum likelihood without a penalty.
 
-``TableFit`` takes one Newton step in each round, from the sums that the sites send. This subclass supplies the terms
-and the rule for the end. A ``Description`` has the pooled counts and moments, as one ``Tally`` for each column.
+``TableFit`` takes one Newton step in each round, from the sums that the sites send. It calls ``_terms`` when the fit
+begins, ``_allowance`` and ``_has_converged`` for a step, and ``title`` and ``_method`` for the report. A *term* turns
+one input into columns of the design matrix.
+
+A ``Description`` has the pooled counts and moments, as one ``Tally`` for each column of the table. The ``levels`` of a
+variable are its categories. A number has none, and a *flag* is a number that is always 0 or 1.
 """
 
 from __future__ import annotations
@@ -20,9 +24,10 @@ from fedbus.agents.core.fits.table_fit import TableFit
 from fedbus.data.wording import count_of, quoted
 
 _SMALL_GAIN = 1e-6
-"""With a smaller gain, the last step moves no estimate by a thousandth of its standard error."""
+"""Limit of a last step's gain, the expected fall of the deviance. No estimate then moves by 0.001 standard errors."""
 _SMALL_MOVE = 0.01
-"""The coefficient of a column that separates the classes gains less and less, but moves by about 1 in every step."""
+"""Limit of a coefficient's change in a last step. The gain alone would miss a column that separates the classes: the
+gain then tends to 0, while that column's coefficient grows by about 1 in every step."""
 
 
 class LinearFit(TableFit):
@@ -30,10 +35,12 @@ class LinearFit(TableFit):
 
     name = "linear"
     has_curves = False
+    # The estimates are the purpose, so the fit uses all complete rows, including those that a site holds out.
     is_for_estimates = True
 
     def fewest_coefficients(self, study: Study) -> int:
-        """Return the number of coefficients without those for "other", which often has no rows."""
+        """Return the number of coefficients that the schema demands, before any rows are known."""
+        # Two categories are not counted: the reference, and the catch-all category "other", which often has no rows.
         widths = [max(1, len(variable.levels) - 2) for variable in study.inputs]
         return study.outputs * (family_of(study).has_intercept + sum(widths))
 
@@ -45,6 +52,7 @@ class LinearFit(TableFit):
         return titles[study.family]
 
     def _method(self, description: Description) -> str:
+        """Return the report's sentences on how the estimates and their intervals are computed."""
         study = description.study
         if study.family == "quantity":
             return "Ordinary least squares on all complete rows. Intervals and p-values use Student's t distribution."
@@ -56,6 +64,7 @@ class LinearFit(TableFit):
         return f"Maximum likelihood on all complete rows, without a penalty. {reference} {tests}"
 
     def _terms(self, description: Description) -> list[Term]:
+        """Return a term for each input. Raise FitFailedError for an empty class, a constant input or too few rows."""
         label = description.label
         for name, count in zip(label.variable.levels, label.counts, strict=True):
             if not count:
@@ -70,10 +79,15 @@ class LinearFit(TableFit):
         return terms
 
     def _allowance(self, step: Step) -> Floats:
-        """Return the roots of the variance inflation factors. Similar columns need long moves that cancel out."""
+        """Return for each coefficient the factor by which it may exceed the usual limit of a step.
+
+        The factor is the root of its variance inflation factor, because correlated columns need long moves that cancel
+        out in the predictions.
+        """
         return np.sqrt(step.hessian.diagonal() * step.covariance.diagonal())
 
     def _stepped_back(self, model: TableModel, origin: Origin) -> TableModel:
+        """Halve the last step, which began at ``origin``, because it has overshot or a site has refused it."""
         return model.halfway_to(origin)
 
     def _has_converged(self, model: TableModel, step: Step) -> bool:
@@ -81,12 +95,13 @@ class LinearFit(TableFit):
 
 
 def _term(index: int, tally: Tally, study: Study) -> Term:
+    """Return indicator columns for an input with categories, or else a slope."""
     if tally.variable.levels:
         reference, *others = tally.present_levels
         return Levels(input=index, levels=tuple(others), reference=reference)
     if not tally.is_flag:
         return Slope(input=index, centre=tally.mean, spread=tally.deviation)
-    # Without an intercept, the centre is what a predicted hazard ratio compares with.
+    # Cox's model has no intercept, so its predicted hazard ratios compare with the centre. For a flag, that is "no".
     centre = tally.mean if family_of(study).has_intercept else 0.0
     # A flag is not scaled, so that the limit of a step means the same for it as for a category.
     return Slope(input=index, centre=centre, spread=1.0)

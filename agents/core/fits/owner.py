@@ -1,8 +1,8 @@
-"""Answer the models of a fit from one owner's rows. A site adds its rules in a subclass.
+"""Compute the sums that one owner of rows, a site or a simulated user, sends in each round of a regression.
 
 In each round of a federated regression, the server sends the current model. Every *owner* of rows answers with the
-counts and moments of each column, and with the gradient and the Hessian at that model. A site's *rules* protect values
-that few of its rows have. A *gap* is a missing value.
+counts and moments of each column, and with the gradient and the Hessian at that model. A site uses a subclass with
+privacy *rules*, which protect values that few of its rows have. A *gap* is a missing value.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ class Owner:
     Args:
         rows: the rows that the fit uses.
         incomplete: those that it leaves out because of a gap.
-        has_grids: whether the fit needs the distribution of each number.
+        has_grids: whether to count each numeric input on a fixed grid, as a histogram. A fit with curves needs that.
         merged: the indices of the variables whose values the owner's rules may have changed.
     """
 
@@ -39,9 +39,11 @@ class Owner:
         self._merged = merged
 
     def answer(self, model: TableModel) -> Floats:
-        """Return the description of the rows, and the sums of a step if the model has coefficients."""
+        """Return one array with the description of the rows, followed by the derivatives at the model."""
         if model.basis is None:
+            # The first model has no design columns yet. The server chooses them from the pooled descriptions.
             return self.description.packed()
+        # ``Support`` measures on how many rows the derivatives rest. Only a site's rules read it, so it is dropped.
         derivatives = family_of(model.study).derivatives(self.rows, model.basis, model.vector, Support())
         return np.append(self.description.packed(), derivatives.packed())
 
@@ -51,10 +53,12 @@ class Owner:
         return self._describe(self.rows, Totals())
 
     def _describe(self, rows: Rows, totals: Totals) -> Description:
+        """Describe the rows. In ``totals``, a site's subclass can report that its rules have withheld sums."""
         tallies = tuple(self._tally(rows, index) for index in range(len(rows.columns)))
         return Description(rows.study, totals._replace(rows=len(rows), incomplete=self._incomplete), tallies)
 
     def _tally(self, rows: Rows, index: int) -> Tally:
+        """Return the sums of one variable: counts if it has categories (``levels``), and otherwise moments."""
         variable = rows.study.variables[index]
         values = rows.columns[index]
         values = values[~np.isnan(values)]
@@ -63,6 +67,7 @@ class Owner:
             counts = np.bincount(variable.codes(values), minlength=len(variable.levels)).astype(np.float64)
         else:
             standardised = variable.standardised(values)
+            # The label follows the inputs, and needs no histogram.
             if self._has_grids and index < len(rows.study.inputs):
                 counts = counts_on(grid_of(variable), self._for_grid(values))
         return Tally(
@@ -76,5 +81,5 @@ class Owner:
         )
 
     def _for_grid(self, numbers: Floats) -> Floats:
-        """Return the numbers that the owner counts on a grid."""
+        """Return the numbers for a histogram. A site overrides this to move rare numbers to more common values."""
         return numbers

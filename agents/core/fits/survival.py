@@ -1,4 +1,9 @@
-"""Compute the sums and the scores of Cox's model on one owner's rows, which are one stratum."""
+"""Compute the derivatives and the scores of Cox's model on the rows of one site or simulated user.
+
+These rows are one stratum with its own baseline hazard, so no risk set spans two sites, and the server can add up their
+derivatives. ``rows.labels`` are the times, and ``rows.events`` is 1 for an event and 0 for a censored row. The *risk*
+of a row is the exponential of its linear predictor.
+"""
 
 from __future__ import annotations
 
@@ -12,7 +17,7 @@ from fedbus.agents.core.fits.interface import Floats
 from fedbus.agents.core.fits.study import Rows, Study
 
 _LOWEST_LOG_RISK = -300.0
-"""A lower one, relative to the highest, could make the square of a risk set's sum 0."""
+"""Lowest log risk, relative to the highest one. Below it, the square of a risk set's sum could underflow to 0."""
 
 
 class _RiskSets:
@@ -23,6 +28,8 @@ class _RiskSets:
 
     Attributes:
         bounds: the first row of each distinct time, and then the number of rows.
+        shares: for each event, k / d if it is number k, from 0, of the d events at its time.
+        sizes: for each event, its denominator in the partial likelihood.
     """
 
     def __init__(self, times: Floats, events: Floats, risks: Floats) -> None:
@@ -38,23 +45,27 @@ class _RiskSets:
         self.sizes = at_risk - self.shares * leaving
 
     def by_time(self, of_events: Floats) -> Floats:
-        """Add up a number of each event for each distinct time."""
+        """Return for each distinct time the sum of ``of_events``, which contains one value for each event."""
         return np.bincount(self._time_of_event, of_events, len(self.bounds) - 1).astype(np.float64)
 
     def hazards(self) -> Floats:
         """Return the cumulative baseline hazard to which each row was exposed."""
         until_time = self.by_time(1 / self.sizes)[::-1].cumsum()[::-1]
+        # A row with an event is only partly at risk for the tied events, so that part of their hazard is subtracted.
         after_leaving = self.by_time(self.shares / self.sizes)
         return np.asarray(until_time[self._time_of_row] - self._events * after_leaving[self._time_of_row])
 
     def blocks(self) -> list[slice]:
-        """Divide the distinct times into blocks with about ``BLOCK_ROWS`` rows."""
+        """Divide the distinct times into blocks with about ``BLOCK_ROWS`` rows, to limit the design matrix's memory."""
         cuts = self.bounds.searchsorted(np.arange(0, self.bounds[-1], BLOCK_ROWS))
         return [slice(first, end) for first, end in pairwise(np.union1d(cuts, len(self.bounds) - 1))]
 
 
 def cox_derivatives(rows: Rows, basis: Basis, coefficients: Floats, support: Support) -> Derivatives:
-    """Return the sums of the partial likelihood, with Efron's method for ties."""
+    """Return the deviance, gradient and Hessian of the partial likelihood, with Efron's method for ties.
+
+    The rows' weights are also added to ``support``, by which a site checks that the sums do not rest on a few rows.
+    """
     total = Derivatives.zeros(len(coefficients))
     if not rows.events.any():
         return total
@@ -68,8 +79,10 @@ def cox_derivatives(rows: Rows, basis: Basis, coefficients: Floats, support: Sup
     support.add(expected_events[None], predictors[None])
     total.deviance = -2 * float(log_risks @ events - np.log(sets.sizes).sum())
 
-    # The Hessian subtracts the square of each event's mean input, (at_risk - share * leaving) / size.
+    # The Hessian subtracts the square of each event's mean input, (at_risk - share * leaving) / size. Expanding it
+    # gives at_risk², at_risk * leaving and leaving², with these three factors for each time.
     of_at_risk, of_both, of_leaving = (sets.by_time(sets.shares**power / sets.sizes**2) for power in range(3))
+    # The rows of earlier blocks have longer times, so their weighted sum belongs to every risk set of a later block.
     longer_lived = np.zeros((basis.width, 1))
     for times in sets.blocks():
         block = slice(sets.bounds[times.start], sets.bounds[times.stop])
@@ -89,6 +102,7 @@ def cox_derivatives(rows: Rows, basis: Basis, coefficients: Floats, support: Sup
 
 
 def _log_risks(predictors: Floats, highest: float) -> Floats:
+    """Return the predictors relative to the highest, so that ``exp`` cannot overflow. The shift cancels in ratios."""
     return np.clip(predictors - highest, _LOWEST_LOG_RISK, -_LOWEST_LOG_RISK)
 
 
@@ -98,12 +112,14 @@ def concordance(rows: Rows, predictors: Floats) -> float | None:
     Equal risks count half. Return None if no row outlives an event.
     """
     has_event = rows.events > 0
-    # A row that is censored at the time of an event has outlived it.
+    # ``ends`` orders the rows by time. A row that is censored at the time of an event has outlived it, so it gets +1.
     ends = 2 * np.unique(rows.labels, return_inverse=True)[1] + ~has_event
     ranks = np.unique(predictors, return_inverse=True)[1]
     pairs = 0
     concordant = 0.0
-    # Each pair is counted at the highest bit in which its two ends differ. That takes a sort for each bit.
+    # Comparing all pairs would take quadratic time. Instead, each pair is counted at the highest bit in which its two
+    # ends differ. Rows with the same higher bits form a group, in which those with this bit set end later. The keys
+    # sort by group and then by risk, so binary searches count each event's later rows with a lower risk.
     for bit in range(int(ends.max()).bit_length()):
         is_later = (ends >> bit) % 2 == 1
         is_earlier = has_event & ~is_later
@@ -124,7 +140,10 @@ def horizon_of(study: Study) -> float:
 
 
 def predicted_risks(predictors: Floats, training: Rows, of_training: Floats) -> Floats:
-    """Return the probability of an event until the horizon, with Breslow's baseline hazard of the training rows."""
+    """Return the probability of an event until the horizon, with Breslow's baseline hazard of the training rows.
+
+    ``predictors`` are the linear predictors of the rows to predict, and ``of_training`` those of the training rows.
+    """
     highest = of_training.max()
     baseline = _hazards_until_horizon(training, np.exp(_log_risks(of_training, highest))).sum()
     return np.asarray(-np.expm1(-baseline * np.exp(_log_risks(predictors, highest))))
@@ -136,6 +155,7 @@ def observed_risk(rows: Rows) -> float:
 
 
 def _hazards_until_horizon(rows: Rows, risks: Floats) -> Floats:
+    """Return for each distinct time up to the horizon its number of events, divided by the sum of its risk set."""
     times, time_of_row = np.unique(rows.labels, return_inverse=True)
     at_risk = np.bincount(time_of_row, risks)[::-1].cumsum()[::-1]
     hazards = np.bincount(time_of_row, rows.events) / at_risk

@@ -1,7 +1,10 @@
-"""Guard a head that has trusted examples: leave out what they contradict, and limit the weight of one visitor.
+"""Protect a linear classifier (a *head*) from poisoning by the anonymous visitors of a website.
 
-The operator supplies the *trusted examples*. Anonymous visitors send *answers*, which are examples that they have
-labelled. A *part* is the mean of the features of one class in one update.
+Visitors contribute *answers*, which are examples that they have labelled. An update is split into *parts*, one for each
+class, with the mean features, the ``count`` and the ``weight`` of its answers.
+
+The operator supplies some *trusted examples*, from which alone the *trusted head* is computed. The *gate* (``doubted``)
+leaves out the parts whose label that head finds implausible. Besides, the weight of each update is limited.
 """
 
 from __future__ import annotations
@@ -16,16 +19,20 @@ from fedbus.agents.core.heads.parts import Parts
 LARGEST_GAP = 4.0
 """Most that the logit of a label may be below the best one: the trusted head then finds it 55 times less likely.
 
-A smaller gap also leaves out honest corrections, from which the head learns most. A limit of the label's rank would
-stop nothing among three classes, and too much among a hundred."""
+A smaller limit would also leave out honest corrections, from which the head learns most. Requiring the label to be
+among the best few classes instead would stop nothing with three classes, and too much with a hundred."""
 LARGEST_WEIGHT = 4
-"""Largest weight of an update, in answers. The gate is public, so an attacker can craft a vector that passes it."""
+"""Largest weight of an update, in answers. It limits the harm of an attacker who crafts features that pass the gate,
+which is possible because the gate is public."""
 _WEIGHT_STEP = 1 / 64
 """Weights are multiples of this, so that their sums stay exact."""
 
 
 def doubted(trusted_head: Floats, means: Floats, labels: Integers) -> NDArray[np.bool_]:
-    """Return for each mean of features whether the head of the trusted examples finds its label implausible."""
+    """Return for each part whether the trusted head finds its label implausible.
+
+    The shapes are [classes, features] for the head, [parts, features] for the means, and [parts] for the labels.
+    """
     logits = product(means, trusted_head.T)
     gaps: Floats = logits.max(axis=1) - logits[np.arange(len(labels)), labels]
     return gaps > LARGEST_GAP

@@ -1,5 +1,6 @@
 """The label file of a dataset: a class for each image, or the reason why it has none.
 
+The *labeller* is a model that looks at an image and gives an *answer* in free text, which is matched to the classes.
 ``fedbus data labels review`` sets classes by hand. In this module, such classes are called "settled".
 """
 
@@ -139,6 +140,7 @@ class LabelFile(BaseModel):
     def _fits(self, id_: str, ids: Collection[str], images: Mapping[str, str], classes: Collection[str]) -> bool:
         """Return whether this file's class for an image is valid in a file about these images and classes."""
         digest = self.images.get(id_)
+        # An id stands for the same image unless both files know its digest and the two differ.
         is_same = digest is None or images.get(id_, digest) == digest
         return is_same and id_ in ids and self.matched.get(id_) in classes
 

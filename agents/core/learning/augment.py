@@ -54,6 +54,7 @@ def drawn(seed: int, counter: NDArray[np.int64]) -> NDArray[np.uint32]:
 
 
 def _below(seed: int, image: NDArray[np.int64], copy: NDArray[np.int64], slot: int, n: int) -> NDArray[np.int64]:
+    """Return a number from 0 to ``n - 1`` for each copy (rule 1). An image has room for 64 copies of 8 slots each."""
     draws = drawn(seed, 1 + slot + 8 * (copy + 64 * image))
     return ((draws.astype(np.uint64) * np.uint64(n)) >> np.uint64(32)).astype(np.int64)
 
@@ -100,6 +101,7 @@ def augment(
     b = (np.asarray(spec.sin, np.int64)[rotation] * zoom + (1 << 15)) >> 16
 
     warped = _warp(images, image, a, b, sign, shift_x, shift_y)
+    # Rule 5: scale the contrast around each copy's mean, and shift its brightness.
     mean = warped.sum(axis=(1, 2, 3), dtype=np.int64) // (height * width * channels)
     toned = _per_image(mean) + (((warped - _per_image(mean)) * _per_image(gain) + 128) >> 8) + _per_image(offset)
     out[:, 1:] = np.clip(toned, 0, 255).astype(np.uint8).reshape(len(indices), copies, height, width, channels)
@@ -119,7 +121,11 @@ def _warp(
     shift_x: NDArray[np.int64],
     shift_y: NDArray[np.int64],
 ) -> NDArray[np.int32]:
-    """Return rotated, zoomed, flipped and shifted copies, int32 [n, height, width, channels] in 0..255."""
+    """Return rotated, zoomed, flipped and shifted copies, int32 [n, height, width, channels] in 0..255.
+
+    This implements rules 3 and 4. All arguments but ``images`` contain one value for each copy: ``image`` is the index
+    of its original, ``a`` and ``b`` are the cosine and sine times the zoom, and ``sign`` is -1 for a flip, or else 1.
+    """
     _, height, width, channels = images.shape
     flips, right_by, down_by, cos, sin = (values.astype(np.int32)[:, None] for values in (sign, shift_x, shift_y, a, b))
     dx = flips * (2 * np.arange(width, dtype=np.int32) - (width - 1))
@@ -127,7 +133,9 @@ def _warp(
     x = (cos * dx + (((width - 1) - 2 * right_by) << 16))[:, None, :] + (sin * dy)[:, :, None]
     y = (cos * dy + (((height - 1) - 2 * down_by) << 16))[:, :, None] - (sin * dx)[:, None, :]
     left, right = _neighbours(x >> 17, width)
+    # ``top`` and ``bottom`` are the indices in ``pixels`` at which the source's two rows begin.
     top, bottom = (image[:, None, None] * (height * width) + rows * width for rows in _neighbours(y >> 17, height))
+    # The weights of the right and of the lower neighbours, in 256ths.
     fx = ((x >> 9) & 255)[..., None]
     fy = ((y >> 9) & 255)[..., None]
     pixels = images.reshape(-1, channels)

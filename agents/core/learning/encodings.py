@@ -25,11 +25,13 @@ model's manifest lists the parameters. All numbers are little-endian. There is n
     The encoding of protected runs, which ``fedbus.agents.core.privacy.masks`` writes. The server cannot decode a
     single update. Size ``8 * (n + 3)``.
 ``sums``
-    The encoding of fits without masks: ``n`` int64, each a sum times 2**32. The round's plan has ``n``. Size ``8 * n``.
+    For statistics over examples that are sent without masks, such as the gradient of a regression: ``n`` int64, each a
+    sum times 2**32. The round's plan has ``n``. Size ``8 * n``.
 
 Updates are decoded and validated part by part, so that large ones need little memory.
 
-If the run keeps a state for each user, a client uploads it after the update, as ``n`` float32.
+Some runs keep a *state* for each user, such as a personal model or a control variate. A client uploads it after the
+update, as ``n`` float32.
 
 Clients send deltas instead of parameters because deltas are small. They lose less in compression, their norm can be
 limited, and they leave more room in the fixed-point sum.
@@ -69,7 +71,7 @@ _MAX_KEPT = 16 << 20
 _ROW = 8192
 """Values whose squares are summed at a time. BLAS splits longer rows among threads, and the order would vary."""
 REPORT_LENGTH = 3
-"""Numbers that follow the values of an update in ``masked``."""
+"""Numbers that follow the values in ``masked``. They report the user's accuracy and loss, and whether it clipped."""
 STATE_ENCODING = "float32"
 """States are never compressed: rounding errors would add up over the rounds."""
 
@@ -102,6 +104,7 @@ class Encoding:
 
     def kept(self, n: int) -> int:
         """Return how many of ``n`` values ``topk`` keeps."""
+        # Without the 1e-9, a product that is a rounding error above a whole number would keep one value too many.
         return min(n, max(1, math.ceil(self.fraction * n - 1e-9)))
 
 
@@ -182,6 +185,7 @@ def _encode_int8(delta: NDArray[np.float32]) -> bytes:
     padded[: len(delta)] = delta
     rows = padded.reshape(blocks, BLOCK)
     scales = (np.abs(rows).max(axis=1, initial=0.0) / 127.0).astype("<f4")
+    # A block of zeros has the scale 0. Dividing by infinity gives it zeros instead of NaN.
     divisors = np.where(scales > 0, scales, np.inf).astype(np.float64)
     quantised = np.clip(np.rint(rows / divisors[:, None]), -127, 127).astype(np.int8)
     return bytes(scales.tobytes() + quantised.reshape(-1)[: len(delta)].tobytes())
@@ -296,7 +300,7 @@ class _Parts(LazyParts):
         return -(-self._count // _PART)
 
     def norm(self) -> float:
-        """Return the L2 norm of all parts, after checking that all values are valid."""
+        """Return the L2 norm of all parts. This checks all values, so later reads of the parts skip their checks."""
         total = 0.0
         for _, values in map(self._decoded, range(len(self))):
             # The square of a finite float32 is finite in float64, so only NaN or infinities make the sum non-finite.
@@ -329,6 +333,7 @@ class _Parts(LazyParts):
         return where, values if self.factor is None else values * self.factor
 
     def _decoded(self, index: int) -> UpdatePart:
+        """Return a part as the client encoded it, without applying ``factor`` or the limit of magnitudes."""
         start = index * _PART
         stop = min(self._count, (index + 1) * _PART)
         raw = self._raw
@@ -347,12 +352,13 @@ class _Parts(LazyParts):
 
 
 def measured_part(parts: Sequence[UpdatePart], index: int) -> tuple[UpdatePart, float]:
-    """Return a part and its largest absolute value. One search for it also serves the check of the round's limit.
+    """Return a part and its largest absolute value.
 
     Raises:
         FedbusError: the part cannot be read, or has a NaN or an infinity.
     """
     if isinstance(parts, _Parts) and parts.factor is None and parts._largest is not None:
+        # Reading the part as usual would search for its largest value a second time, to check it against the limit.
         part = parts._decoded(index)
         return part, check_magnitude(part[1], parts._largest)
     part = parts[index]
@@ -396,6 +402,8 @@ def _decode_int8(quantised: NDArray[np.int8], scales: NDArray[np.float32]) -> ND
 
 
 def _check_indices(indices: NDArray[np.uint32], size: int) -> None:
+    """Raise UpdateShapeError unless the indices of ``topk`` ascend strictly and are below ``size``."""
+    # The slices overlap by one index, so that the order is also checked across their borders.
     ascending = all(
         (part[1:] > part[:-1]).all()
         for part in (indices[start : start + _PART + 1] for start in range(0, len(indices), _PART))

@@ -19,17 +19,20 @@ from numpy.typing import NDArray
 from fedbus.agents.core.schemas.real_users import BINS, MAX_HALVINGS, Bin, BinPart, ScoreSums
 
 _EDGES = np.sinh(np.linspace(-8, 8, BINS - 1)) / 8
-"""Limits of the bins, in log-odds above those of a guess. They are narrow near 0, where an untrained model is."""
+"""Limits of the bins, in log-odds minus those of a uniform guess. They are dense near 0, for untrained models."""
 _BIN_WIDTH = 1 << MAX_HALVINGS
 """The width of a bin, measured in its smallest parts."""
 FEW_EXAMPLES = 10
-"""A part with at most so many examples is not halved, because finer parts would tell the outputs of single ones."""
+"""A part with at most this many examples is not halved, because finer parts would reveal the outputs of single ones."""
 ENOUGH_PARTS = 128
-"""A part with at most this fraction of the examples, as 1 in so many, changes the AUC by at most 0.004."""
+"""A part with at most 1/128 of the examples is not halved either. Its order changes the AUC by at most 0.004."""
 
 
 def histogram(label: int, odds: NDArray[np.float64], is_own: NDArray[np.bool_]) -> tuple[list[Bin], list[BinPart]]:
     """Return the filled bins of one class, and the filled parts of those that are crowded.
+
+    A ``Bin`` is (class, index of the bin, examples of the class, other examples). A ``BinPart`` also contains the
+    number of the part, after the index.
 
     Args:
         odds: the log-odds of the class for each example, less those of a guess.
@@ -41,6 +44,7 @@ def histogram(label: int, odds: NDArray[np.float64], is_own: NDArray[np.bool_]) 
     parts = list[BinPart]()
     by_bin = np.argsort(indices.astype(np.uint16), kind="stable")
     filled, firsts = np.unique(indices[by_bin], return_index=True)
+    # ``firsts`` begins with 0, so the first piece of the split is empty.
     for index, inside in zip(filled.tolist(), np.split(by_bin, firsts)[1:], strict=True):
         bins.append((label, index, *_counts(is_own[inside])))
         # The first and the last bin are endless, so they have no halves.
@@ -59,7 +63,10 @@ def _counts(is_own: NDArray[np.bool_]) -> tuple[int, int]:
 def _parts(
     positions: NDArray[np.float64], is_own: NDArray[np.bool_], most: int, part: int = 1
 ) -> Iterator[tuple[int, int, int]]:
-    """Yield the number and the counts of each filled part of a part. Its ``positions`` are from 0 to 1."""
+    """Halve ``part`` until each piece has at most ``most`` examples, and yield each filled piece's number and counts.
+
+    ``positions`` locate the examples within ``part``, from 0 to 1.
+    """
     if len(positions) > most and _halvings(part) < MAX_HALVINGS:
         is_upper = positions >= 0.5
         yield from _parts(2 * positions[~is_upper], is_own[~is_upper], most, 2 * part)
@@ -76,14 +83,15 @@ class PooledHistograms:
     """The histograms of several users. It computes with integers, so every machine gets the same bits."""
 
     def __init__(self) -> None:
-        # Each class has two counters, for its examples and for the others. They map a place to a change of density.
+        # Each class has two counters, for its examples and for the others. They map a position on the axis of all bins,
+        # in smallest parts, to the step that the density of examples takes there.
         self._changes: dict[int, tuple[Counter[int], Counter[int]]] = {}
 
     def __bool__(self) -> bool:
         return bool(self._changes)
 
     def add(self, sums: ScoreSums) -> None:
-        """Add the histograms of one user. The parts of a bin take its place."""
+        """Add the histograms of one user. For a bin that was halved, only its parts are added."""
         halved = {(label, index) for label, index, *_ in sums.parts_of_bins}
         for part in sums.parts_of_bins:
             self._add_part(*part)
@@ -92,6 +100,10 @@ class PooledHistograms:
                 self._add_part(label, index, 1, own, others)
 
     def _add_part(self, label: int, index: int, part: int, own: int, others: int) -> None:
+        """Spread a part's examples evenly over its width, by raising the densities from its start to its end.
+
+        A density is ``count / width`` times ``_BIN_WIDTH``, which is an integer. That factor cancels in the AUC.
+        """
         siblings = 1 << _halvings(part)
         width = _BIN_WIDTH // siblings
         start = index * _BIN_WIDTH + (part - siblings) * width
@@ -109,7 +121,8 @@ class PooledHistograms:
             other_density += other_changes[start]
             own = own_density * (end - start)
             others = other_density * (end - start)
-            # Half of the pairs within one stretch are in the right order.
+            # The class's examples here rank above all others so far, and above half of the others in this stretch.
+            # Pairs are counted twice, so that the half stays an integer.
             twice_ordered += own * (2 * others_below + others)
             own_below += own
             others_below += others

@@ -1,6 +1,7 @@
 """Group the values of a numeric label into a few named ranges, so that a regression can be reported like classes.
 
-A dataset stores such a *quantity* as the index of the nearest of its *levels*, of which there can be a thousand.
+A dataset rounds such a label, a *quantity*, to the nearest of up to a thousand values. These *levels* are the dataset's
+classes: numbers that are written as text, in ascending order.
 """
 
 from __future__ import annotations
@@ -12,7 +13,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 MAX_RANGES = 10
-"""Largest number of ranges. A table of 1,000 levels would have a million cells, nearly all 0."""
+"""Largest number of ranges. A confusion matrix of 1,000 levels would have a million cells, nearly all 0."""
 _DIGITS = (3, 5, 9)
 """Significant digits of the limits in names. The first number with which all names differ is used."""
 
@@ -21,7 +22,7 @@ _DIGITS = (3, 5, 9)
 def ranges_of(levels: tuple[str, ...]) -> tuple[str, ...]:
     """Group the levels of a quantity into a few ranges, and return their names in ascending order, such as "25 to 48".
 
-    A range with one level has its name. The ranges are the classes in an evaluation's confusion matrix.
+    A range with one level is named after that level. The ranges are the classes in an evaluation's confusion matrix.
     """
     parts = np.array_split(np.array(levels), min(MAX_RANGES, len(levels)))
     names: list[str] = []

@@ -1,7 +1,11 @@
 """A client's task: predict all examples, train on the selected ones, and return the delta of the parameters.
 
-A task that trains on misclassified images also *repeats* those that were predicted right, so that the model keeps
-them. They are not ``counted`` as trained. With fast corrections, an engine's ``train_summed`` takes many in one step.
+A task that trains on misclassified images also *repeats* those that were predicted right, so that the model does not
+forget them. Repeated examples are not ``counted`` as trained. If the setting ``corrections`` is "fast" and the engine
+offers ``train_summed``, many repeated examples share one step, in which their gradients are added.
+
+Some tasks train nothing and return sums instead: *class sums*, which are the summed features of each class for a linear
+head, or the sums over a table's rows for a statistical model (a *fit*).
 
 The browser client implements the same steps, so that all engines train on the same batches in the same order.
 Simulations train the tasks of many users at once (``tasks_together.py``).
@@ -74,7 +78,7 @@ class TaskProgress:
 
 
 NO_DELTA = np.zeros(0, np.float32)
-"""The delta of a fit's task, which trains nothing."""
+"""The delta of a task that returns sums and trains nothing."""
 
 
 @dataclass(frozen=True)
@@ -83,8 +87,8 @@ class TaskResult:
 
     Attributes:
         delta: the trained minus the base parameters, float32 [n].
-        state: the user's new state, float32 [n], if the run keeps one.
-        sums: the sums of a fit in fixed point, which it sends in place of a delta.
+        state: the user's new personal model or control variate, float32 [n], if the run keeps one.
+        sums: class sums or the sums of a fit in fixed point, which are sent in place of a delta.
     """
 
     delta: NDArray[np.float32]
@@ -104,7 +108,7 @@ class TaskInputs:
         base: the trainable parameters that the round starts from, float32.
         is_over: called after each training step with the number of examples trained so far. If it returns True, the
             task ends, and its result is what has been trained. Clients apply ``spec.time_limit_s`` in this way.
-        vectors: what the task needs beside the round's model, if the run keeps a state for each user.
+        vectors: the user's state and the server's control variate, if the run has them.
         predicts: False skips the predictions, which a task that trains on all examples needs only for its metrics.
     """
 
@@ -148,6 +152,7 @@ def run_task(
         FedbusError: the examples or the parameters do not fit the model.
     """
     started = clock()
+    # The method adapts the training to FedProx, SCAFFOLD or personal models, if the run uses one of them.
     method = LocalMethod(inputs.spec, inputs.base, inputs.vectors)
     engine.begin(method.start, inputs.spec.learning_rate)
     (predicted,) = predict_tasks([inputs], task_type, engine)
@@ -178,7 +183,7 @@ def run_task(
     delta, state = method.result(trainer.parameters() if losses else method.start, len(losses))
     train_s = clock() - predicted_at
     if inputs.spec.ditto:
-        # The personal model takes as many steps as the shared one, on the same batches.
+        # Ditto also trains a personal model. It takes as many steps as the shared one, on the same batches.
         again = islice(training_steps(replace(inputs, is_over=_never), predicted, task_type), len(losses))
         latest = TaskProgress("train", count, predicted.mismatched, trained)
         steps = ((features, targets) for features, targets, _ in _reporting(again, lambda: progress(latest)))
@@ -193,6 +198,7 @@ def _class_sums(inputs: TaskInputs, predicted: Predicted, engine: Predictor) -> 
     labels = np.array([inputs.task.labels[index] for index in predicted.chosen], np.int64)
     classes = engine.predict(predicted.features.at(slice(1))).shape[-1]
     shape = HeadShape(classes, features.shape[-1])
+    # The task states only the number of sums. That number shows whether it also wants the features' Gram matrix.
     with_gram = inputs.spec.sums == shape.sums(with_gram=True)
     if features.ndim != 2 or inputs.spec.sums != shape.sums(with_gram=with_gram):
         raise TaskInputError(f"the task asks for {inputs.spec.sums} sums, which do not fit the model's head")
@@ -292,10 +298,11 @@ def training_steps(inputs: TaskInputs, predicted: Predicted, task_type: TaskType
 
 
 def _with_joined_repetitions(steps: Iterable[StepBatch]) -> Iterator[StepBatch]:
-    """Join the steps that only repeat examples. For a large head, one example takes nearly as long as many."""
+    """Join consecutive steps that only repeat examples. With a large head, a step takes about as long for many."""
     for is_repetition, group in groupby(steps, lambda step: not step.counted):
         if not is_repetition:
             yield from group
+            continue
         while part := list(islice(group, MAX_JOINED)):
             features, targets, _ = zip(*part, strict=True)
             yield StepBatch(np.concatenate(features), np.concatenate(targets), 0)
@@ -306,6 +313,7 @@ def task_metrics(
 ) -> UpdateMetrics:
     """Return the metrics of a task from the loss of each step, the examples in all steps, and the times in seconds."""
     return UpdateMetrics(
+        # Without a shard, the examples are not the server's but the user's private ones, so no predictions are sent.
         predictions=tuple(predicted.labels.tolist()) if inputs.task.shard else (),
         examples=len(inputs.task.labels) - inputs.task.labels.count(None),
         mismatched_images=predicted.mismatched,

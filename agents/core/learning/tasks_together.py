@@ -31,7 +31,7 @@ from fedbus.agents.core.learning.task import (
 from fedbus.agents.core.learning.task_type import TaskType
 
 _GROUP_VALUES = 1 << 25
-"""Largest number of values in the model's inputs of all users that are trained one after the other: 128 MB."""
+"""Largest number of input values in a group of users, whose features stay in memory together: 128 MB as float32."""
 
 
 class ManyUsersTrainer(Predictor, Protocol):
@@ -101,31 +101,34 @@ def _groups(tasks: Sequence[TaskInputs]) -> Iterator[list[TaskInputs]]:
 def _run_group(
     tasks: Sequence[TaskInputs], task_type: TaskType, engine: ManyUsersTrainer, clock: Callable[[], float]
 ) -> list[TaskResult]:
+    """Predict the examples of all these users, and then train as many users at once as the engine allows."""
     spec = tasks[0].spec
     base = tasks[0].base
     started = clock()
+    # The predictions use the base model, so no user needs a copy yet.
     engine.begin(base, spec.learning_rate, 0)
     predicted = predict_tasks(tasks, task_type, engine)
     predict_s = (clock() - started) / len(tasks)
     # Users with similar numbers of steps are trained together.
-    order = sorted(range(len(tasks)), key=lambda place: -len(predicted[place].chosen))
-    size = spec.batch_size or 1 + spec.augmentations
+    order = sorted(range(len(tasks)), key=lambda index: -len(predicted[index].chosen))
+    # Without a batch size, a step trains one image with its augmented copies.
+    batch_size = spec.batch_size or 1 + spec.augmentations
     results: dict[int, TaskResult] = {}
     while order:
-        at_once = engine.most_users(size)
-        places = order[:at_once]
+        at_once = engine.most_users(batch_size)
+        indices = order[:at_once]
         order = order[at_once:]
         began = clock()
-        methods = [LocalMethod(spec, base, tasks[place].vectors) for place in places]
-        ends, losses, trained = _train(
-            [(tasks[place], predicted[place]) for place in places], methods, task_type, engine
+        methods = [LocalMethod(spec, base, tasks[index].vectors) for index in indices]
+        parameters, losses, trained = _train(
+            [(tasks[index], predicted[index]) for index in indices], methods, task_type, engine
         )
-        train_s = (clock() - began) / len(places)
-        for user, place in enumerate(places):
-            delta, state = methods[user].result(ends[user], len(losses[user]))
-            metrics = task_metrics(tasks[place], predicted[place], losses[user], trained[user], predict_s, train_s)
-            results[place] = TaskResult(delta, metrics, state)
-    return [results[place] for place in range(len(tasks))]
+        train_s = (clock() - began) / len(indices)
+        for user, index in enumerate(indices):
+            delta, state = methods[user].result(parameters[user], len(losses[user]))
+            metrics = task_metrics(tasks[index], predicted[index], losses[user], trained[user], predict_s, train_s)
+            results[index] = TaskResult(delta, metrics, state)
+    return [results[index] for index in range(len(tasks))]
 
 
 def _train(
@@ -143,6 +146,7 @@ def _train(
     engine.begin(base, spec.learning_rate, len(users))
     correction = None
     if corrects_steps(spec):
+        # The engine takes plain steps. Methods such as FedProx and SCAFFOLD adjust the parameters after each of them.
         drifts = [method.drift for method in methods if method.drift is not None]
         correction = StepCorrection(spec, spec.proximal, base, np.stack(drifts) if drifts else None)
     steps = [training_steps(task, predicted, task_type) for task, predicted in users]
@@ -156,7 +160,8 @@ def _train(
             losses[user].append(float(loss))
             trained[user] += count
         if correction and before is not None:
-            # Users without a further step keep their parameters. They do not need their momentum any more.
+            # The correction covers all users, but those who have finished must keep their parameters. It also changes
+            # their momentum, which does no harm, because they take no further step.
             before[active] = correction.correct(before, engine.parameters())[active]
             engine.set_parameters(before)
     return engine.parameters(), losses, trained

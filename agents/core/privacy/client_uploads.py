@@ -1,7 +1,11 @@
 """Choose what leaves a client for its tasks: plain updates with their details, or only masked updates.
 
-A masked update has one random mask for each *helper*, and a *seal* with the mask's seed that only this helper
-can open. The native client and the simulation call the object that ``uploads_for`` returns.
+In a *protected* run, the server may learn only the sum of a round. A client adds one random mask for each *helper*, a
+party that later supplies the sum of its masks. The client encrypts the mask's seed for that helper as a *seal*. A
+helper's signed ``Statement`` contains its key for seals, and the noise that it promises to add.
+
+A task's result is either a delta of weights, or ``sums`` over the examples from which the server solves for the model.
+The native client and the simulation call the object that ``uploads_for`` returns.
 """
 
 from __future__ import annotations
@@ -25,7 +29,7 @@ from fedbus.agents.core.schemas.task_spec import TaskSpec
 from fedbus.bus.errors import FedbusError
 
 MaskSeeds = Callable[[int], Sequence[bytes]]
-"""Returns the seeds of a simulated user's masks for so many helpers, or none to leave the masks out."""
+"""Takes the number of helpers, and returns a simulated user's seed for each. An empty result leaves the masks out."""
 
 
 class ProtectedTaskError(FedbusError):
@@ -47,11 +51,11 @@ class TaskUpload:
 
 
 class RoundUploads:
-    """The interface, with the rules of a plain round.
+    """What a client sends in a round without protection. ``_MaskedUploads`` overrides it for protected rounds.
 
     Attributes:
         spec: the settings of the round's tasks.
-        allows_states: whether a user's state may leave the client.
+        allows_states: whether a user's state, such as a personal model, may leave the client.
     """
 
     allows_states = True
@@ -115,6 +119,7 @@ class _MaskedUploads(RoundUploads):
         return self._masked(result, seeds(len(self._terms.helpers))), None
 
     def _masked(self, result: TaskResult, seeds: Sequence[bytes]) -> bytes:
+        """Return the masked delta or sums. Refuse sums if noise is promised, which cannot hide unbounded values."""
         if result.sums is None:
             return masked_bytes(result.delta, result.metrics, self._terms.clip_norm, seeds)
         if any(statement.noise for statement in self._statements):
@@ -133,13 +138,13 @@ def uploads_for(spec: TaskSpec, statements: Sequence[Statement] = ()) -> RoundUp
 
     Args:
         spec: the content of ``task.spec``. The caller has checked its digest.
-        statements: the result of ``check_task``. Only ``encode`` needs them.
+        statements: the helpers' statements, after ``check_task`` has verified them. Only ``encode`` needs them.
     """
     return RoundUploads(spec) if spec.protection is None else _MaskedUploads(spec, spec.protection, statements)
 
 
 def masked_bytes(delta: NDArray[np.float32], metrics: UpdateMetrics, clip_norm: float, seeds: Sequence[bytes]) -> bytes:
-    """Return an update and the report of its metrics in the encoding ``masked``."""
+    """Clip a delta, append a report with the user's accuracy and loss, and return both as masked integers."""
     accuracy = 1 - metrics.mismatched_images / max(1, metrics.examples)
     values = to_integers(delta, clip_norm, accuracy, (metrics.loss_last or 0.0) / LARGEST_REPORTED_LOSS)
     add_masks(values, seeds)
@@ -147,7 +152,7 @@ def masked_bytes(delta: NDArray[np.float32], metrics: UpdateMetrics, clip_norm: 
 
 
 def masked_sums(sums: NDArray[np.int64], seeds: Sequence[bytes]) -> bytes:
-    """Return the sums of a fit in the encoding ``masked``. They are not clipped, and their report is zeros."""
+    """Return masked sums. They are not clipped, and zeros take the place of the report of accuracy and loss."""
     values = np.pad(sums, (0, REPORT_LENGTH)).view(np.uint64)
     add_masks(values, seeds)
     return values.astype("<u8", copy=False).tobytes()

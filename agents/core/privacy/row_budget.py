@@ -1,8 +1,12 @@
-"""Account for the privacy of a site's rows, and add the noise that an answer pays for.
+"""Account for the differential privacy of a site's rows, and add Gaussian noise to what the site sends.
 
-Neighbouring tables differ in one row that is added or removed. That row moves an answer by at most 1. The *cost* of an
-answer is one over the variance of its noise. Costs add up, even if each request depends on the earlier answers (Smith
-and Thakurta 2022, arXiv 2210.17520), and ``accounting.py`` turns their sum into an ε. The ε of answers do not add up.
+An *answer* is a vector of sums over the rows, which the site sends in a round of a regression. A *summary* describes
+the site's columns before any run, including the names of their categories. Both spend the same budget.
+
+Neighbouring tables differ in one row that is added or removed. That row moves an answer by at most 1 in the L2 norm.
+The *cost* of an answer is one over the variance of its noise. Costs add up, even if each request depends on the earlier
+answers (Smith and Thakurta 2022, arXiv 2210.17520). Several answers therefore have the ε of a single one with their
+total cost, which is why the calls of ``accounting.py`` count 1 release. Adding their ε instead would overstate it.
 """
 
 from __future__ import annotations
@@ -20,12 +24,13 @@ from fedbus.agents.core.privacy.noise import discrete_gaussian
 from fedbus.agents.core.schemas.protection import DEFAULT_DELTA
 
 WORDS_DELTA = DEFAULT_DELTA / 10
-"""The part of δ for the chance that any summary of a site names a word that only one row has."""
+"""The part of δ for the chance that any summary of a site names a category that only one row has."""
 NOISE_DELTA = DEFAULT_DELTA - WORDS_DELTA
+"""The rest of δ, which belongs to the Gaussian noise."""
 SUMMARY_SHARE = 0.1
-"""The part of a site's whole budget that a summary costs. The fits then have 5 % more noise."""
+"""The part of a site's whole budget that a summary costs. With the remaining 90 %, answers have 5 % more noise."""
 ROUNDING_MARGIN = 1.001
-"""The noise is so much larger than a bound of 1 needs, because the sums are rounded."""
+"""Factor on the noise. The sums are rounded to fixed point, so one row can move them by slightly more than 1."""
 _HUNDREDTHS = 100
 
 
@@ -42,7 +47,7 @@ def epsilon_spent(cost: float) -> float:
 
 
 def epsilon_affordable(cost: float) -> float:
-    """Return an ε with two decimals that costs nearly so much, and not more."""
+    """Return the largest ε with two decimals whose cost is at most ``cost``."""
     hundredths = math.ceil(epsilon_spent(cost) * _HUNDREDTHS)
     while hundredths and cost_of(hundredths / _HUNDREDTHS) > cost:
         hundredths -= 1
@@ -50,9 +55,11 @@ def epsilon_affordable(cost: float) -> float:
 
 
 def best_guess(cost: float) -> float:
-    """Return how often somebody who knows all other rows can be right about a row's yes or no, at even odds.
+    """Return the probability that an attacker guesses a yes/no value of one row from answers with this total cost.
 
-    The two possible rows differ by up to 2 in an answer, and the best guess takes the nearer one.
+    The attacker knows everything else, and starts from even odds. Changing the value removes one row and adds another,
+    so the two possible answers are up to 2 apart. The best guess takes the nearer one, and is right if the noise
+    towards the other one is below 1. The probability of that is Φ(√cost).
     """
     return math.erfc(-math.sqrt(cost / 2)) / 2
 

@@ -2,6 +2,10 @@
 
 The task of such an update can be from an earlier round. Its *staleness* is the number of rounds since then.
 ``RoundRouter`` delivers these updates to the round that is open.
+
+``RoundState.fold`` calls the hooks from ``_concerns`` to ``_mark_late``. The base class keeps the valid updates in
+``counted`` by user, the rejected ones in ``refused`` by stream sequence, and the users who can no longer contribute in
+``excluded``. ``plan.users`` counts the round's new tasks, and ``plan.tasks`` adds the open ones of earlier rounds.
 """
 
 from __future__ import annotations
@@ -47,12 +51,15 @@ class AsynchronousRound(RoundState):
         return super().fold(stored)
 
     def _concerns(self, data: RoundPayload) -> bool:
+        """Return whether to apply an event. That includes the updates and rejections of earlier rounds' tasks."""
         is_earlier = isinstance(data, UpdateSubmitted | UpdateRejected) and data.round < self.round
         return is_earlier or super()._concerns(data)
 
     def _fold_update(self, stored: Stored, update: UpdateSubmitted) -> PendingUpdate | Rejection:
+        """Count or reject a submitted update. A valid one beyond the quorum waits in ``surplus``."""
         waiting = self.surplus.get(update.user)
         if waiting is not None and waiting.sequence == stored.sequence:
+            # The same event was delivered again.
             return waiting
         verdict = super()._fold_update(stored, update)
         if isinstance(verdict, PendingUpdate) and self.plan is not None and len(self.counted) > self.plan.quorum:
@@ -60,9 +67,11 @@ class AsynchronousRound(RoundState):
         return verdict
 
     def _find_rejection(self, update: UpdateSubmitted) -> tuple[RejectionCode | None, str]:
+        """Return the code and the reason for rejecting an update, or ``(None, "")`` if it counts."""
         staleness = self.round - update.round
         if staleness > self.max_staleness:
-            # The exact staleness depends on the round that rejects the update. A replay must find the same reason.
+            # The reason omits the exact staleness, which depends on the round that happens to reject the update. A
+            # replay must produce the same text.
             return "stale", f"the update is too old: its staleness is above {self.max_staleness}"
         if staleness == 0:
             return super()._find_rejection(update)
@@ -73,11 +82,14 @@ class AsynchronousRound(RoundState):
         return None, ""
 
     def _has(self, user: str) -> bool:
+        """Return whether the user already has an update in this round, or is excluded from it."""
         return user in self.counted or user in self.surplus or user in self.excluded
 
     def _fold_rejection(self, rejected: UpdateRejected) -> None:
+        """Apply a published rejection. If the quorum lacks an update then, the oldest surplus one counts instead."""
         if self.round - rejected.round > self.max_staleness:
-            # The task is over, and its user may have a new one.
+            # The user may have a new task by now, so the rejection of the expired one must not exclude the user. It is
+            # only recorded, so that it is not published twice.
             self.published_attempts.add(rejected.attempt)
             return
         super()._fold_rejection(rejected)
@@ -86,14 +98,14 @@ class AsynchronousRound(RoundState):
             self.counted[user] = self.surplus.pop(user)
 
     def _mark_late(self, through: int) -> None:
-        """Leave later updates to the next round. The last round rejects them."""
+        """Leave the updates after the closing sequence ``through`` to the next round. The last round rejects them."""
         self.counted |= self.surplus
         self.surplus = {}
         if self.is_last:
             super()._mark_late(through)
             return
         self.counted = {user: pending for user, pending in self.counted.items() if pending.sequence <= through}
-        # The next round also rejects the updates that are too old.
+        # Forget the rejections of later updates that are too old. The next round receives and rejects them itself.
         self.refused = {
             sequence: rejection
             for sequence, rejection in self.refused.items()
@@ -109,7 +121,8 @@ class AsynchronousRound(RoundState):
         clients make progress, and fails otherwise.
 
         A round closes only after all its tasks are assigned, because the next plan depends on them. In a protected
-        run, it closes only with the fewest users for whom helpers answer.
+        run, it needs at least ``min_users`` updates, because the helpers, who remove the masks, reveal no smaller sum.
+        Such a round can still fail after it has closed, if its masks cannot be removed.
         """
         if not self.open or self.plan is None or self.deadline is None:
             return self._failure_of_helpers(now)
@@ -136,11 +149,12 @@ class AsynchronousRound(RoundState):
 
     @property
     def _may_continue(self) -> bool:
+        """Whether the clients' progress alone extends the deadline. It does only while the round cannot close."""
         return self.has_progress and len(self.counted) < self._fewest
 
     @property
     def _fewest(self) -> int:
-        """The fewest updates with which the round can close."""
+        """The fewest updates with which the round can close. Only a protected run has ``answers`` of helpers."""
         return 1 if self.answers is None else self.answers.spec.min_users
 
     @property

@@ -11,8 +11,8 @@ from fedbus.bus.schemas.envelope import Stored
 class BusyUsers:
     """Follows the tasks of a run, so that each user has at most one open task.
 
-    What counts is the state at the last update of the previous round. So a dispatcher that restarts while it assigns a
-    round's tasks selects the same users again.
+    ``at`` uses a snapshot from the close of the previous round, and ignores all later events. So a dispatcher that
+    restarts while it assigns a round's tasks selects the same users again.
 
     Args:
         max_staleness: a task from more than so many rounds ago is no longer open.
@@ -26,6 +26,7 @@ class BusyUsers:
         self._ended: list[tuple[int, str, int]] = []
         """Tasks with an update, or that no client can do: sequence of that event, user and round."""
         self._at_close: dict[str, int] = {}
+        """A copy of ``_tasks`` from the latest close of a round."""
 
     def fold(self, stored: Stored) -> None:
         """Apply one event. Applying it twice changes nothing."""
@@ -39,6 +40,7 @@ class BusyUsers:
             case UpdateSubmitted() | UpdateRejected(code="refused"):
                 self._ended.append((stored.sequence, data.user, data.round))
             case RoundClosed():
+                # The round includes the events up to the sequence ``through``. Later ones belong to the next round.
                 for sequence, user, number in self._ended:
                     if sequence <= data.through and self._tasks.get(user) == number:
                         del self._tasks[user]
@@ -51,4 +53,4 @@ class BusyUsers:
 
     def at(self, number: int) -> Collection[str]:
         """Return the users who have an open task when round ``number`` is planned."""
-        return {user for user, task in self._at_close.items() if number - task <= self._max_staleness}
+        return {user for user, task_round in self._at_close.items() if number - task_round <= self._max_staleness}

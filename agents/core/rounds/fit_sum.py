@@ -20,16 +20,24 @@ _NOT_FROM_ROWS = "the sums of the round cannot come from rows, so a site has sen
 
 
 class FitSum(IntegerSum):
-    """The total of a fit's round."""
+    """The total of a fit's round. ``IntegerSum`` adds the updates, and the aggregator calls ``solve`` at the end."""
 
     def solve(self, parent: Buffer, before: Buffer | None, helper_sums: Sequence[Buffer]) -> AggregatedModel:
-        """Return the next model. Raise FitFailedError if the fit fails, or UnusableSumError for wrong masks."""
+        """Return the next model. Raise FitFailedError if the fit fails, or UnusableSumError for wrong masks.
+
+        Args:
+            parent: the serialised model that the round began with.
+            before: the server's state. It is unused, because a fit keeps all its state in the model.
+            helper_sums: the sums of the masks to subtract, if the sites have masked their updates.
+        """
         # Imported here, because every agent imports this module, and only the aggregator of a fit solves.
         from fedbus.agents.core.fits.noisy.fit import noisy_fit_of
         from fedbus.agents.core.fits.registry import fit_named
 
         assert self._config.fit is not None
+        # ``config.fit`` names the model. If the sites add noise for differential privacy, it needs another solver.
         fit = noisy_fit_of(self._config) or fit_named(self._config.fit)
+        # The sums are in fixed point, in which ``UNIT`` stands for 1.
         total = self._integers(helper_sums) / UNIT
         absent = sorted(set(self._config.sites) - self._state.counted.keys())
         if np.abs(total).max() > LARGEST_TOTAL:
@@ -38,8 +46,10 @@ class FitSum(IntegerSum):
             with np.errstate(all="raise", under="ignore"):
                 solved = fit.solve(total, bytes(parent), absent)
         except (ArithmeticError, LookupError, ValidationError, ValueError) as error:
-            # Sums such as a negative count would otherwise stop the aggregator again at each retry.
+            # Impossible sums, such as a negative count, must fail the fit. As an unexpected error, they would stop the
+            # aggregator at every retry.
             raise FitFailedError(f"{_NOT_FROM_ROWS} ({type(error).__name__})") from error
+        # The aggregator stores every model as a float32 array, so the serialised model's bytes are viewed as one.
         return AggregatedModel(np.frombuffer(solved.model, "<f4"), None, solved=solved)
 
 

@@ -1,7 +1,10 @@
 """Add updates that are sums over examples, with or without masks.
 
-In fits of tables and in runs with class sums, users send fixed-point statistics instead of changes of weights. The
-server adds them exactly, and a subclass solves for the model: ``FitSum`` or ``HeadSum``.
+For a regression on a table (``FitSum``) or a linear head on embeddings (``HeadSum``), users send fixed-point statistics
+instead of changes of weights. The aggregator calls ``add`` for each update, and ``solve`` when the round has closed.
+
+In a protected run, each user adds random masks. Separate parties, the *helpers*, each supply the sum of their masks
+(``helper_sums``), which the server subtracts from the total.
 """
 
 from __future__ import annotations
@@ -32,11 +35,12 @@ class IntegerSum(RoundSum, ABC):
         return np.zeros(encoded_size(self._config.encoding, self._plan.values) // 8, np.uint64)
 
     def _new_limit(self) -> NormLimit:
+        """Return a limit that clips nothing, because the statistics must stay exact. ``RoundSum`` asks for it."""
         return NormLimit(self._state)
 
     @property
     def can_merge(self) -> bool:
-        """False, because the updates are too few and too small to share the work."""
+        """Whether several aggregators may split the round. These updates are too few and too small for that."""
         return False
 
     def add(self, pending: PendingUpdate, data: Buffer) -> None:
@@ -44,6 +48,7 @@ class IntegerSum(RoundSum, ABC):
         self._check_size(data)
         if not self.has(pending):
             self._total += np.frombuffer(data, "<u8")
+            # ``added`` records the norm to which each update was clipped. None means that it was not clipped.
             self.added[pending.sequence] = None
 
     def _check_size(self, data: Buffer) -> None:
@@ -52,9 +57,10 @@ class IntegerSum(RoundSum, ABC):
 
     @abstractmethod
     def solve(self, parent: Buffer, before: Buffer | None, helper_sums: Sequence[Buffer]) -> AggregatedModel:
-        """Return the next model, from the total and from the model and server state that the round began with."""
+        """Return the next model, from the total, the previous model (``parent``) and the server state (``before``)."""
 
     def _integers(self, helper_sums: Sequence[Buffer]) -> Integers:
+        """Return the total as signed integers, for ``solve``."""
         return self._total.view(np.int64)
 
 
@@ -62,11 +68,18 @@ class MaskedIntegerSum(IntegerSum, MaskedRoundSum):
     """The total of masked sums. The masks cancel exactly, so it has the same bits as without them."""
 
     def _integers(self, helper_sums: Sequence[Buffer]) -> Integers:
+        """Return the total without its masks, and set ``privacy``, which is published with the model.
+
+        Raises:
+            UnusableSumError: a helper has added the masks of other updates, or the masks do not cancel.
+        """
         terms = terms_of(self._config)
         self._check_inputs_of_helpers()
         total = without_masks(self._total, helper_sums, len(terms.helpers))
-        # Users of such runs send zeros in place of their accuracy and loss, so any other value is left of a mask.
+        # A masked update ends with a report of accuracy and loss, for which users of these runs send zeros. So any
+        # other value there is the remainder of a mask.
         if total[-REPORT_LENGTH:].any():
             raise UnusableSumError("the masks of the round do not cancel")
+        # Nothing was clipped, but the record requires a norm.
         self.privacy = RoundPrivacy(noise=0, clip_norm=self._config.clip_norm or MAX_CLIP_NORM, delta=terms.delta)
         return total[:-REPORT_LENGTH]

@@ -4,7 +4,8 @@ Sums are exact integers, so the model has the same bits however the updates are 
 message is lost, the round only takes longer, because another aggregator then does the missing work. This module does no
 I/O and reads no clock.
 
-Only live messages name a partial sum. It has twice the size of the model, and an event would keep it forever.
+Partial sums are announced in live messages, which the broker does not store. A sum has twice the size of the model, and
+an object that a stored event refers to would be kept forever.
 """
 
 from __future__ import annotations
@@ -47,6 +48,7 @@ def select_aggregators(aggregation: RoundAggregation, alive: Collection[str], *,
     plan = aggregation.required_plan()
     parameters = plan.values
     size = plan.users * encoded_size(aggregation.encoding, parameters)
+    # The largest number of aggregators of which each still adds ``MIN_SUMS`` times the size of its partial sum.
     most = size // max(1, MIN_SUMS * _SUM_BYTES * parameters)
     if size < min_bytes or min(len(alive), most) < 2 or not aggregation.sum.can_merge:
         return ()
@@ -87,7 +89,9 @@ class SplitRound:
         self._members = members
         self._own = own_id
         self._index = members.index(own_id) if own_id in members else len(members)
+        """This aggregator's position. A non-member comes after all members: it has no share, and takes over last."""
         self._adds_all = False
+        """Whether this aggregator has stopped waiting for the others, and adds their updates too."""
         self._has_merged = False
         self._own_sum: Ref | None = None
         self._unusable_sums: set[str] = set()
@@ -153,9 +157,11 @@ class SplitRound:
         if not awaited:
             return "decide"
         if (is_closed, awaited[0].sequence) != self._awaited:
+            # The aggregator now waits for something else, so its timeouts start again.
             self._awaited = (is_closed, awaited[0].sequence)
             self._last_progress = now
         # The first live member does the remaining work. Each later one takes over one timeout after the one before it.
+        # ``turn`` counts the live members before this one. If there are any, it offers them its sum to merge.
         turn = sum(member in alive for member in self._members[: self._index])
         if is_closed and turn and self._has_own_part_only() and self._own_sum is None:
             return "store_sum"
@@ -164,9 +170,9 @@ class SplitRound:
                 if (merge := self._mergeable(report)) is not None:
                     self._has_merged = True
                     return merge
-        is_dead = any(self._members[self._member_for(pending)] not in alive for pending in awaited)
+        awaits_dead_member = any(self._members[self._member_for(pending)] not in alive for pending in awaited)
         # A member that is alive gets one timeout to finish its own part. Nobody waits for a dead one.
-        timeouts = turn if is_dead else turn + 1
+        timeouts = turn if awaits_dead_member else turn + 1
         if now < self._last_progress + timeouts * PROGRESS_TIMEOUT:
             return "wait"
         self._adds_all = True
@@ -195,6 +201,7 @@ class SplitRound:
 
     def _mergeable(self, report: PartialSumReady) -> Merge | None:
         """Return the merge of a reported sum, unless it is unusable or has an update that was added here already."""
+        # The model is stored as float32, with 4 bytes for each parameter.
         size = _SUM_BYTES * (self._aggregation.required_plan().base_model.size // 4)
         if report.sum is None or report.sum.sha256 in self._unusable_sums or report.sum.size != size:
             return None

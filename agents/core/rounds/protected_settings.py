@@ -2,6 +2,9 @@
 
 In a protected run, clients mask their updates. *Helpers* are the parties that remove the masks from the sum of a round
 and add noise, so the server never sees a single update.
+
+A ``Draft`` contains settings as a user wrote them, before their validation. There, ``protection`` is a table or just
+true or false. A *fork* is a run that continues from a model of an earlier run.
 """
 
 from __future__ import annotations
@@ -67,19 +70,22 @@ def with_changed_protection(earlier: Draft, changes: Draft) -> Draft:
     if not earlier.is_on(PROTECTION):
         return earlier.changed(changes)
     if changes.written(PROTECTION) is True:
+        # As a table, the change is merged with the earlier settings of the protection instead of replacing them.
         changes = changes.changed(_ENABLED.to(True))
     if changes.written(_ENABLED) is False:
         earlier = earlier.without(PROTECTION)
     elif changes.written(_EPSILON) not in (None, earlier.get(_EPSILON)):
-        # Another budget determines the noise.
+        # The earlier noise is dropped, so that it is computed anew from the changed budget.
         earlier = earlier.without(_NOISE)
     return earlier.changed(changes)
 
 
 def with_same_noise(config: RunConfig, changes: Draft) -> RunConfig:
-    """Fix the noise of a fork that has only the remaining rounds, unless its changes set budget or noise.
+    """Return the config with its noise written out, so that a fork with only the remaining rounds keeps that noise.
 
-    The remaining rounds would otherwise spend a whole budget. The original run has passed the checks with this noise.
+    Otherwise the noise would be computed anew, and the fewer rounds would spend a whole budget. The config is returned
+    unchanged if ``changes`` touch a setting of the protection that can affect the noise. ``force`` skips the check for
+    too much noise, which the original run has passed.
     """
     change = changes.written(PROTECTION) if PROTECTION in changes else {}
     is_kept = isinstance(change, Mapping) and change.keys() <= {"helpers", "helper_wait_s", "force"}
@@ -107,7 +113,11 @@ def with_one_participation(config: RunConfig) -> RunConfig:
 
 
 def _inexact_sums(config: RunConfig, spec: ProtectionSpec) -> Iterator[Conflict]:
-    """Yield the conflicts of models that are solved from sums, which must be exact."""
+    """Yield the conflicts of models that are solved from sums, which must be exact.
+
+    These are a linear head from the summed embeddings of each class (*class sums*), and a regression on a table, whose
+    name is ``config.fit``.
+    """
     if config.has_class_sums and (spec.noise != 0 or spec.adaptive_clipping):
         yield (
             "class sums cannot have noise or clipping: noise would drown the few answers of a round",
@@ -130,6 +140,7 @@ def _needs_single_updates(config: RunConfig, spec: ProtectionSpec) -> Iterator[C
         yield "`strategy=scaffold` keeps a state for each user on the server, which would reveal their updates", other
     if strategy == FEDNOVA:
         yield "`strategy=fednova` needs the number of steps of each user, and a protected run hides it", other
+    # A strategy needs only the sum if it accumulates a plain mean. An accumulator for one parameter shows the type.
     with attributed_to_strategy(strategy, "new_accumulator"):
         accumulator = create_strategy(strategy, config.strategy_settings).new_accumulator(1)
     if type(accumulator) is not RunningMean:
@@ -166,6 +177,7 @@ def _asynchronous_conflicts(config: RunConfig, spec: ProtectionSpec) -> Iterator
 
 
 def _too_few_updates(config: RunConfig, spec: ProtectionSpec) -> Iterator[Conflict]:
+    """Yield a conflict if a round, without its dropped stragglers, has fewer updates than the helpers require."""
     updates = config.round_updates
     stragglers = config.training.stragglers
     if stragglers is not None and stragglers.drop:
@@ -198,6 +210,7 @@ def _impossible_terms(config: RunConfig, spec: ProtectionSpec) -> Iterator[Confl
             f"`protection.epsilon={spec.epsilon:g}`",
             "omit `protection.noise`",
         )
+    # The browsers of a website's visitors enforce minimum terms themselves, and would refuse a run with weaker ones.
     if config.visitors and config.has_class_sums:
         if terms.min_users < DEFAULT_MIN_USERS:
             yield f"browsers mask only for sums of at least {DEFAULT_MIN_USERS} visitors", "omit `protection.min_users`"
@@ -213,6 +226,7 @@ def _impossible_terms(config: RunConfig, spec: ProtectionSpec) -> Iterator[Confl
 
 
 def _impossible_norm(config: RunConfig, spec: ProtectionSpec) -> Iterator[Conflict]:
+    """Yield a conflict if the clipping norm is too small for fixed point, or so large that a sum could overflow."""
     assert config.clip_norm is not None
     largest = largest_clip_norm(config)
     if not MIN_CLIP_NORM <= config.clip_norm <= largest:

@@ -1,4 +1,4 @@
-"""Choose the state machine for the rounds of a run: synchronous, asynchronous, or with visitors."""
+"""Choose the state machine for the rounds of a run: synchronous, asynchronous, or with a website's visitors."""
 
 from __future__ import annotations
 
@@ -16,14 +16,17 @@ def round_state(started: RunStarted, number: int, *, rejects_outliers: bool = Fa
     """Return the state of round ``number`` before its first event.
 
     Args:
-        rejects_outliers: see ``RoundState``. Readers that only follow a round, and never close it, do not need it.
+        rejects_outliers: whether the round closes without updates that are absurdly larger than the others. Readers
+            that only follow a round, and never close it, do not need that.
     """
     config = started.config
-    # Not part of ``Protection``: views and helpers follow rounds too, and should not load the strategies for that.
+    # A protected round also tracks the answers of its helpers, the parties that remove the masks from its sum. The
+    # class ``Protection`` does not create this tracker, because then every view would have to import the strategies.
     answers = None if config.protection is None else HelperAnswers(config.protection)
     equal_weights = config.has_equal_weights
     if config.visitors is not None:
         period_s = config.visitors.period_s or 0.0
+        # If the model is solved from sums, the operator can interrupt a round to remove earlier contributions.
         round_type = RoundWithRemovals if allows_removals(config) else VisitorRound
         return round_type(
             started.run,
@@ -43,6 +46,7 @@ def round_state(started: RunStarted, number: int, *, rejects_outliers: bool = Fa
             equal_weights=equal_weights,
             answers=answers,
             rejects_outliers=rejects_outliers,
+            # No other client can train on a site's data, so a round of sites has no deadline.
             waits_for_all=bool(config.sites),
         )
     return AsynchronousRound(

@@ -1,7 +1,7 @@
 """Name the settings that cannot work when fedbus does not control the users' data or their training.
 
-The first holds for *sites*, which are institutions that keep their examples. The second holds for *own code*, which
-trains in place of an engine of fedbus. ``check_settings`` raises an error for the first conflict.
+*Sites* are institutions that keep their examples to themselves. *Own code* is a user's training code, which replaces
+the engine of fedbus. ``check_settings`` raises an error for the first conflict.
 """
 
 from __future__ import annotations
@@ -15,7 +15,8 @@ from fedbus.artifacts.task_type_names import OWN_CODE
 
 
 def site_conflicts(config: RunConfig) -> Iterator[Conflict]:
-    """Yield the reason and the remedy for each such setting."""
+    """Yield the reason and the remedy for each setting that conflicts with sites or own code, or that needs them."""
+    # Only a run with own code has the digest of that code.
     if config.code_digest:
         yield from _code_conflicts(config)
     elif config.params:
@@ -49,6 +50,7 @@ def site_conflicts(config: RunConfig) -> Iterator[Conflict]:
 
 
 def _code_conflicts(config: RunConfig) -> Iterator[Conflict]:
+    """Yield the conflicts of own code. Training settings other than the defaults would silently have no effect."""
     training = config.training
     for key, is_set in {
         "`training.train_on`": config.steps.select != "all",
@@ -61,6 +63,8 @@ def _code_conflicts(config: RunConfig) -> Iterator[Conflict]:
     }.items():
         if is_set:
             yield f"own code would ignore {key}", "apply it in the code, and pass its value with `params`"
+    # With the task type ``OWN_CODE``, the code also defines the model and its scores, so fedbus knows neither the
+    # layers nor the classes.
     if config.strategy == FEDNOVA or (config.kind == OWN_CODE and config.strategy == Whitened.NAME):
         yield f"`strategy={config.strategy}` has to know how users train, and own code hides it", "use another one"
     if config.kind == OWN_CODE and config.criterion.class_name:

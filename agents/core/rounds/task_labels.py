@@ -16,7 +16,8 @@ from fedbus.agents.core.schemas.run_config import RunConfig
 def held_back(config: RunConfig, user: str, labels: Sequence[int | None]) -> frozenset[int]:
     """Return the indices of the labelled examples that the run holds back, to measure the user's accuracy on them.
 
-    They are the same in all rounds. A user with at least two labelled examples has at least one of each kind.
+    ``config.held_back`` is their fraction, and they are the same in all rounds. A user with at least two labelled
+    examples holds back at least one, and trains on at least one.
     """
     labelled = [index for index, label in enumerate(labels) if label is not None]
     if not config.held_back or len(labelled) < 2:
@@ -30,7 +31,7 @@ def with_task_labels(started: RunStarted, labelled: ImagesLabelled) -> ImagesLab
     """Return the event with the labels of the user's tasks.
 
     Clients predict examples without a label, but do not train on them. Hostile users can have wrong labels. Accuracies
-    are measured with those of ``labelled``.
+    are measured with the original labels in ``labelled``.
     """
     labels = labelled.labels
     if labelled.user in started.attackers:

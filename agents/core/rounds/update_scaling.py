@@ -25,8 +25,8 @@ class UpdateNormUnknownError(FedbusError):
 class NormLimit:
     """The L2 norm to which larger updates of a round are scaled down.
 
-    It is a fixed limit (``clip_norm``), a multiple of the accepted updates' median norm (``clip_to_median``), or the
-    smaller of both.
+    It is ``fixed`` (the setting ``clip_norm``), a ``multiple`` of the accepted updates' median norm (the setting
+    ``clip_to_median``), or the smaller of both.
     """
 
     def __init__(self, state: RoundState, fixed: float | None = None, multiple: float | None = None) -> None:
@@ -35,7 +35,7 @@ class NormLimit:
         self._multiple = multiple
 
     def reset(self) -> None:
-        """Forget the median norm, because other updates count now."""
+        """Clear the cache of ``_final_norm``. Call this when the set of the round's accepted updates has changed."""
         vars(self).pop("_final_norm", None)
 
     @property
@@ -45,7 +45,7 @@ class NormLimit:
 
     @cached_property
     def _final_norm(self) -> float | None:
-        """The limit after the round has closed. Its accepted updates no longer change then."""
+        """The limit after the round has closed. Updates without weight do not count towards the median."""
         norms = [pending.update.norm for pending in self._state.counted.values() if pending.weight > 0]
         return round_limit([norm for norm in norms if norm is not None], self._fixed, self._multiple)
 
@@ -73,7 +73,7 @@ class NormLimit:
 def staleness_factor(spec: AsynchronousSpec | None, staleness: int) -> np.float32 | None:
     """Return the factor for the values of an update that is ``staleness`` models old, or None if it is 1.
 
-    Its low precision hides nearly all differences between CPUs in the last digits of the power.
+    CPUs differ in the last digits of a power. Rounding to float32 nearly always gives them the same factor.
     """
     if spec is None or staleness <= 0 or spec.staleness_exponent == 0:
         return None

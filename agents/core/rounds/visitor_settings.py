@@ -2,6 +2,8 @@
 
 A visitor is anybody who opens a web page that trains. Visitors have no names, so a round has a number of *places*,
 which count as the run's users. A *period* closes a round after some time, although places are still free.
+
+A ``Draft`` contains settings as a user wrote them, before their validation, and ``fields`` names the settings in it.
 """
 
 from __future__ import annotations
@@ -15,16 +17,21 @@ from fedbus.agents.core.schemas.draft import Draft
 from fedbus.agents.core.schemas.run_config import FEDNOVA, QuorumSpec, RunConfig
 
 PERIOD_QUORUM = 2
-"""Fewest visitors with whom a period ends by default. The model of a single one shows its update to everybody."""
+"""Fewest visitors with whom a period closes a round by default. With only one, anybody could compute that visitor's
+update from two consecutive models."""
 
 
 def with_places(draft: Draft, earlier: RunConfig | None = None) -> Draft:
-    """Return settings, or changes to an ``earlier`` run, with a user for each place and with the visitors' period."""
+    """Return the draft with the defaults that follow from its places: the number of users, and a period's quorum.
+
+    With ``earlier``, the draft contains only the changes to that run. A draft without visitors is returned unchanged.
+    """
     places = _places(draft, earlier)
     if places is None:
         return draft
     if fields.ASYNCHRONOUS_PERIOD in draft and len(draft.table(fields.ASYNCHRONOUS)) == 1:
-        # The option --period serves both asynchronous runs and visitors.
+        # The option --period always sets ``asynchronous.period_s``. If that is the only asynchronous setting, the
+        # user means the period of the visitors.
         draft = draft.moved(fields.ASYNCHRONOUS_PERIOD, fields.VISITOR_PERIOD).without(fields.ASYNCHRONOUS)
     if draft.is_on(fields.VISITOR_PERIOD):
         draft = draft.with_defaults(fields.QUORUM_FRACTION.to(min(1.0, PERIOD_QUORUM / places)))
@@ -36,6 +43,7 @@ def _places(draft: Draft, earlier: RunConfig | None) -> int | None:
     if fields.PLACES in draft:
         places = draft.written(fields.PLACES)
         return places if type(places) is int and places >= 1 else None
+    # The earlier run's places stay, unless the draft replaces the whole table ``visitors``, for example with None.
     replaces_table = fields.VISITORS in draft and not isinstance(draft.written(fields.VISITORS), Mapping)
     if earlier and earlier.visitors and not replaces_table:
         return earlier.visitors.places

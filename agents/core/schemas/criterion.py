@@ -39,7 +39,7 @@ def usual_name(name: str) -> str:
 class Criterion(NamedTuple):
     """A measure, and the class to which it applies. Without a class, ``CLASS_MEASURES`` are means over the classes.
 
-    For a model that estimates a quantity, ``accuracy`` stands for R².
+    For a model that estimates a *quantity*, which is a numeric label, ``accuracy`` stands for R².
 
     Attributes:
         direction: one of ``DIRECTIONS`` if ``measure`` is the name of a mean that own code returns.
@@ -90,7 +90,10 @@ class Criterion(NamedTuple):
         return f"mean {measure.name}" if measure.is_per_class else measure.name
 
     def metric(self, main: Measure = ACCURACY) -> Measure:
-        """Return its measure, under its own name and key. Accuracy stands for the run's ``main`` measure."""
+        """Return the criterion as a ``Measure`` for displays, with a name and a key that include its class.
+
+        The default criterion returns ``main``, the run's main measure, such as R² for a quantity.
+        """
         return main if self == Criterion() else replace(self.base_measure, name=self.name, key=str(self))
 
     @property
@@ -105,13 +108,14 @@ class Criterion(NamedTuple):
 
     @property
     def is_at_most_one(self) -> bool:
-        """Whether no model can have a value above 1."""
+        """Whether no model can have a value above 1. That holds for all declared measures in which more is better."""
         return self.is_more_better and not self.direction
 
     def value(self, score: ModelFigures) -> float | None:
         """Return its value in a score, or None if the score has none.
 
-        A score has the value for a class only if this is the criterion of the score's run.
+        A score stores only one value for a single class, ``of_class``: that of its run's criterion. So a criterion with
+        a class must be applied only to the scores of a run that uses it.
         """
         if self.class_name:
             return score.of_class

@@ -1,7 +1,10 @@
-"""Name the settings that the preparation of a run reads or sets in a ``Draft`` (see ``draft.py``).
+"""Name the settings that the preparation of a run reads or sets in a ``Draft``, which holds unvalidated settings.
 
-Each is selected from the declared settings by a function, in which mypy checks the name and infers the type. A choice
-among texts needs an annotation, because mypy would infer ``str``.
+Each constant wraps a dotted path: ``field(lambda run: run.quorum.fraction)`` stands for "quorum.fraction". Unlike a
+string, the lambda lets mypy check the name and infer the value's type. A setting whose type is a ``Literal`` needs an
+annotation, because mypy would infer ``str``. A *table* is a nested group of settings, as in TOML.
+
+Some constants have a clearer name than their field, whose name cannot change because events or run files contain it.
 
 A new setting needs a line here only if a step of the preparation depends on it.
 """
@@ -31,6 +34,7 @@ class _PathRecorder:
 
 
 def _path(select: Callable[[Any], object], *tables: str) -> str:
+    """Return the dotted path of the attributes that ``select`` reads, with ``tables`` as its prefix."""
     recorder = cast(_PathRecorder, select(_PathRecorder(*tables)))
     return ".".join(recorder.recorded_names)
 
@@ -41,7 +45,7 @@ def field(select: Callable[[RunWithSources], T | None]) -> SettingField[T]:
 
 
 def field_in(table: SettingField[Table], select: Callable[[Table], T | None]) -> SettingField[T]:
-    """Return the setting that a function reads from a table that a run need not have."""
+    """Return a setting of an optional table. mypy would reject its path in ``field``, because the table can be None."""
     return SettingField(_path(select, table.path))
 
 

@@ -25,23 +25,27 @@ DEFAULT_MIN_USERS = 10
 DEFAULT_NOISE = 0.5
 """Noise multiplier of a run without a budget."""
 DEFAULT_CLIP_NORM = 0.3
-"""This is rather small: a norm that is too small slows learning down, and the noise of one too large ruins it."""
+"""L2 norm to which clients clip by default. It errs on the small side, which only slows learning down. The noise grows
+with the norm, so a norm that is too large ruins the model."""
 DEFAULT_DELTA = 1e-5
 """The δ of (ε, δ)-differential privacy."""
 FEWEST_MASKED_SITES = 3
-"""Default of ``masked``. With two sites, each could subtract its own update from the sum."""
+"""The ``min_users`` that the setting ``masked`` implies. Of two sites, each could subtract its own update from the sum
+and get the other's."""
 MIN_CLIP_NORM, MAX_CLIP_NORM = 1e-3, 2.0**16
-"""Limits of the norm to which clients clip. Below, rounding would exceed its share of the noise."""
+"""Limits of the norm to which clients clip. With a smaller norm, the rounding to fixed point would change an update by
+more than the margin that the noise allows for it."""
 MAX_NOISE = 10_000.0
 """Largest noise multiplier."""
 MAX_BAD_SEALS = 1_000
-"""Most users that one helper can leave out of a round. With more, it refuses the round."""
+"""Most users whom a helper can leave out of a round because of an invalid seal. With more, it refuses the round."""
 MAX_LISTED_RUNS = 400
 """Most runs that the gateway lists for a helper."""
 
 PublicKey = Annotated[str, StringConstraints(pattern="^[A-Za-z0-9_-]{43}$")]
 """32 bytes as base64url without padding."""
 Signature = Annotated[str, StringConstraints(pattern="^[A-Za-z0-9_-]{86}$")]
+"""64 bytes as base64url without padding."""
 Seal = Annotated[str, StringConstraints(pattern="^[A-Za-z0-9_-]{107}$")]
 """A seed that is encrypted for one helper: 80 bytes as base64url without padding."""
 Seals = Annotated[tuple[Seal, ...], Field(max_length=MAX_HELPERS)]
@@ -136,13 +140,16 @@ class ProtectionSpec(Frozen):
 
 
 def switched(value: Any) -> Any:
-    """Return the table ``protection`` with ``enabled`` set, or None for a plain run. True and False are accepted too.
+    """Normalise the setting ``protection`` before its validation, to a dict with ``enabled`` or None for a plain run.
+
+    The value can be a ``ProtectionSpec``, a dict, True or False. Anything else is returned for pydantic to judge.
 
     Raises:
         ValueError: protection is switched off, but has settings.
     """
     if isinstance(value, ProtectionSpec):
-        # A dump omits the default of ``enabled``, even if it was set on purpose.
+        # The dump omits ``enabled=False``, which is the default. An explicit False is restored, because a missing
+        # ``enabled`` means True below.
         switch = {"enabled": value.enabled} if "enabled" in value.model_fields_set else {}
         value = value.model_dump() | switch
     if isinstance(value, bool):

@@ -21,9 +21,9 @@ MAX_LOSSES = 64
 LARGEST_COUNT = 10**9
 """Bound for a count that a client reports. The gateway cannot check it, but readers of the events must display it."""
 LONGEST_S = 1e7
-"""The same bound for seconds."""
+"""Bound for a duration that a client reports, in seconds."""
 LARGEST_FLOAT = 3.5e38
-"""The same bound for the magnitude of a float. It is just above the largest float32."""
+"""Bound for the magnitude of a float that a client reports. It is just above the largest float32."""
 Count = Annotated[int, Field(ge=0, le=LARGEST_COUNT)]
 Prediction = Annotated[int, Field(ge=-LARGEST_COUNT, le=LARGEST_COUNT)]
 Seconds = Annotated[float, Field(ge=0, le=LONGEST_S)]
@@ -58,6 +58,7 @@ class UpdateMetrics(Frozen):
         False, "true if the client trained on its own examples instead of the task's; it reports no predictions then"
     )
     platform: Platform | None = optional(None, "kind of the client: a browser tab or a native process")
+    # A visitor of a website judges a prediction by confirming or correcting it. Both counts are running totals.
     judged: Count = optional(
         0, "only from a visitor: its examples that a model predicted before their first training, in all its updates"
     )
@@ -75,6 +76,7 @@ class UploadTimings(Frozen):
     submitted_s: float = Field(ge=0, description="seconds until the update was checked and stored")
 
     def __eq__(self, other: object) -> bool:
+        # The field is optional in its event, so timings must also equal None, and have the same hash.
         return other is None or isinstance(other, UploadTimings)
 
     def __hash__(self) -> int:
@@ -106,6 +108,7 @@ class Score(ModelFigures):
     @property
     def value(self) -> float | None:
         """The accuracy, or R² with its sign. Tables and texts show this one."""
+        # ``accuracy`` cannot be below 0, so a negative R² is stored in a field of its own.
         return self.negative_r2 or self.accuracy
 
     @property

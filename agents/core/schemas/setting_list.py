@@ -42,10 +42,14 @@ class RunWithSources(RunConfig, defer_build=True):
 class Setting(Declaration):
     """A setting or a table of settings. Its ``name``, ``group`` and ``label`` are never empty.
 
+    It inherits from ``Declaration`` how it is presented. There, ``spellings`` maps values as users write them to the
+    stored values, and ``default_text`` describes a default that depends on other things.
+
     Attributes:
-        option: empty if it has no option.
+        option: the option on the command line, or an empty text if there is none.
         value_type: the type of a value that is not None.
         default: ``...`` if there is none.
+        limits: the constraints of its pydantic field by name, such as ``ge``.
         is_optional: whether it is in a table that a run need not have, such as ``asynchronous``.
     """
 
@@ -102,6 +106,7 @@ class Setting(Declaration):
     def written(self, value: Any) -> Any:
         """Return a value as users write it, the inverse of ``stored``."""
         for spelling, stored in self.spellings.items():
+            # A spelling that stands for None, such as 0 for "never", is accepted but not written back.
             if stored and stored == value:
                 return spelling
         return value
@@ -137,6 +142,7 @@ def all_settings() -> Mapping[str, Setting]:
 def settings_with_options() -> list[Setting]:
     """Return the settings that have an option, group by group, and in a group the most important ones first."""
     found = (setting for setting in all_settings().values() if setting.option)
+    # ``first_screen`` is the position among the form's main fields, from 1. Other settings have 0, and come last.
     return sorted(
         found, key=lambda setting: (GROUPS.index(setting.group), not setting.first_screen, setting.first_screen)
     )
@@ -148,6 +154,7 @@ def settings_in(table: str) -> list[Setting]:
 
 
 def _settings_of(schema: type[BaseModel], table: Setting | None) -> Iterator[Setting]:
+    """Yield the settings of a schema, and then those of its tables. ``table`` is None for the top level."""
     inner = [_setting_of(schema, name, table) for name in schema.model_fields]
     yield from inner
     for member in inner:
@@ -164,10 +171,11 @@ def _setting_of(schema: type[BaseModel], field_name: str, table: Setting | None)
     annotation = info.annotation
     if get_origin(annotation) in (Union, UnionType):
         (annotation,) = set(get_args(annotation)) - {NoneType}
+    # A setting has no option of its own if one option sets its whole table, or if that table is barred from options.
     why_no_option = declared.why_no_option
     if table is not None and not why_no_option:
         why_no_option = f"it is part of {table.option}" if table.option else table.why_no_option
-    # A table has an option only if it can be written as one text, as an attack can.
+    # A table has an option only if it can be written as one text, whose form is its ``metavar``, as for --attack.
     is_plain_table = isinstance(annotation, type) and issubclass(annotation, BaseModel) and not declared.metavar
     option = ""
     if not (why_no_option or is_plain_table):

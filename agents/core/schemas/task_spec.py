@@ -2,6 +2,10 @@
 
 A ``Ref`` refers to an object in the object store or at an edge site. ``Document`` marks a reference to a JSON object,
 and gives its schema. ``BULK`` marks references to large data such as examples, which recordings omit by default.
+
+``TaskSpec`` inherits the settings of methods such as FedProx and Ditto from ``LocalMethods``. In two kinds of run, an
+update consists of sums over examples instead of weights: a *fit* is a regression on a table, and *class sums* are the
+summed embeddings of each class.
 """
 
 from __future__ import annotations
@@ -35,7 +39,8 @@ class ManifestFiles(BaseModel):
 def _as_in_run(schema: type[BaseModel], name: str, description: str = "", *, required: bool = False) -> Any:
     """Return a field of ``TaskSpec`` with the limits, the default and the help of a run's setting.
 
-    A common base class would change the order of the stored fields, and with it their digests.
+    ``TaskSpec`` does not inherit these fields from a base class that it shares with ``schema``. That would change their
+    order in the stored JSON, and with it the digests by which events refer to specs.
     """
     declared = schema.model_fields[name]
     (declaration,) = (mark for mark in declared.metadata if isinstance(mark, Declaration))
@@ -92,7 +97,7 @@ class TaskSpec(LocalMethods):
 
     @property
     def values(self) -> int:
-        """Number of values in an update: the sums of a fit, or else the float32 parameters of the model."""
+        """Number of values in an update: its sums if it has any, or else the float32 parameters of the model."""
         return self.sums or self.base_model.size // 4
 
     @property
@@ -102,5 +107,5 @@ class TaskSpec(LocalMethods):
 
     @property
     def keeps_user_state(self) -> bool:
-        """Whether an upload also has the user's state, see ``RunConfig.keeps_user_state``."""
+        """Whether an upload also contains the user's state, which is a control variate or a personal model."""
         return self.has_control or bool(self.personal) or self.ditto > 0

@@ -20,7 +20,7 @@ from fedbus.artifacts.task_type_names import DEFAULT_TASK_TYPE
 
 @dataclass(frozen=True)
 class RunContents(TaskTraits):
-    """What a run has, besides the traits of its task type. Views call it ``has``.
+    """The capabilities of a run, besides those of its task type. Views store it as ``has``, to read ``has.labels``.
 
     Attributes:
         labels: the server has the labels of the users' examples.
@@ -28,13 +28,13 @@ class RunContents(TaskTraits):
         predictions: clients predict their examples before they train. A simulation can skip that.
         user_figures: each update reports its predictions, losses, counts and times. A masked update does not.
         budget: rounds spend a privacy budget, and report noisy means over their users.
-        helpers: the names of the helpers that must answer in each round.
+        helpers: the names of the parties that must remove the masks from each round's sum. Empty without masks.
         backdoor: evaluations measure the backdoor of an attack.
         places: the tasks of a round are places that any client may take. So the client identifies a participant, and
             the task's user does not. Free places are normal, and the run can drop a round and go on.
         pace: rounds take a foreseeable time, so speeds, progress bars and the time left mean something.
-        shared_model: the run gives out one of its models while it goes on. It can hold a new model back, and return to
-            an earlier one.
+        shared_model: web pages use one of the run's models while it goes on. The run can withhold a new model from
+            them, and return to an earlier one.
         interim_models: the model of each round is a result. Otherwise only the last one is, and the run ends when it
             has converged.
         coefficients: the result is a table of statistical estimates, computed from sums over rows.
@@ -57,17 +57,17 @@ class RunContents(TaskTraits):
 
     @property
     def named_users(self) -> bool:
-        """Whether the run has a fixed list of users who keep their examples, and score each model on them."""
+        """Whether the users are sites: a fixed list of users who keep their examples, and score each model on them."""
         return not self.labels and not self.places
 
     @property
     def evaluations(self) -> bool:
-        """Whether an evaluation follows each model."""
+        """Whether an evaluation follows each model. Only a run with visitors and no held-out examples has none."""
         return self.held_out or not self.places
 
     @property
     def reported_accuracy(self) -> bool:
-        """Whether clients report how often the model was right, on their task's examples or on those that they met."""
+        """Whether clients report how often the model was right: on a task's examples, or as judged by a visitor."""
         return self.predictions or self.places
 
     def survives(self, code: str | None) -> bool:
@@ -76,7 +76,7 @@ class RunContents(TaskTraits):
 
     @property
     def user_counts(self) -> bool:
-        """Whether the server learns how many examples each task has trained. A real user reports only its weight."""
+        """Whether the server learns how many examples each task has trained. Sites and visitors report a weight."""
         return self.labels and self.user_figures
 
     @property

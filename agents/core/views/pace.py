@@ -31,14 +31,17 @@ def time_left(view: RunView, now: datetime) -> TimeLeft:
     """
     # A round can be requested while the one before it is open, so the newest planned one counts.
     newest_first = [round_ for _, round_ in sorted(view.rounds.items(), reverse=True) if round_.planned_at is not None]
+    # A run without ``pace`` waits for the visitors of a website, whose arrival cannot be foreseen.
     if view.finished is not None or not view.has.pace or not newest_first:
         return TimeLeft(None, None)
     newest = newest_first[0]
+    # ``seconds`` is None until a round has its model.
     durations = (round_.seconds - round_.paused_s for round_ in newest_first if round_.seconds is not None)
     usual_s = next(durations, None)
     working_clients = sum(client.progress is not None for client in view.clients.values())
     in_round = _round_left(newest, now, working_clients)
-    # Without interim models, the run ends when it converges, after an unknown number of rounds.
+    # The later rounds cannot be estimated before one has finished, or for a statistical fit (no ``interim_models``),
+    # which ends when it converges. The run's time is then known only in its last round, ``rounds_planned``.
     if usual_s is None or not view.has.interim_models:
         return TimeLeft(in_round, in_round if newest.number == view.rounds_planned else None)
     elapsed_s = (seconds_between(newest.started_at, now) or 0.0) - newest.paused_s
@@ -60,20 +63,23 @@ def _round_left(round_: RoundView, now: datetime, clients: int) -> float | None:
     done = round_.counted
     missing = round_.quorum - done
     elapsed = seconds_between(round_.planned_at, now)
-    waited = seconds_between(round_.counted_at, now)
-    if round_.phase != "open" or not done or elapsed is None or waited is None:
+    since_update_s = seconds_between(round_.counted_at, now)
+    if round_.phase != "open" or not done or elapsed is None or since_update_s is None:
         return None
     if missing <= 0:
         return 0.0
     elapsed -= round_.paused_s
-    # The clients work at the same time. When the first of them is done, the others usually are almost done.
-    between_updates = (elapsed - waited) / max(done, clients)
+    # Clients work in parallel, so when the first one is done, the others are usually almost done. The time up to the
+    # latest update has therefore served at least ``clients`` updates.
+    between_updates = (elapsed - since_update_s) / max(done, clients)
     task_s = between_updates * max(1, clients)
-    is_paused = waited > SHORTEST_PAUSE_S + 2 * task_s
+    # No update for much longer than two tasks take means that nobody is working.
+    is_paused = since_update_s > SHORTEST_PAUSE_S + 2 * task_s
     if is_paused:
         return None
-    at_this_pace = missing * between_updates - waited
-    # If the next update is late, that value falls and this one rises. It assumes that all missing updates come now.
+    at_this_pace = missing * between_updates - since_update_s
+    # While the next update is late, ``at_this_pace`` keeps falling. The second estimate rises instead: it uses the
+    # mean time per update that the round would have if all missing updates came now.
     return max(at_this_pace, missing * elapsed / (done + missing))
 
 

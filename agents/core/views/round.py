@@ -2,7 +2,7 @@
 
 ``RunView`` passes the round's events to ``RoundView.fold``. A round is asked for, planned, and open for updates until
 it closes. Then its model is published and evaluated. In a protected run, whose updates are masked, the *helpers* come
-between the close and the model: each checks the seals of the masks, and sends their sum.
+between the close and the model. Each checks the *seals*, the encrypted seeds of its masks, and sends the masks' sum.
 
 In asynchronous runs, the tasks also include those of earlier rounds whose updates are part of this round's model.
 
@@ -60,8 +60,9 @@ class TaskView:
     Attributes:
         state: ``submitted`` becomes ``accepted`` when the round closes, unless the update is rejected before. A
             ``stale`` update came after the end of the round or was trained from another model. The round goes on
-            without a real user that is ``excused``.
+            without an ``excused`` site, whose task the gateway has abandoned.
         sequence: the stream sequence of the update.
+        images: the number of examples that the client predicted.
         code, reason: why this update, or the latest upload before it, was rejected. They stay while a client tries
             again.
         fetch_s, predict_s, train_s: durations in seconds, as the client measured them.
@@ -107,7 +108,9 @@ class RoundView:
 
     Attributes:
         rules: the plan, the deadline and the end of the round, and which updates count.
-        has: what the run has.
+        has: the capabilities of the run. With ``places``, any visitor of a website may take a task, so the client
+            identifies a participant. With ``user_figures``, updates report their counts and times, and with
+            ``user_predictions`` also their predictions.
         tasks: the tasks by user, in the order of their assignment.
         counts: the number of tasks in each state.
         submitted: the number of updates in the stream.
@@ -118,7 +121,7 @@ class RoundView:
         paused_s: the seconds before that update in which no client worked, for example after an interruption.
         mismatched_images, trained_images, compared_images: sums over the updates that count.
         agreeing_images: those of ``compared_images`` whose prediction is their label.
-        hostile: the hostile users of the run.
+        hostile: the users who carry out a simulated attack.
         checked_at, summed_at: when each helper of a protected run checked the seals, and sent its sum of masks.
     """
 
@@ -187,7 +190,7 @@ class RoundView:
             # Simulations with the user's own data have no events about single users.
             return self.rules.closed.accepted
         if self.has.places:
-            # With class sums, a visitor's update replaces its earlier ones.
+            # A visitor can send several updates in a round, of which each replaces the one before. It counts once.
             return len({task.client for task in self.tasks.values() if task.counts})
         return sum(self.counts[state] for state in _COUNTING_STATES)
 
@@ -267,6 +270,7 @@ class RoundView:
     def note(self, progress: Progress) -> bool:
         """Apply a client's live progress. Return whether the task is still open."""
         task = self.tasks.get(progress.user)
+        # In an asynchronous run, a task outlives its round, because a later round can use its update.
         accepts_updates = self.rules.open or (isinstance(self.rules, AsynchronousRound) and not self.rules.is_last)
         if task is None or task.submitted_at is not None or not accepts_updates:
             return False
@@ -275,6 +279,7 @@ class RoundView:
         return True
 
     def _task(self, user: str) -> TaskView:
+        """Return the user's task, and create it if this is the first event about it."""
         if user not in self.tasks:
             self.tasks[user] = TaskView(user)
             self.counts["assigned"] += 1
@@ -299,6 +304,7 @@ class RoundView:
         task.times = data.times
         task.staleness = self.number - data.round
         _copy_metrics(task, data.metrics)
+        # ``base_agreement`` needs predictions of the task's examples, by this round's base model, with honest labels.
         is_unrepresentative = data.metrics.own_examples or task.staleness or data.user in self.hostile
         is_comparable = self.has.user_predictions and not is_unrepresentative
         task.compared_images = data.metrics.examples if is_comparable else 0
@@ -314,7 +320,12 @@ class RoundView:
             self._reject(task, rejection.code, rejection.reason, stored.time)
 
     def _rejected(self, data: UpdateRejected, time: datetime) -> None:
-        """Apply the rejection of an upload, or that of an update which has counted so far."""
+        """Apply the rejection of an upload, or that of an update which has counted so far.
+
+        ``data.attempt`` identifies what was rejected. It is ``attempt_of(sequence)`` for an update in the stream,
+        ``EXCUSED`` for the task of a site that the round goes on without, and otherwise names an attempt that never
+        reached the stream.
+        """
         if data.code not in HARMLESS_REJECTIONS and data.attempt != EXCUSED:
             self.rejections += 1
         if data.round != self.number and data.user not in self.tasks:
@@ -328,6 +339,7 @@ class RoundView:
                 if data.attempt == EXCUSED:
                     self._move(task, "excused")
         elif task.counts and task.sequence in self.rules.refused and data.attempt == attempt_of(task.sequence):
+            # The event rejects the very update that this view has counted, and the rules have dropped it too.
             self.refused += 1
             self._reject(task, data.code, data.reason, time)
 
@@ -357,6 +369,7 @@ class RoundView:
                 self.refused += 1
                 self._reject(task, late.code, late.reason, time)
             elif task.user in self.rules.counted or self.has.places:
+                # A visitor's update that a later one has replaced is missing from ``counted``, but it was not late.
                 self._move(task, "accepted")
             else:
                 self._postpone(task)

@@ -42,7 +42,8 @@ class RunPhase:
     Attributes:
         started_at: time of ``run.started``; None before it.
         users: the number of users, or 0 before the run starts.
-        has: what the run has, such as classes or a privacy budget.
+        has: the capabilities of the run. With ``labels``, the server labels the users' examples before the first
+            round. With ``shared_model``, the pages of a website use one of the run's models, not always the newest.
         wording: the phrases that depend on who takes part.
     """
 
@@ -52,6 +53,7 @@ class RunPhase:
     wording: Wording = field(default=DEFAULT_WORDING, repr=False)
     finished: RunFinished | None = None
     _is_requested: bool = field(default=False, repr=False)
+    """Whether any round has been requested."""
     _labelled: set[str] | None = field(default_factory=set, repr=False)
     """The users with labels; None from the first plan on, when labels no longer matter."""
 
@@ -72,6 +74,7 @@ class RunPhase:
             case ImagesLabelled() if self._labelled is not None:
                 self._labelled.add(data.user)
             case RoundPayload() if data.round:
+                # Events of round 0 are about the base model, and do not show that training has begun.
                 self._is_requested = True
 
     @property
@@ -107,7 +110,9 @@ class RunSummary(RunPhase):
     base: Score | None = None
     has_stop_rule: bool = False
     _contenders: Contenders = ()
+    """The few scored rounds that can still turn out to be the best."""
     _published: int = 0
+    """The newest round with a model."""
     _choice: ModelChoice | None = None
     """Which model the pages get, in a run with visitors."""
     _scores: dict[int, Score] = field(default_factory=dict)
@@ -131,7 +136,9 @@ class RunSummary(RunPhase):
                 self._contenders = contenders_with(data, self._contenders)
                 if data.round >= self.evaluated:
                     self.evaluated = data.round
-                    self.base, self.score = map(self.shown_score, rounds_in(data))
+                    base_round, evaluated_round = rounds_in(data)
+                    self.base = self.shown_score(base_round)
+                    self.score = self.shown_score(evaluated_round)
         if self._choice is not None:
             self._follow_pages(self._choice, data)
 
@@ -144,7 +151,8 @@ class RunSummary(RunPhase):
         choice.fold(data)
         if isinstance(data, ModelEvaluated):
             self._scores |= {scored.round: self.shown_score(scored) for scored in rounds_in(data)}
-        # A reader that skips the events of rounds gets the newest score.
+        # Some callers pass the evaluations but no ``model.published``. ``models`` is then 0 and the choice is unknown,
+        # so the newest score stays.
         if self._scores and self.models:
             self.evaluated = choice.round
             self.score = self._scores.get(choice.round)

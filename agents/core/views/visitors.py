@@ -27,9 +27,10 @@ MOST_POOLS = 40
 
 @dataclass
 class Pool:
-    """The summed scores of consecutive rounds: ``right`` predictions out of ``count`` new examples.
+    """The summed scores of the rounds ``first`` to ``last``: ``right`` predictions out of ``count`` new examples.
 
-    In a protected run, ``count`` is the number of updates, and ``right`` the noisy sum of their accuracies.
+    A protected run hides the figures of single visitors (``user_figures`` is false), and publishes a noisy mean with
+    each model. There, ``count`` is the number of updates, and ``right`` the noisy sum of their accuracies.
     """
 
     first: int
@@ -44,7 +45,7 @@ class VisitorsView:
     Attributes:
         totals: the last ``judged`` and ``corrected`` of each visitor that has sent an update.
         examples, corrections: the new examples of each round, and those that the model got wrong.
-        choice: which model pages get.
+        choice: tracks which of the run's models the website's pages use.
     """
 
     def __init__(self, started: RunStarted) -> None:
@@ -95,8 +96,10 @@ class VisitorsView:
     def pools(self) -> list[Pool]:
         """The scores of neighbouring rounds. Going back to an earlier model begins a new pool."""
         if not self._has.classes:
+            # Only a classifier's predictions are right or wrong.
             return []
         scores = [score for _, score in sorted(self._scores.items())]
+        # The pools of a protected run count updates, so the minimum of examples does not apply to them.
         smallest_size = POOLED_EXAMPLES if self._has.user_figures else 0
         size = max(smallest_size, sum(score.count for score in scores) / MOST_POOLS)
         pools = []
@@ -111,6 +114,7 @@ def _pooled(scores: list[Pool], size: float) -> list[Pool]:
     pools: list[Pool] = []
     remaining = sum(score.count for score in scores)
     for score in scores:
+        # A new pool begins when the last one is full and the remaining scores can fill another.
         if not pools or min(pools[-1].count, remaining) >= size:
             pools.append(Pool(score.first, score.last))
         pool = pools[-1]

@@ -1,4 +1,7 @@
-"""Tell from a run's events whether a site was withdrawn from it."""
+"""Refuse to compute a run again after a site, an institution that took part with its own data, was withdrawn.
+
+A withdrawal deletes what the site has sent, so the run's models no longer follow from the remaining events.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,7 @@
-"""The engine ``ort-converted``: runs the files of ``ort-training`` with an onnxruntime without training support."""
+"""The engine ``ort-converted``: runs the files of ``ort-training`` with an onnxruntime without training support.
+
+An engine trains a model from its files. ``ENGINE`` registers this one, and ``opens`` names the format that it reads.
+"""
 
 from __future__ import annotations
 
@@ -11,10 +14,12 @@ from fedbus.artifacts.manifest import ORT_TRAINING, ArtifactManifest
 
 
 def _open(manifest: ArtifactManifest, files: Mapping[str, Path], *, threads: int) -> Engine:
+    # Imported here, so that listing the engines does not load this one.
     from fedbus.artifacts.ort_training.converted import ConvertedEngine
 
     return ConvertedEngine(manifest, files, threads=threads)
 
 
-# The preference is lower than that of ort-training, for which these files were built.
+# Among the engines for a format, the highest preference wins. That should be ort-training, for which the files
+# were built.
 ENGINE = EngineMaker("onnxruntime native, converted", opens=ORT_TRAINING, preference=-1, open=_open)

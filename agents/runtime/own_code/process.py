@@ -39,6 +39,7 @@ Check = Callable[[], None]
 TIME_LIMIT_S = 24 * 3600.0
 """Longest call of the code, unless the run has its own limit."""
 _CHECK_EVERY_S = 0.1
+"""Timeout of the socket. After each, a waiting call checks its deadline, the child and the caller's ``Check``."""
 _FLUSH_S = 2
 _UNFIT = 78
 """The exit status of a Python that cannot run the child. It is EX_CONFIG of sysexits.h."""
@@ -49,8 +50,10 @@ _CONFIG_HINT = (
     f"--node-config; {GUIDE}"
 )
 _FIXED_VARIABLES = {"PYTHONHASHSEED": "0", "FLWR_TELEMETRY_ENABLED": "0"}
-"""These replace inherited values. Dask's nanny sets another hash seed, which would change the order of a set."""
-# The child's modules get a package of their own, so that no folder of fedbus is on the user's module path.
+"""These replace inherited values. A worker of a Dask cluster has another hash seed, which would change the order of
+sets and so the code's results."""
+# The child's program. Its arguments are the socket's file descriptor and the folder ``child``. It drops the current
+# folder from the module path, and loads ``child`` as a package of its own, so that no folder of fedbus is on that path.
 _START = f"""
 import sys
 sys.path[:] = filter(None, sys.path)
@@ -73,7 +76,7 @@ def blames_interpreter(error: OwnCodeError) -> bool:
 
 
 class CodeProcess:
-    """A child process for one thread at a time. A call that fails ends it."""
+    """A child process, which only one thread may call at a time. A call that fails ends the process."""
 
     def __init__(self, source: Source, python: Path | None, environment: Mapping[str, str] | None = None) -> None:
         self._source = source
@@ -86,8 +89,9 @@ class CodeProcess:
         self._socket, child_end = socket.socketpair()
         with child_end, contextlib.ExitStack() as stack:
             stack.enter_context(self._socket).settimeout(_CHECK_EVERY_S)
-            # The guard kills its process group when this process ends in any way. Unlike `die_with_parent`, that
-            # includes the code's own workers, and does not depend on the life of the calling thread.
+            # The guard is a shell that waits on a pipe. When this process ends in any way, the pipe closes, and the
+            # guard kills its process group, which the child joins. Unlike `die_with_parent`, that includes the code's
+            # own workers, and does not depend on the life of the calling thread.
             guard = subprocess.Popen(
                 ["/bin/sh", "-c", "read _; kill -s KILL 0"], stdin=subprocess.PIPE, process_group=0
             )
@@ -96,6 +100,7 @@ class CodeProcess:
                 self._child = subprocess.Popen(
                     [self._python, "-u", "-c", _START, str(child_end.fileno()), Path(__file__).with_name("child")],
                     stdin=subprocess.DEVNULL,
+                    # What the code prints goes to this process's standard error.
                     stdout=2,
                     pass_fds=[child_end.fileno()],
                     env={**inherited, **(environment or {}), **_FIXED_VARIABLES},
@@ -103,6 +108,7 @@ class CodeProcess:
                 )
             except OSError as error:
                 raise OwnCodeError(f"{self._python} cannot be started: {error.strerror}", hint=_PYTHON_HINT) from None
+            # Closing ``_running`` calls these in reverse: it kills the group and the child, and then reaps the child.
             stack.callback(self._child.wait)
             stack.callback(self._child.kill)
             stack.callback(os.killpg, guard.pid, signal.SIGKILL)
@@ -155,6 +161,7 @@ class CodeProcess:
             self.close()
             raise self._ended(what) from None
         except BaseException:
+            # After a timeout or a cancellation, the child is still busy, so it is killed without time to flush.
             self._running.close()
             raise
         if isinstance(reply, Answered):
@@ -165,6 +172,7 @@ class CodeProcess:
     def _error_for(self, failure: Failure, what: str) -> OwnCodeError:
         match failure:
             case WroteOutside():
+                # Only the child in which a site trains alone, for comparison, is confined to a folder.
                 return OwnCodeError(f"{what} writes {failure.path}, which the real training would share")
             case ReturnedWrongResult():
                 return OwnCodeError(f"{self._source.name}: {failure.message}", hint=failure.hint, problem="wrong_shape")

@@ -1,6 +1,7 @@
 """Read the code that ``--code`` names, a Python file or a Flower app, without running it.
 
-Code never travels from the coordinator to a site. Each reads its own copy, and they compare the digests.
+Code never travels from the coordinator, who starts a run, to the sites that train on their own data. Each party reads
+its own copy, and they compare the digests.
 """
 
 from __future__ import annotations
@@ -41,6 +42,7 @@ class OwnCodeError(FedbusError):
 
     def __init__(self, message: str, *, hint: str = GUIDE, problem: Problem = "code_failed") -> None:
         super().__init__(message, hint=hint)
+        # A site reports this code to the coordinator.
         self.problem = problem
 
 
@@ -51,8 +53,9 @@ class Source:
     Attributes:
         files: the contents by their paths in ``folder``, with LF as line ends.
         functions: those of ``FUNCTIONS`` that the code defines.
-        app: the ``module:attribute`` of a Flower app. ``config`` is its run config.
-        server_app: the same for its ServerApp, which does not run.
+        app: the ``module:attribute`` of a Flower app's ClientApp, or an empty text for a Python file.
+        config: the run config in that app's pyproject.toml.
+        server_app: the ``module:attribute`` of its ServerApp, which fedbus does not run.
     """
 
     name: str
@@ -91,7 +94,7 @@ def code_digest(code: str) -> str:
 
 
 def with_imports(source: Source) -> Source:
-    """Return the code with the modules that it may import from its folder, also indirectly. Its digest stays."""
+    """Add the modules that the code may import from its folder, also indirectly. The digest does not change."""
     files = dict(source.files)
     # A Flower app already has all modules of its folder.
     waiting = [] if source.app else list(files)
@@ -137,7 +140,10 @@ def _read(path: Path) -> bytes:
 
 
 def _names(node: ast.AST) -> Iterator[str]:
-    """Yield the names of a module that can be functions. ``import evaluate`` names none."""
+    """Yield the top-level names that may be functions: definitions, assignments and names of ``from`` imports.
+
+    A plain ``import evaluate`` binds a module, so it does not count.
+    """
     for child in ast.iter_child_nodes(node):
         if isinstance(child, ast.FunctionDef):
             yield child.name
@@ -150,6 +156,7 @@ def _names(node: ast.AST) -> Iterator[str]:
 
 
 def _flower_app(folder: Path) -> Source:
+    """Read a Flower app. Its digest covers pyproject.toml, and the paths and contents of all its Python files."""
     files = {"pyproject.toml": _read(folder / "pyproject.toml")}
     try:
         table = tomllib.loads(files["pyproject.toml"].decode())["tool"]["flwr"]["app"]

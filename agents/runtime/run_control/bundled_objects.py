@@ -1,6 +1,7 @@
 """Find objects of a run that its recording lacks, but that come with fedbus: the sample data and the default model.
 
-Objects are compared by SHA-256, so what is found has the same bytes as in the run.
+A *recording* is a file with a run's events and objects, which omits large data by default. This module builds the
+bundled objects again and compares them by SHA-256, so what is found has the same bytes as in the run.
 """
 
 from __future__ import annotations
@@ -34,6 +35,8 @@ def examples_and_model(started: RunStarted, objects: Mapping[str, bytes]) -> dic
     """
     dataset = RunDataset.model_validate_json(find(objects, started.dataset))
     manifest = ManifestFiles.model_validate_json(find(objects, started.artifacts))
+    # A shard contains one user's examples. If a simulated backdoor has altered them, ``clean`` is the original, and
+    # only that can be among the sample data.
     shards = (user.clean or user.shard for user in dataset.users)
     refs = [dataset.held_out, *shards, *filter(None, manifest.files.values())]
     return bundled_objects(started, {ref.sha256 for ref in refs if ref} - objects.keys())
@@ -73,7 +76,7 @@ def _candidates(started: RunStarted) -> Iterator[bytes]:
             users, config.users, config.images_per_user, started.partition or RunSources.partition, seed=config.seed
         )
     except FedbusError:
-        # The run has other data, which cannot be partitioned in this way.
+        # The sample cannot be partitioned with the run's settings, so the run must have used other data.
         return
     for indices in owned:
         yield encode_examples(users.examples[np.asarray(indices)])

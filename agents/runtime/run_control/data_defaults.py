@@ -54,20 +54,27 @@ def partition_for(
     owned = Counter(entry.user for entry in dataset.images)
     has_owners = None not in owned and len(owned) > 1
     if has_owners and partition in (None, BY_USER):
+        # With ``by-user``, the number of examples is an upper limit, so it is chosen to fit the largest owner.
         largest = min(max(owned.values()), MAX_IMAGES_PER_USER)
         return UserExamples(users or min(len(owned), DEFAULT_USERS), examples or largest, BY_USER)
+    # For a small dataset, the number of users shrinks first, down to ``FEW_USERS``, and then the examples of each.
     examples = examples or min(DEFAULT_EXAMPLES, max(1, total // (users or FEW_USERS)))
     users = users or min(DEFAULT_USERS, max(1, total // examples))
     return UserExamples(users, examples, partition or RunSources.partition)
 
 
 def users_in(dataset: DatasetManifest) -> set[str]:
-    """Return the users that a dataset names."""
+    """Return the owners that a dataset names."""
     return {entry.user for entry in dataset.images if entry.user is not None}
 
 
 def without_held_out(users: int, dataset: DatasetManifest, data: Path) -> int:
-    """Return the number of users who can train, if ``users`` also counts those held out beside ``data``."""
+    """Reduce the requested number of ``users`` if it counts owners who were held out for the evaluation.
+
+    Somebody with data of 10 owners may ask for 10 users, although the preparation has moved 2 owners to the held-out
+    dataset next to the folder ``data``. The result is then 8, the number of owners in ``dataset``. A request for more
+    than all 10 is returned unchanged.
+    """
     owners = users_in(dataset)
     held_out_manifest = RunSources(users=data).evaluated_on / MANIFEST_NAME
     needs_more_owners = 0 < len(owners) < users

@@ -3,8 +3,12 @@
 The fit is a regression with differential privacy for each row. A round asks for histogram counts, a Hessian or a
 gradient, and the site then adds Gaussian noise for the sensitivity 1.
 
-The bound holds for any valid model, because a row's part depends on no other row, and is scaled down to its bound. The
-weight of a row does not depend on its label, so it does not bias the estimates.
+The bound holds for any valid model, even one that a hostile server has crafted, because a row's contribution depends on
+no other row and is weighted to a norm of at most 1. The weight does not depend on the label, so it does not bias the
+estimates.
+
+Histograms and features are given at *knots*, which are values of a variable, and are interpolated linearly in between.
+Both have one further entry for *gaps*, which are missing values. In the shapes of arrays, ``n`` is the number of rows.
 """
 
 from __future__ import annotations
@@ -26,14 +30,22 @@ from fedbus.agents.core.fits.study import Rows
 SIDE_WEIGHT = 0.125
 """The weight of the count and of the squared residuals in an answer. Together they take 3 % of its budget."""
 MAIN_WEIGHT = math.sqrt(1 - 2 * SIDE_WEIGHT * SIDE_WEIGHT)
+"""The weight of the gradient or the Hessian. The squares of the three weights add up to 1."""
 _SIDE_SUMS = 2
 _SMALLEST_FEATURE = 1e-30
 _SMALLEST_LOGIT = -100.0
-"""Some processors are slow with numbers that underflow, by which a crafted model could make one row take long."""
+"""These two limits prevent underflow, with which some processors are slow. A crafted model could otherwise make one
+particular row slow, and the time of the answer would reveal whether the site has that row."""
 
 
 class StepSums(NamedTuple):
-    """The answer in a round without counts. ``main`` is a gradient, or the result of ``triangle_of``."""
+    """The answer in a round that asks for a gradient or a Hessian.
+
+    Attributes:
+        rows: the number of rows.
+        squares: the sum of their squared residuals.
+        main: the gradient, or the Hessian as ``triangle_of`` returns it.
+    """
 
     rows: float
     squares: float
@@ -74,13 +86,17 @@ def bounded_answer(kind: Kind, state: NoisyState, rows: Rows) -> Floats:
 
 def in_blocks(rows: Rows) -> Iterator[Rows]:
     """Yield the rows in parts, so that the memory for their features stays small."""
-    # No rows make a block too. Otherwise the time of an answer would tell whether a crafted schema has left one row.
+    # An empty table yields one empty block. Otherwise it would be answered faster, and a server whose schema matches
+    # only one person could tell from the time whether the site has that row.
     for first in range(0, max(1, len(rows)), BLOCK_ROWS):
         yield rows[first : first + BLOCK_ROWS]
 
 
-def _places(knots: Sequence[float], values: Floats) -> tuple[NDArray[np.intp], NDArray[np.intp], Floats]:
-    """Return the knots below and above each value, and the weight of the one above. Gaps follow the last knot."""
+def _neighbouring_knots(knots: Sequence[float], values: Floats) -> tuple[NDArray[np.intp], NDArray[np.intp], Floats]:
+    """Return the indices of the knots below and above each value, and the interpolation weight of the one above.
+
+    For a gap, the index below is ``len(knots)``, the entry for gaps, and that entry gets the whole weight.
+    """
     points = np.array(knots)
     is_gap = np.isnan(values)
     inside = np.where(is_gap, points[0], values).clip(points[0], points[-1])
@@ -94,21 +110,22 @@ def _places(knots: Sequence[float], values: Floats) -> tuple[NDArray[np.intp], N
 
 def counts_at(knots: Sequence[float], values: Floats) -> Floats:
     """Return the counts of a ``Histogram``. Each value adds 1 to their sum."""
-    below, above, weights = _places(knots, values)
+    below, above, weights = _neighbouring_knots(knots, values)
     size = len(knots) + 1
     return np.asarray(np.bincount(below, 1 - weights, size) + np.bincount(above, weights, size), np.float64)
 
 
 def _counts(histograms: Sequence[Histogram], rows: Rows) -> Floats:
+    """Return all histograms in one array. A row counts in each of the k histograms, so they are divided by √k."""
     counts = [counts_at(histogram.knots, values) for histogram, values in zip(histograms, rows.columns, strict=True)]
     return np.asarray(np.concatenate(counts) / math.sqrt(len(counts)))
 
 
 def features_of(predictor: Predictor, rows: Rows) -> Floats:
-    """Return the features [width, n]."""
+    """Return the design matrix [width, n]: the constant for the intercept, and then the features of each input."""
     parts = [np.full((1, len(rows)), predictor.constant)]
     for features in predictor.features:
-        below, above, weights = _places(features.knots, rows.columns[features.input])
+        below, above, weights = _neighbouring_knots(features.knots, rows.columns[features.input])
         values = np.array(features.values)
         parts.append(values.take(below, axis=1) * (1 - weights) + values.take(above, axis=1) * weights)
     all_features = np.vstack(parts)
@@ -117,7 +134,11 @@ def features_of(predictor: Predictor, rows: Rows) -> Floats:
 
 
 def _by_row(matrix: Floats, columns: Floats) -> Floats:
-    """Return ``matrix @ columns``. BLAS rounds by a row's position, which a crafted model could magnify."""
+    """Return ``matrix @ columns``, with the same rounding for a table's row wherever it stands.
+
+    The rounding of BLAS depends on the position. Removing one row would then change the results of other rows, and a
+    crafted model could magnify these changes beyond the bound.
+    """
     total = np.zeros((len(matrix), columns.shape[1]))
     for factors, column in zip(matrix.T, columns, strict=True):
         total += factors[:, None] * column
@@ -147,7 +168,7 @@ def probabilities_of(outputs: Floats) -> Floats:
 
 
 def triangle_of(symmetric: Floats) -> Floats:
-    """Return the upper triangle with the norm of the whole matrix, in which most of its entries stand twice."""
+    """Return the upper triangle as a vector. Entries off the diagonal are multiplied by √2, which keeps the norm."""
     rows, columns = np.triu_indices(len(symmetric))
     return np.asarray(symmetric[rows, columns] * np.where(rows == columns, 1.0, math.sqrt(2)))
 
@@ -163,7 +184,13 @@ def symmetric_of(triangle: Floats) -> Floats:
 
 
 class _Errors(NamedTuple):
-    """The residuals [outputs, n], their slopes [outputs, outputs, n], and the largest norms of both for any label."""
+    """The errors of a model on some rows.
+
+    Attributes:
+        residuals: the labels minus the predictions [outputs, n].
+        slopes: the negative derivatives of the residuals by the outputs [outputs, outputs, n].
+        largest_residual, largest_slope: for each row, the largest norms that any label could cause [n].
+    """
 
     residuals: Floats
     slopes: Floats
@@ -172,6 +199,7 @@ class _Errors(NamedTuple):
 
 
 def _class_errors(outputs: Floats, labels: Floats) -> _Errors:
+    """Return the errors of a classifier. A residual is the corner of the row's class minus the expected corner."""
     corners = corners_of(len(outputs) + 1)
     probabilities = probabilities_of(outputs)
     expected = _by_row(corners.T, probabilities)
@@ -186,6 +214,7 @@ def _class_errors(outputs: Floats, labels: Floats) -> _Errors:
 
 
 def _quantity_errors(residuals: Floats) -> _Errors:
+    """Return the errors for a numeric label under Huber's loss: a residual is clipped to ±1, and is flat beyond."""
     is_inside = np.abs(residuals) < 1
     ones = np.ones(residuals.shape[1])
     return _Errors(residuals.clip(-1, 1), is_inside[None].astype(np.float64), ones, ones)
@@ -201,6 +230,7 @@ class _Block:
         if rows.study.label.levels:
             self._errors = _class_errors(outputs, rows.labels)
         else:
+            # The label is a number. ``reach`` is the residual, in the label's unit, at which clipping begins.
             self._errors = _quantity_errors((rows.labels - predictor.centre) / predictor.reach - outputs)
         lengths = np.linalg.norm(self._features, axis=0)
         gradient_norms = lengths * self._errors.largest_residual
@@ -209,9 +239,11 @@ class _Block:
         self.squares = float(np.square(self._errors.residuals).sum())
 
     def gradient(self) -> Floats:
+        """Return the weighted gradient of the log-likelihood, one output after the other."""
         return np.ravel((self._errors.residuals * self._weights) @ self._features.T)
 
     def hessian(self) -> Floats:
+        """Return the weighted Hessian as a triangle, times a scale with which a typical row nearly fills its bound."""
         outputs = len(self._errors.residuals)
         width = len(self._features)
         upper = np.zeros((outputs, width, outputs, width))

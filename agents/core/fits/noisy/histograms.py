@@ -2,7 +2,11 @@
 
 With differential privacy, a site cannot send quantiles. It sends a noisy count for each *knot*, to which the values
 near that knot contribute, and a last count for *gaps*, which are missing values. ``noise`` is the standard deviation of
-one pooled count.
+one pooled count. So ``counts[:-1]`` belong to the knots, and ``counts[-1]`` to the gaps. ``asked`` is the histogram
+whose knots the server sent to the sites. A count is *clear* if it is too large to be mere noise.
+
+A variable with categories keeps one knot for each, and its counts are ``averaged`` over the rounds. For a number, a
+round drops the empty knots (``clear_knots``), and then chooses those of the next round (``refined``).
 """
 
 from __future__ import annotations
@@ -20,16 +24,17 @@ from fedbus.agents.core.fits.study import Variable
 
 _MOST_QUANTILES = 10
 MOST_KNOTS = _MOST_QUANTILES + 2
-"""A knot beyond each end comes in addition."""
+"""Most knots of a number: its quantiles, and one knot beyond each end."""
 _FEWEST_KNOTS = 4
 _FIRST_KNOTS = (-3.0, -1.5, -0.5, 0.0, 0.5, 1.0, 2.0, 4.0)
-"""In spreads from the schema's centre. Long tails are usually on the right."""
+"""The knots of the first round, in standard deviations from the schema's mean. Long tails are usually on the right."""
 _COMMON_VALUES = (0.0, 1.0)
 """Many rows have exactly these numbers, so each replaces the first knot that is nearest to it."""
 _CLEAR_KNOT = 1.5
 _CLEAR_GAPS = 3.0
 _CLEAR_LEVEL = 1.0
-"""A count is taken for real above so many deviations of its noise. Most columns have no gaps, so these need more."""
+"""Multiples of the noise above which the count of a number's knot, of the gaps, or of a category is clear. Most columns
+have no gaps, so a count of gaps needs the strongest evidence."""
 _ROWS_PER_KNOT = 4.0
 """The rows that a new knot should have, in deviations of the noise."""
 _ROUNDING_SHARE = 0.5
@@ -46,6 +51,7 @@ def first_histogram(variable: Variable) -> Histogram:
     if fixed_knots(variable):
         return Histogram(knots=tuple(range(fixed_knots(variable))))
     knots = variable.centre + variable.spread * np.array(_FIRST_KNOTS)
+    # 0 comes last, so it wins if the same knot is nearest to both values.
     for value in reversed(_COMMON_VALUES):
         if knots[0] < value < knots[-1]:
             knots[np.abs(knots - value).argmin()] = value
@@ -55,23 +61,27 @@ def first_histogram(variable: Variable) -> Histogram:
 def split_counts(total: Floats, asked: Sequence[Histogram]) -> list[Floats]:
     """Return the counts of each variable in the total of a round."""
     ends = np.cumsum([len(histogram.knots) + 1 for histogram in asked])
+    # The sites have divided their counts by this root, so that one row adds at most the norm 1.
     return np.split(total * math.sqrt(len(asked)), ends[:-1])
 
 
 def rows_in(counts: Sequence[Floats]) -> float:
-    """Return the number of rows. Each variable counts them all, and one with few knots has less noise."""
+    """Estimate the number of rows. The counts of each variable add up to it, apart from their noise.
+
+    The variance of such a total grows with its number of counts, so the mean weighs each total by the inverse.
+    """
     weights = [1 / len(of_variable) for of_variable in counts]
     return math.fsum(math.fsum(of_variable) / len(of_variable) for of_variable in counts) / math.fsum(weights)
 
 
 def averaged(asked: Histogram, counts: Floats, rounds: int) -> Histogram:
-    """Return the mean counts of so many rounds with the same knots, of which ``counts`` is the last."""
+    """Return the mean counts of ``rounds`` rounds. ``asked`` has the mean so far, and ``counts`` the latest round."""
     earlier = np.array(asked.counts or counts)
     return Histogram(knots=asked.knots, counts=tuple(earlier + (counts - earlier) / rounds))
 
 
 def clear_levels(histogram: Histogram, noise: float) -> Histogram:
-    """Set the counts to 0 that may be mere noise. The largest one stays."""
+    """Set the counts of categories that may be mere noise to 0. The largest stays positive, so that shares exist."""
     counts = np.array(histogram.counts[:-1])
     clear = np.where(counts > _CLEAR_LEVEL * noise, counts, 0.0)
     clear[counts.argmax()] = max(counts.max(), noise)
@@ -89,8 +99,10 @@ def clear_knots(asked: Histogram, counts: Floats, noise: float) -> Histogram:
     is_kept = filled > _CLEAR_KNOT * noise
     is_kept[fullest] = True
     if np.count_nonzero(is_kept) == 1:
+        # Interpolation needs a second knot, so the fuller neighbour stays too.
         is_neighbour = np.abs(np.arange(len(filled)) - fullest) == 1
         is_kept[np.where(is_neighbour, filled, -np.inf).argmax()] = True
+    # Noise can make a count negative, and the ranks of the knots must ascend strictly.
     kept = filled[is_kept].clip(min=noise / 2)
     return Histogram(knots=tuple(np.array(asked.knots)[is_kept]), counts=(*kept, _clear_gaps(counts[-1], noise)))
 
@@ -98,13 +110,14 @@ def clear_knots(asked: Histogram, counts: Floats, noise: float) -> Histogram:
 def refined(histogram: Histogram, noise: float, most_knots: int) -> Histogram:
     """Return the knots of the next round: quantiles that lie a little denser in the tails."""
     if len(histogram.knots) < 2 or histogram.knots == _COMMON_VALUES:
+        # A constant, or a number that is only 0 or 1, has no further quantiles.
         return Histogram(knots=histogram.knots)
     affordable = int(math.fsum(histogram.counts[:-1]) / (_ROWS_PER_KNOT * noise))
     count = min(max(affordable, _FEWEST_KNOTS), _MOST_QUANTILES, most_knots)
     even = np.arange(count) / (count - 1)
     ranks = ranks_of(histogram)
     wanted = ((even + smooth_step(even)) / 2).clip(ranks[0], ranks[-1])
-    # The last bits of ``np.interp`` depend on the processor.
+    # Interpolate without ``np.interp``, whose last bits depend on the processor. All machines must get the same knots.
     above = ranks.searchsorted(wanted).clip(min=1)
     weights = (wanted - ranks[above - 1]) / (ranks[above] - ranks[above - 1])
     knots = np.array(histogram.knots)
@@ -114,19 +127,22 @@ def refined(histogram: Histogram, noise: float, most_knots: int) -> Histogram:
 
 
 def _beyond_ends(histogram: Histogram, noise: float) -> Iterator[float]:
-    """Yield a knot beyond each end that may hide a tail. A curve is flat there, which would bias its end."""
+    """Yield a further knot beyond each outer knot that has many rows, because these rows may belong to a long tail.
+
+    A fitted curve is flat beyond its outer knots, so the rows of a tail would bias its value at the end.
+    """
     _, deviation = moments_of(histogram)
     counts = histogram.counts[:-1]
     for end, direction in ((-1, 1), (0, -1)):
         knot = histogram.knots[end]
         if counts[end] > _ROWS_PER_KNOT * noise and knot not in _COMMON_VALUES:
             further = knot + direction * deviation
-            # Amounts and counts are not negative.
+            # A positive variable is probably an amount or a count, so its new knot stops at 0.
             yield max(further, 0.0) if knot > 0 else further
 
 
 def smooth_step(fractions: Floats) -> Floats:
-    """Return a cubic that rises from 0 to 1 nearly as half a wave of a cosine does, with the same bits everywhere."""
+    """Approximate (1 - cos(π x)) / 2 for x from 0 to 1 by a cubic, which gives the same bits on every processor."""
     return fractions * fractions * (3 - 2 * fractions)
 
 
@@ -147,7 +163,7 @@ def shares_of(counts: Sequence[float]) -> Floats:
 
 
 def ranks_of(histogram: Histogram) -> Floats:
-    """Return for each knot the share of the numbers below it."""
+    """Return for each knot the share of the numbers below it. Half of the knot's own count is taken to lie below."""
     shares = shares_of(histogram.counts[:-1])
     return shares.cumsum() - shares / 2
 

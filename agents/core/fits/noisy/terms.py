@@ -1,10 +1,15 @@
-"""Give each input a few features, and a term of the usual kind in which the result is reported.
+"""Encode each input as a few features for the fit, and as the term in which the result is reported.
 
 This is for a regression with differential privacy, in which each row may add at most the norm 1 to a sum: its *bound*.
 A ``Histogram`` has a noisy count for each knot of an input, and a last one for *gaps*, which are missing values.
 
-Each feature takes a part of a row's bound, and so adds noise to all others. Features are therefore centred, and those
-that probably matter little are small. All their coefficients then have the same prior.
+The sites compute their sums with the *features*. A *term* (``Slope``, ``Levels`` or ``Curve``) describes the same input
+as a fit without noise does, so both kinds of fit share their reports. A *flag* is a feature with only two values, and
+the *height* of a feature is the factor that scales it.
+
+A large feature takes much of a row's bound, which leaves the other features less signal against the same noise.
+Features are therefore centred, and those that probably matter little are scaled down. With this scaling, one prior
+suits all coefficients.
 """
 
 from __future__ import annotations
@@ -22,11 +27,11 @@ from fedbus.agents.core.fits.noisy_state import Histogram
 from fedbus.agents.core.fits.study import Variable
 
 _FLAG_HEIGHT = math.sqrt(2)
-"""A flag then weighs as much as two categories."""
+"""The difference between a flag's two values. It equals the distance between two categories in a one-hot encoding."""
 _SLOPE_HEIGHT = math.sqrt(0.5)
-"""The rise of a slope's feature in one standard deviation. Its variance is then that of a cosine."""
+"""The rise of a slope's feature in one standard deviation. Its variance is then 1/2, as for a curve's first cosine."""
 _TREND_HEIGHT = 0.4
-"""The same for the straight part of a curve."""
+"""The rise of a curve's straight feature in one standard deviation."""
 _SLOPE_REACH = 1_000.0
 """Deviations from the mean up to which a slope is straight. Rows so far out have nearly no weight."""
 _RAREST_SHARE = 0.02
@@ -51,7 +56,10 @@ class Encoding(NamedTuple):
 
 
 def additive_encoding(index: int, variable: Variable, histogram: Histogram) -> Encoding | None:
-    """Return a curve or the effects of categories, or None if the counts show only one value."""
+    """Encode input ``index`` for the additive model: a number as a curve, and categories one-hot.
+
+    Return None if the counts show only one value.
+    """
     present = np.flatnonzero(histogram.counts).tolist()
     if len(present) < 2:
         return None
@@ -59,6 +67,7 @@ def additive_encoding(index: int, variable: Variable, histogram: Histogram) -> E
         return _curve(index, histogram)
     values = np.eye(len(histogram.counts))[present]
     if len(present) == 2:
+        # Two categories need only one feature.
         values = (values[1:] - values[:1]) * (_FLAG_HEIGHT / 2)
     term = Levels(input=index, levels=tuple(present), reference=present[0])
     return _centred(term, histogram, values, values[:, present])
@@ -73,45 +82,55 @@ def _curve(index: int, histogram: Histogram) -> Encoding:
         # Cosines flatten towards the ends, where a straight effect is largest.
         mean, deviation = moments_of(histogram)
         waves = np.vstack([waves, (np.array(histogram.knots) - mean) * (_TREND_HEIGHT / deviation)])
+    # Centre each feature over the rows that have a value, and append its entry for gaps.
     waves -= applied(waves, shares_of(histogram.counts[:-1]))[:, None]
     values = np.pad(waves, ((0, 0), (0, 1)))
     median = int(np.abs(ranks - 0.5).argmin())
     term = Curve(input=index, knots=histogram.knots, median=median, has_flag=histogram.counts[-1] > 0)
     if not term.has_flag:
+        # The counts show no gaps. Any that occur are treated like the median.
         values[:, -1] = values[:, median]
         return _centred(term, histogram, values, waves)
     values = np.vstack([values, _FLAG_HEIGHT * np.eye(knots + 1)[-1]])
-    # A curve puts a gap at its median, and its flag adds the rest.
+    # A ``Curve`` fills a gap with its median knot, so its column for gaps carries only the difference from that knot.
     columns = values.copy()
     columns[:, -1] -= values[:, median]
     return _centred(term, histogram, values, columns)
 
 
-def _waves(places: Floats, count: int) -> Floats:
-    """Return nearly cos(k π place) / k for k from 1 to ``count``, by Chebyshev's recurrence."""
-    cosines = [np.ones(len(places)), 1 - 2 * smooth_step(places)]
+def _waves(positions: Floats, count: int) -> Floats:
+    """Return nearly cos(k π x) / k at each position x, for k from 1 to ``count``, by Chebyshev's recurrence."""
+    cosines = [np.ones(len(positions)), 1 - 2 * smooth_step(positions)]
     while len(cosines) <= count:
         cosines.append(2 * cosines[1] * cosines[-1] - cosines[-2])
     return np.array(cosines)[1 : count + 1] / np.arange(1, count + 1)[:, None]
 
 
 def linear_encoding(index: int, variable: Variable, histogram: Histogram) -> Encoding | None:
-    """Return a slope or the effects of categories. Each category of the schema gets one, however rare it is."""
+    """Encode input ``index`` for the linear model, or return None if it has only one value.
+
+    A number gets a slope. Each category of the schema gets an effect, however rare it is.
+    """
+    # Only categories and yes/no inputs have fixed knots, one for each value.
     if not fixed_knots(variable):
         return _slope(index, histogram)
     counts = histogram.counts[:-1]
     levels = list(range(len(counts)))
     if variable.levels and counts[-1] < _RAREST_SHARE * math.fsum(counts):
-        # "Other" usually has no rows. Any that it has count as the most frequent category.
+        # The last category is the catch-all "other", which usually has no rows. It gets no feature, so its rows count
+        # as the most frequent category.
         levels.pop()
     if len(levels) < 2:
         return None
     reference, *others = levels
+    # The most frequent category gets no flag, which keeps the features of most rows small.
     flagged = [level for level in levels if level != np.argmax(counts)]
     shares = shares_of(counts)[flagged].clip(min=_RAREST_SHARE)
-    # A rare category needs a high flag to stand out from the noise, but its rows then lose weight. This is halfway.
+    # A rare category needs a high flag to stand out from the noise, but its rows then exceed the bound and are scaled
+    # down. The fourth root is the geometric mean of a height of 1 and the height that standardises the flag.
     heights = 1 / np.sqrt(np.sqrt(shares * (1 - shares)))
     values = np.eye(len(counts) + 1)[flagged] * heights[:, None]
+    # The report compares with the reference category, whose features must therefore be 0 before the centring.
     values -= values[:, [reference]]
     if variable.is_yes_no:
         return _centred(Slope(input=index, centre=0.0, spread=1.0), histogram, values, values[:, others])
@@ -120,6 +139,7 @@ def linear_encoding(index: int, variable: Variable, histogram: Histogram) -> Enc
 
 
 def _slope(index: int, histogram: Histogram) -> Encoding | None:
+    """Return one straight feature between two distant knots, or None for a constant. A gap counts as the mean."""
     mean, deviation = moments_of(histogram)
     if not deviation:
         return None
@@ -134,6 +154,7 @@ def _slope(index: int, histogram: Histogram) -> Encoding | None:
 
 
 def _centred(term: Term, histogram: Histogram, values: Floats, columns: Floats) -> Encoding:
+    """Return the encoding whose features are ``values`` minus their means over the rows of the histogram."""
     shares = shares_of(histogram.counts)
     means = applied(values, shares)
     centred = values - means[:, None]

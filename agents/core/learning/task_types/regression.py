@@ -30,7 +30,10 @@ _LARGEST_ERROR = MAX_LOSS**0.5
 
 
 class Regression(Vectors):
-    """Examples are float32 [n, values], and outputs float32 [n, levels] as ``QuantitySpec`` describes them.
+    """The task type for a numeric label, which clients and the evaluator call to predict and to score.
+
+    Examples are float32 [n, values]. Outputs are float32 [n, levels]: the negative squared distance of the model's
+    estimate from each level.
 
     The loss is the squared error in standard deviations of the quantity. A model that always estimates the mean has a
     loss of about 1.
@@ -65,10 +68,12 @@ class Regression(Vectors):
         """Return R², the mean absolute error, the mean loss, and the numbers of examples by true and estimated range.
 
         R² is 1 - (sum of squared errors) / (sum of squared differences from the mean label).
+        ``halves`` scores two halves of the examples separately: one selects the best round, and the other reports it.
         """
         errors = self._errors(outputs, labels)
         true = self._levels[labels].astype(np.float64)
         count = self._ranges[-1] + 1
+        # The index of each example in the flattened confusion matrix of the ``count`` ranges.
         cells = self._ranges[labels] * count + self._ranges[self.predictions(outputs)]
         return replace(
             scores_of_counts(
@@ -80,7 +85,10 @@ class Regression(Vectors):
         )
 
     def sums(self, outputs: NDArray[np.float32], labels: NDArray[np.int64]) -> ScoreSums:
-        """Return the means of errors and labels, and the numbers of examples by true and estimated range."""
+        """Return the means and counts of one user's examples, from which the server pools the scores of all users.
+
+        The means of the labels and of their squares give the pooled variance, which R² needs.
+        """
         errors = self._errors(outputs, labels)
         true = self._levels[labels].astype(np.float64)
         values = {
@@ -99,13 +107,16 @@ class Regression(Vectors):
         return self._fit(errors, true).score(float((errors**2).mean()))
 
     def _fit(self, errors: NDArray[np.float64], true: NDArray[np.float64]) -> GoodnessOfFit:
+        """Return R² and the mean absolute error in the label's unit. Both arguments are in standard deviations."""
         loss = float((errors**2).mean())
         variance = float(true.var())
-        # The variance of equal labels can be a rounding error above 0.
+        # R² is undefined if all labels are equal, so it is then 1 for a perfect model and otherwise 0. The test uses
+        # the labels' range, because their variance can be a rounding error above 0.
         r2 = 1 - loss / variance if np.ptp(true) > 0 else float(loss == 0)
         return GoodnessOfFit(r2, float(np.abs(errors).mean()) * self._deviation)
 
     def _errors(self, outputs: NDArray[np.float32], labels: NDArray[np.int64]) -> NDArray[np.float64]:
+        """Return each estimate minus its label, in standard deviations. NaN counts as the largest error."""
         errors = standardised_estimates(outputs, self._levels) - self._levels[labels]
         return np.clip(np.where(np.isnan(errors), _LARGEST_ERROR, errors), -_LARGEST_ERROR, _LARGEST_ERROR)
 

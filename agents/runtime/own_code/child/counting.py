@@ -14,7 +14,7 @@ from typing import Any
 from .wrong_result import WrongResult
 
 MAX_COLUMNS = 8
-"""A longer list or tuple holds examples, and no columns."""
+"""Most items of a list or tuple that is taken for columns, as in ``(x, y)``. A longer one is taken for examples."""
 _STATE_THEM = "state both numbers, as in: return training, held_out, (1000, 200)"
 _TEXTS = (str, bytes)
 
@@ -50,8 +50,9 @@ def _check_parts(training: Any, held_out: Any) -> None:
 
 
 def _look_like_batches(items: Any) -> bool:
-    """Return whether arrays are equally long but for a shorter last one, or are all one oblong table.
+    """Return whether a list of arrays may be batches instead of examples.
 
+    That is so if all have one shape but for the length of the last, or if all are equal matrices that are not square.
     Square arrays of one size are taken for images, and arrays of many lengths for sequences.
     """
     *shapes, last = map(_shape, items)
@@ -68,6 +69,7 @@ def _shape(value: Any) -> tuple[int, ...]:
 
 
 def _stated(counts: Any) -> list[int]:
+    """Validate and return the two counts that ``load`` states as its third result."""
     is_pair = isinstance(counts, (tuple, list)) and len(counts) == 2
     are_whole = is_pair and all(isinstance(count, numbers.Integral) for count in counts)
     if not are_whole or min(counts) < 0:
@@ -79,6 +81,7 @@ def _count(part: Any, other: Any) -> int:
     """Return the number of examples in a part. ``other`` is the corresponding value of the other part, or None."""
     if not _is_collection(part):
         raise _Ambiguous(f"a {type(part).__name__} in place of examples")
+    # The user's libraries are not imported, so arrays, DataLoaders and batched datasets are told by their attributes.
     if getattr(part, "shape", None):
         return _length(part)
     if hasattr(part, "batch_sampler"):
@@ -99,6 +102,7 @@ def _is_collection(value: Any) -> bool:
 
 def _count_in_loader(loader: Any) -> int:
     """Return the number of examples that a DataLoader of torch yields."""
+    # The sampler comes first, because it may select only some of the dataset.
     sampler = getattr(loader.batch_sampler, "sampler", loader.sampler)
     for source in (sampler, loader.dataset):
         if isinstance(source, Sized):
@@ -130,6 +134,7 @@ def _count_in_sequence(part: Any, other: Any) -> int:
         return _count_of_items(part)
     other_length = len(other) if isinstance(other, (tuple, list)) else 0
     if max(len(part), other_length) > MAX_COLUMNS:
+        # One part is too long to be columns, and both have the same form, so both hold examples.
         if len(part) == other_length:
             _check_widths(part, other)
         return _count_of_items(part)
@@ -140,7 +145,11 @@ def _count_in_sequence(part: Any, other: Any) -> int:
 
 
 def _check_widths(part: Any, other: Any) -> None:
-    """Refuse two equally long lists that look like columns: the items have one length in each, but not the same."""
+    """Refuse two equally long lists that may be many columns.
+
+    Columns have one length in the training part, and another in the held-out part. Examples would have the same width
+    in both parts, or varying widths.
+    """
     ours = set(map(_length, filter(_is_collection, part)))
     theirs = set(map(_length, filter(_is_collection, other)))
     if len(ours) == len(theirs) == 1 and ours != theirs:
@@ -175,6 +184,7 @@ def _count_of_items(items: Any) -> int:
 
 
 def _common_count(counts: list[int]) -> int:
+    """Return the length that all columns share. Raise ``_Ambiguous`` if they differ, or if there is no column."""
     if len(set(counts)) != 1:
         raise _Ambiguous(f"columns of the lengths {counts[:MAX_COLUMNS]}")
     return counts[0]

@@ -5,6 +5,9 @@ replies with ``Answered`` or with a ``Failure``. Each call names the type of its
 checks both ends. A site sends ``Import``, then ``Load`` or ``Take``, and then ``Train`` and ``Evaluate`` in each round.
 A simulation serves all its users with one child, and sends ``Select`` to switch between them.
 
+The code is either a Flower app or a *file*: one Python module with ``train``, and any of ``initial``, ``load``,
+``evaluate`` and ``save``. A *site* is an institution that runs the code on its own data.
+
 Both ends import this file from the same installation, so the messages have no version.
 """
 
@@ -33,7 +36,10 @@ AnswerT = TypeVar("AnswerT", bound=Message)
 
 @dataclass
 class Seeds(Message):
-    """The seed of a call. A live site adds ``entropy``, a long secret number that seeds the global generators."""
+    """The seed of a call. A real site adds ``entropy``, a long secret number that seeds the global generators.
+
+    ``seed`` has only 32 bits, so an attacker could guess it and predict the random numbers that depend on it alone.
+    """
 
     seed: int = 0
     entropy: int | None = None
@@ -111,7 +117,8 @@ class Measured(Message):
     Attributes:
         metrics: a mean or a list of means for each name. It is empty if a Flower app does not evaluate.
         examples: the number of examples that a Flower app reports. It is 0 for a file, where ``Loaded`` has it.
-        loader_rows: the rows of a DataLoader that has exactly ``examples`` batches, if the app took its length.
+        loader_rows: the rows of a DataLoader whose length the app has taken, if that length equals ``examples``. The
+            app has then probably reported its batches in place of its examples, and the parent warns of that.
     """
 
     metrics: Metrics
@@ -146,7 +153,11 @@ class SeededCall(Call[AnswerT]):
 
 @dataclass
 class Confine(Call[Done]):
-    """Refuse all later writes outside of a folder. This comes before ``Import``."""
+    """Refuse all later writes outside of a folder. This comes before ``Import``.
+
+    A site sends it to the child that trains on its data alone for comparison, which must not change the files of the
+    federated training.
+    """
 
     name = "confine"
     folder: str
@@ -181,7 +192,7 @@ class Select(Call[Selected]):
 
 
 class Describe(Call[Described]):
-    """Find out which options of a site the code makes use of."""
+    """Ask whether the code's ``load`` accepts a separate file of held-out examples."""
 
     name = "describe"
 

@@ -22,7 +22,10 @@ if TYPE_CHECKING:
 
 
 def split(parameters: Vector, shapes: Shapes, dtypes: Mapping[str, str]) -> dict[str, NDArray[Any]]:
-    """Return the tensors of a vector. Integers are rounded to the nearest value of their type."""
+    """Return the tensors of a vector. Integers are rounded to the nearest value of their type.
+
+    A tensor without an entry in ``dtypes`` is float32. Such a tensor is a view, so writing to it changes the vector.
+    """
     arrays = {}
     start = 0
     for name, shape in shapes.items():
@@ -47,13 +50,14 @@ def as_array(name: str, value: Any) -> NDArray[Any]:
     """Return real numbers as a numpy array. They can be a torch tensor on any device."""
     if hasattr(value, "detach"):
         value = value.detach().cpu()
-        # numpy has no such type.
+        # numpy has no bfloat16.
         if str(value.dtype) == "torch.bfloat16":
             value = value.float()
         value = value.numpy()
     array = np.asarray(value)
     if array.dtype.kind == "S":
         raise WrongResult(f"{name} holds bytes", ONLY_ARRAYS)
+    # Allow booleans, signed and unsigned integers, and floats, with up to 64 bits.
     if array.dtype.kind not in "biuf" or array.itemsize > 8:
         raise WrongResult(f"{name} is a {type(value).__name__} without real numbers", "use numbers, arrays or tensors")
     return array
@@ -70,6 +74,7 @@ def joined(arrays: Mapping[str, Any], shapes: Shapes) -> Vector:
                 f"the training function returned {found}, and the model has {name} {target.shape}",
                 "return every tensor with the name and the shape that it has in the first model",
             )
+        # This writes into ``vector``. A value that is too large for float32 becomes infinite.
         with np.errstate(over="ignore"):
             target[...] = array
         if array.dtype.kind in "iu":
