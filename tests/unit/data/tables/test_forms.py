@@ -184,6 +184,13 @@ def test_texts_of_several_lines_get_no_warning(tmp_path: Path) -> None:
     assert read(rows, tmp_path / "a.csv").notes == ()
 
 
+def test_stray_quotes_that_no_parser_resolves_are_refused(tmp_path: Path) -> None:
+    path = tmp_path / "rows.txt"
+    path.write_text('# "a"b\t"\tname\t#x\n5 kg\ta b c da\t2020-01-16\t1\n"a"b\t"\tname\t#x\n')
+    with pytest.raises(TableError, match="quotes that make its rows unclear"):
+        read_table(path)
+
+
 def test_quotes_are_ordinary_signs_where_tabs_separate_texts(tmp_path: Path) -> None:
     rows = 'ham\t"Where are you?\nspam\tWin 5" screens\nham\tOk\n'
     assert read(rows, tmp_path / "a.tsv").texts("column 2", "") == ['"Where are you?', 'Win 5" screens', "Ok"]

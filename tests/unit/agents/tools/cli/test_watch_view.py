@@ -98,6 +98,16 @@ def test_before_the_first_update_a_line_has_what_the_clients_have_done() -> None
     assert line == "round 1: 2 clients work on the first tasks; 4 of 4 images predicted, 1 trained"
 
 
+def test_a_round_that_is_requested_ahead_does_not_replace_the_open_one_in_the_line() -> None:
+    case = at_work()
+    case.add(update("u3"))
+    now = case.stream.events[-1].time + timedelta(seconds=2)
+    before = progress_line(case.view, now)
+    case.add(RoundStarted(run=RUN, round=2))
+    assert "to go" in before
+    assert progress_line(case.view, now) == before
+
+
 def test_later_rounds_are_expected_to_take_as_long_as_the_latest_one() -> None:
     stream, _ = a_run(rounds=1, finished=False)
     case = Case(RunView.of(stream.events), stream)
