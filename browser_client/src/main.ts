@@ -10,7 +10,8 @@ const settings = readSettings({
   processors: navigator.hardwareConcurrency,
   random: Math.random,
 });
-// Remove the token from the address bar, so that a copied link does not contain it.
+// Remove the token from the address bar, so that a copied link does not contain it. `settings.address` is the URL's
+// fragment without the token.
 if (settings.address !== location.hash) {
   history.replaceState(null, '', settings.address || location.pathname + location.search);
 }

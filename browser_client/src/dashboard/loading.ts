@@ -41,7 +41,7 @@ export function isLost(error: unknown): boolean {
 
 type Cancel = () => void;
 
-/** Call `onResult` with the result of each attempt to `load`, until that is cancelled. */
+/** Call `load`, and again after each lost connection. `onResult` receives every outcome until the caller cancels. */
 export function startLoading<T>(load: () => Promise<T | null>, onResult: (result: Loadable<T>) => void): Cancel {
   let isEnded = false;
   let timer: ReturnType<typeof setTimeout> | undefined;

@@ -3,7 +3,7 @@ import { keyOf } from '../runs/settings_table';
 import { SETTING_GROUPS, SETTING_LABELS } from '../schemas/generated/settings';
 import { capital } from './format';
 
-/** Names that say more than the name of the option does. */
+/** Labels that replace or add to the generated ones, where the name of an option says too little. */
 const PLAIN_LABELS = {
   images_per_user: 'Examples per user',
   fraction: 'Share of users in a round',
@@ -22,12 +22,15 @@ const PLAIN_GROUPS = new Map([
   ['Aggregation', 'How updates are combined'],
 ]);
 
-/** Return the label of a setting. `path` is its dotted name, such as `quorum.fraction`. */
+/**
+ * Return the label of a setting. `path` is its dotted name in events, such as `quorum.fraction`. A setting without a
+ * label gets one from its documented key (`keyOf`), which can differ from the path.
+ */
 export const labelOf = (path: string): string =>
   labels.get(path) ?? capital(keyOf(path).replaceAll('_', ' ').replaceAll('.', ': '));
 
 export const groupTitle = (group: string): string => PLAIN_GROUPS.get(group) ?? group;
 
-/** Return the heading above a setting. The entries of a table, such as `strategy_settings`, have that of the table. */
+/** Return the heading above a setting. A nested one, such as `strategy_settings.x`, defaults to that of its parent. */
 export const groupOf = (path: string): string =>
   groupTitle(groups.get(path) ?? groups.get(path.split('.')[0]!) ?? 'Data and model');

@@ -1,6 +1,9 @@
 /**
  * Names the state in which pages show a user's task in a round. It is finer than the state that the events give the
  * task.
+ *
+ * A user owns examples, and a client is the program that trains on them. In a run for a website's visitors, the tasks
+ * are instead "places" that any visitor may fill.
  */
 import { expectedExamples } from '../runs/processed_examples';
 import { isCounted, isReplaced, type RoundView, type TaskView } from '../runs/round_view';
@@ -43,7 +46,10 @@ export const STATE_MEANINGS: Readonly<Record<UserState, string>> = {
   excused: 'the round went on without it',
 };
 
-/** One user in the grid. `share` estimates the finished fraction of its training, from 0 to 1. */
+/**
+ * One user in the grid. `share` estimates the finished fraction of its training, from 0 to 1. `isHostile` marks an
+ * attacker that the run simulates.
+ */
 export interface Cell {
   readonly user: string;
   readonly state: UserState;
@@ -59,6 +65,7 @@ export function userCells(view: RunView, round: RoundView | null, start: RunStar
     // Once a round has tasks, leave out the users that it did not select. Their cells would seem to wait for a task.
     if (cells.length > 0) return cells;
   }
+  // Users wait for labels only if their examples are on the server.
   return view.has.labels ? cellsOfLabelling(view) : [];
 }
 
@@ -74,13 +81,14 @@ function cellsOfTasks(view: RunView, round: RoundView, start: RunStart | null): 
     // After the run has ended, no client works on its tasks.
     const isAbandoned = task.state === 'working' && view.finished_at !== null;
     const state = isAbandoned ? 'assigned' : stateOf(task, round, progress?.phase);
-    // A visitor has one cell, however often it has answered.
+    // A visitor who has filled several places gets one cell, for their latest update.
     if (state === 'replaced') continue;
     cells.push({ user: task.user, state, share, client: task.client, isHostile: view.attackers.has(task.user) });
   }
   return cells;
 }
 
+/** Return the cells for the time before the first tasks, in which the server labels each user's examples. */
 function cellsOfLabelling(view: RunView): Cell[] {
   const cells: Cell[] = [];
   const idle = { share: 0, client: '' };
@@ -100,7 +108,10 @@ const ACTIVITIES: ReadonlyMap<string, string> = new Map([
   ['upload', 'uploading'],
 ]);
 
-/** Describe the task that a client works on. Empty if its last one is done: its progress stays until the round ends. */
+/**
+ * Describe the task that a client works on, or return an empty text. A client's last progress report is kept until the
+ * round ends, so the task itself must show that this client still works on it.
+ */
 export function currentTask(view: RunView, { client, progress }: RunClient): string {
   const task = progress && view.rounds.get(progress.round)?.tasks.get(progress.user);
   if (!task || task.state !== 'working' || task.client !== client || view.finished_at !== null) return '';
@@ -111,9 +122,12 @@ export function currentTask(view: RunView, { client, progress }: RunClient): str
 export function stateOf(task: TaskView, round?: RoundView, phase?: string): UserState {
   const { state, code } = task;
   if (round && isReplaced(round, task)) return 'replaced';
+  // A place also counts as free if a visitor began it, but sent no update before the round ended.
   const isUntaken = state === 'assigned' || (state === 'working' && round?.ended);
   if (round?.has.places && isUntaken) return 'free';
+  // A dropped round has failed while its run goes on, so even its valid updates are in no model.
   if (round?.isDropped && isCounted(task)) return 'dropped';
+  // Events record a site that the round no longer waits for as a rejection with this code.
   if (code === EXCUSED) return 'excused';
   if (state === 'working') return phase === 'predict' ? 'predicting' : 'training';
   return state === 'submitted' ? 'uploaded' : state;

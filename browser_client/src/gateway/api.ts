@@ -12,7 +12,9 @@ const QUERY_TIMEOUT_MS = 5_000;
 const COMMAND_TIMEOUT_MS = 120_000;
 /** Milliseconds until a download fails. A model can have hundreds of megabytes. */
 const FILE_TIMEOUT_MS = 3_600_000;
-/** Replaces a proxy's page of HTML for status 413, which the gateway never sends. */
+/**
+ * The message for status 413. Only a reverse proxy sends this status, with a page of HTML that is unfit for display.
+ */
 const TOO_LARGE = 'The proxy refuses requests of this size. Its operator must allow 4 MiB (docs/deployment.md).';
 
 /** Return the names of the unfinished runs, oldest first. */
@@ -25,6 +27,7 @@ export type ClientLine = Checked<typeof clientLine>;
 /** Error codes for denied access. Do not retry: after many wrong tokens, the gateway may reject valid ones, too. */
 export const REFUSAL_CODES = ['token', 'role', 'too_many_failures'];
 
+/** Sends requests with a token. A `check` validates the JSON of a response, and failures throw GatewayError. */
 export class GatewayApi {
   readonly fetchFrom: typeof fetch;
   /** Milliseconds by which the gateway's clock is ahead of this device's clock. */
@@ -55,7 +58,7 @@ export class GatewayApi {
     };
     const signal = AbortSignal.timeout(FILE_TIMEOUT_MS);
     const response = await this.fetchFrom(new URL(path, this.base), { signal }).catch(lost);
-    // This throws the gateway's reason.
+    // For an error status, `readAnswer` throws a GatewayError with the reason from the response's body.
     if (!response.ok) await readAnswer(async () => response, anything, path);
     return response.blob().catch(lost);
   }
@@ -72,6 +75,7 @@ export class GatewayApi {
     return this.#request(path, check, { method: 'POST', body, headers }, COMMAND_TIMEOUT_MS);
   }
 
+  /** Send a request and return its checked JSON. Each response also updates `ahead` from its Date header. */
   #request<T>(path: string, check: Check<T>, init: RequestInit = {}, timeoutMs = QUERY_TIMEOUT_MS): Promise<T> {
     const request = async (): Promise<Response> => {
       const signal = AbortSignal.timeout(timeoutMs);

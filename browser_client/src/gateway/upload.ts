@@ -1,6 +1,7 @@
 /**
- * Uploads one update: in a single frame if it fits into a chunk, otherwise in several chunks. After a lost connection,
- * the upload resumes at the gateway's offset.
+ * Uploads one update over the gateway's WebSocket: in a single frame if it fits into a chunk, otherwise in several. The
+ * gateway replies to `upload.begin` and to chunks with an offset, the number of bytes that it has. After a lost
+ * connection, the upload resumes there.
  */
 import { bytesOf } from '../schemas/bytes';
 import { CHUNK_HEADER_BYTES, WHOLE_UPDATE } from '../schemas/generated/constants';
@@ -20,17 +21,21 @@ export interface UploadChannel {
 }
 
 export class Upload {
+  /** `waiting` awaits the first offset. `committed` has sent everything, and awaits the gateway's verdict. */
   #state: 'waiting' | 'sending' | 'committed' = 'waiting';
   #requestedAt = 0;
+  /** The numbers of bytes that were sent, and of those that the gateway has confirmed. */
   #sent = 0;
   #acknowledged = 0;
 
   constructor(
+    /** The token under which the gateway has assigned the task. */
     readonly lease: string,
+    /** Identifies this upload in the header of each chunk. */
     readonly number: number,
     private readonly bytes: Uint8Array<ArrayBuffer>,
     private readonly sha256: string,
-    /** The metrics, and in a protected run the seals. They are sent again unchanged, as the bytes are. */
+    /** The metrics, and with secure aggregation the seals: the encrypted seeds of the update's masks. */
     private readonly attached: Pick<WholeUpdate, 'metrics' | 'seals'>,
     private readonly now = (): number => performance.now(),
   ) {}
@@ -89,8 +94,8 @@ export class Upload {
 }
 
 /**
- * Encode a whole update: `WHOLE_UPDATE` (u32) and the size of the JSON (u64), both little-endian, then the JSON and the
- * bytes.
+ * Encode a whole update, as its JSON followed by its bytes. The frame reuses the header of a chunk, with the marker
+ * `WHOLE_UPDATE` in place of the upload number, and the size of the JSON in place of the offset.
  */
 export function encodeWhole(update: WholeUpdate, data: Uint8Array): Uint8Array<ArrayBuffer> {
   const text = new TextEncoder().encode(JSON.stringify(update));

@@ -1,6 +1,7 @@
 /**
  * Calls the methods of the `LocalModel` in a worker, for `Model` and `Client`. Calls run one at a time, so messages
- * need no ids: the worker answers each call with any number of events, and then with a result or an error.
+ * need no ids: the worker answers each call with any number of events, and then with a result or an error. It can also
+ * send a new description of the model (`about`), or report that the Content Security Policy has `blocked` a file.
  */
 import type { About } from './api';
 import { watchPolicy } from './content_policy';
@@ -15,7 +16,10 @@ type Result<M extends Method> = Awaited<ReturnType<LocalModel[M]>>;
 /** Callbacks by the name of the event, and the signal that ends the call. */
 type Listeners = Readonly<Partial<Record<EventName, (value: never) => void> & { signal: AbortSignal }>>;
 
-/** Firefox reports a blocked worker as an error first, and then as a violation of the policy, which says more. */
+/**
+ * Milliseconds to wait before a worker's error is reported. If the Content Security Policy blocks the worker, Firefox
+ * fires a bare error first. The violation that follows explains more, and the first reason given to `close` counts.
+ */
 const WAIT_FOR_VIOLATION_MS = 50;
 
 export class WorkerCalls {
@@ -28,7 +32,9 @@ export class WorkerCalls {
   /** Resolves when all calls so far have ended. */
   #queue: Promise<unknown> = Promise.resolve();
 
-  /** `urls` are those from which the worker loads. */
+  /**
+   * `urls` are those from which the worker loads. If the page's policy blocks one, all calls fail with an explanation.
+   */
   constructor(urls: readonly string[]) {
     const onBlocked = (message: string): void => this.close(new FedbusError('content_policy', message));
     let hasLoaded = false;
@@ -45,7 +51,10 @@ export class WorkerCalls {
     watchPolicy(document, urls, onBlocked, this.#closed.signal);
   }
 
-  /** Call a method after all earlier calls have ended. The worker checks the names in `options`. */
+  /**
+   * Call a method after all earlier calls have ended. `options` is the object that the page gave to the public method.
+   * Its callbacks and signal are used here. The worker gets only its keys, so that it can refuse unknown options.
+   */
   call<M extends Method>(
     method: M,
     request: Request<M> | Promise<Request<M>>,
@@ -54,11 +63,15 @@ export class WorkerCalls {
     const earlier = this.#queue;
     const ended = new AbortController();
     const result = this.#run(method, request, earlier, options, ended).finally(() => ended.abort());
+    // An interrupted call can reject while earlier ones still run, so the next call must wait for both.
     this.#queue = Promise.allSettled([earlier, result]).then(() => undefined);
     return result as Promise<Result<M>>;
   }
 
-  /** Send a request after the `earlier` calls, and return the result. The page can interrupt at any time. */
+  /**
+   * Send a request after the `earlier` calls, and return the result. The page interrupts the call by aborting its
+   * signal, or by throwing in a callback. `ended` aborts after the call, which removes the listeners.
+   */
   #run(
     method: Method,
     request: unknown,
@@ -71,7 +84,7 @@ export class WorkerCalls {
       let interruption: { readonly reason: unknown } | undefined;
 
       // The worker stops at its next step. The call ends only then, so that the weights are final when it rejects.
-      // A worker that is still loading is closed instead.
+      // A call that is still queued rejects at once. So does `load`, whose caller then closes the worker.
       const interrupt = (reason: unknown): void => {
         interruption ??= { reason };
         if (isRunning && method !== 'load') this.#post({ type: 'interrupt' });
@@ -98,9 +111,11 @@ export class WorkerCalls {
         isRunning = true;
         this.#onReply = onReply;
         try {
+          // False tells the worker that the page gave something other than an object.
           const optionNames = typeof options === 'object' && Object.keys(options);
           this.#post({ type: 'call', method, request, options: optionNames });
         } catch (error) {
+          // `postMessage` throws for an example that the browser cannot copy to a worker.
           const hint = 'Give images, arrays or strings. An image of another site needs `crossorigin`.';
           reject(new FedbusError('examples', (error as Error).message, hint));
         }

@@ -1,4 +1,8 @@
-/** Defines `<fedbus-client>`, which takes part in a run, or with the attribute `model` learns from the visitor. */
+/**
+ * Defines `<fedbus-client>`, which a website embeds. It takes part in a federated run, or, with the attribute `model`,
+ * lets the visitor train a model that stays in their browser. This file follows the element's settings, and
+ * element/opening.ts draws the view. "Words" are texts with which the website's owner replaces the English ones.
+ */
 import type { ClientState, Words } from './client';
 import { addStyle, h } from './element/dom';
 import STYLE from './element/front.css?inline';
@@ -11,9 +15,9 @@ export type { ModelState, Words };
 const TAG = 'fedbus-client';
 /** A change of one of these starts the element anew. It reads the others when it needs them. */
 const ATTRIBUTES = ['gateway', 'token', 'model', 'classes', 'device', 'loading', 'words', 'lang'];
-/** A gateway serves the script under this name. A bundler gives it another. */
+/** The URL of the gateway that has served this script, if any. The file name shows that, since bundlers change it. */
 const OWN_GATEWAY = /^(https?:.+\/)client-element\.js($|\?)/.exec(import.meta.url)?.[1];
-/** A server that renders the page has no elements. */
+/** Server-side rendering has no `HTMLElement`, and importing this module must not fail there. */
 const Base: typeof HTMLElement = globalThis.HTMLElement ?? Object;
 
 export class FedbusClientElement extends Base {
@@ -27,10 +31,10 @@ export class FedbusClientElement extends Base {
   constructor() {
     super();
     addStyle(this.#root, STYLE);
-    // Words that a page has set before this script ran would hide the setter.
+    // If the page has set `words` before this class was defined, that plain property hides the setter. Take it over.
     this.#words = this.words;
     Reflect.deleteProperty(this, 'words');
-    // The child with the words may be parsed or replaced later.
+    // The child `<script>` with the words as JSON may be parsed or replaced later.
     const changes = { childList: true, characterData: true, subtree: true };
     new MutationObserver(() => this.#update()).observe(this, changes);
   }
@@ -50,7 +54,10 @@ export class FedbusClientElement extends Base {
     return this.#state;
   }
 
-  /** Wait until the page's script is done, so that moving the element does not end its work. */
+  /**
+   * Schedule an update of the view, as every other change does through this method. Moving the element removes and
+   * inserts it, so the update waits until the page's script is done, and then finds nothing changed.
+   */
   connectedCallback(): void {
     queueMicrotask(() => this.#update());
   }
@@ -83,11 +90,12 @@ export class FedbusClientElement extends Base {
     this.#openView(words, this.#shown.end.signal);
   }
 
+  /** Draw a new view into the shadow root. It lasts until `signal` aborts. */
   #openView(words: readonly string[], signal: AbortSignal): void {
     const language = this.closest<HTMLElement>('[lang]')?.lang || document.documentElement.lang || 'en';
     const wording = wordingOf(words, language);
     const box = h('div', 'box', { lang: wording.language, tabIndex: -1 });
-    // The owner's words have the direction of the page.
+    // The built-in English runs from left to right. The owner's words inherit the direction of the page.
     if (words.length === 0) box.dir = 'ltr';
     this.#root.replaceChildren(box);
     const attribute = (name: string): string | undefined => this.getAttribute(name)?.trim() || undefined;

@@ -4,10 +4,11 @@ import type { EngineSettings } from '../training/trainer';
 import type { Device, Env } from './api';
 import { FedbusError } from './errors';
 
-/** Settings for everything that loads later. */
+/** Settings that a page may change before it loads a model, such as `files`, the folder with the package's files. */
 export const env: Env = {};
 
 const WORKER = 'client-worker.js';
+/** The training engine for each value of the option `device`. The empty name lets the worker choose. */
 const ENGINES: Readonly<Record<Device, string>> = { auto: '', wasm: 'ort-wasm', webgpu: 'ort-webgpu' };
 
 /** Return the URL of each file. Bundlers find, copy and rename a file only if its URL is written out like this. */
@@ -52,6 +53,7 @@ export function engineSettings(
     processors: navigator.hardwareConcurrency,
   });
   const cache = env.cacheBytes === undefined ? {} : { cacheBytes: env.cacheBytes };
+  // `renamed` gives the full URL of every file, so the worker needs no folder to look in.
   return { engine: ENGINES[device], wasmFolder: '', renamed: fileUrls(), threads, ...cache };
 }
 
@@ -62,7 +64,8 @@ const importers = new Map<string, string>();
 export function makeWorker(name: 'model' | 'trainer' | 'ticker'): Worker {
   const url = fileUrls()[WORKER]!;
   if (new URL(url).origin !== origin && !importers.has(url)) {
-    // Chromium would not report a policy that blocks a static import here. Early messages wait for the dynamic one.
+    // The import is dynamic, because Chromium would not report a Content Security Policy that blocks a static one.
+    // Messages can arrive before the module has set its own `onmessage`, so the blob dispatches them again afterwards.
     const code =
       `let p=import(${JSON.stringify(url)});p.catch(()=>reportError('it did not load'));` +
       `onmessage=({data})=>p.then(` +

@@ -45,23 +45,29 @@ export class Model {
   static async shared(address: string | URL, { token, ...options }: SharedOptions = {}): Promise<Model> {
     const settings = engineSettings(options.device);
     const gateway = Gateway.at(address, token);
+    // The survey lists the runs that the token can access.
     const { run } = onlyRun(await gateway.survey());
     const shared = await gateway.model(run);
     const source = await gateway.sourceOf(run, shared.artifacts);
     const model = await Model.#open(settings, { ...source, shared }, options);
-    // With classes of its own, the model would give labels other indices than the run.
+    // Let a `Client` in this page reuse the worker to encode a visitor's labelled examples, which saves starting
+    // another. With the option `classes`, the worker would number the labels differently from the run, so it is not
+    // offered.
     if (!('classes' in options)) readyWorkers.set(model.#calls, source);
+    // A `Client` may open these files before the visitor's consent, because that needs no large download any more.
     downloadedArtifacts.add(shared.artifacts.sha256);
     model.#newest = () => gateway.model(run);
     return model;
   }
 
+  /** Start a worker and load a model in it. `settings.renamed` has the URLs of the package's own files. */
   static async #open(settings: ReturnType<typeof engineSettings>, sent: Source, options: LoadOptions): Promise<Model> {
     const { classes } = options;
     const modelUrls = typeof sent === 'string' ? [sent] : [];
     const calls = new WorkerCalls([...Object.values(settings.renamed!), ...modelUrls]);
     try {
-      // A worker cannot receive the proxy of an array. It refuses what is no array, so that is sent unchanged.
+      // Copy the array, because it may be a framework's proxy, which cannot be posted to a worker. Any other value is
+      // passed on, so that the worker reports the mistake.
       const copiedClasses = classes?.slice?.() ?? classes;
       await calls.call('load', { source: sent, classes: copiedClasses, settings }, options);
       return new Model(calls);
@@ -76,7 +82,7 @@ export class Model {
     return this.#calls.about;
   }
 
-  /** Download the trained weights of a shared model if its run has other ones now. Return whether it had. */
+  /** Load the current weights of a model from `Model.shared`. Return true if its run had another version. */
   async update(): Promise<boolean> {
     if (this.#newest === null) throw new FedbusError('options', 'only a model of `Model.shared` has new versions');
     return this.#calls.call('update', this.#newest());
@@ -91,13 +97,14 @@ export class Model {
   /** Train on these examples, and return the result of each epoch. Each call begins with a new optimizer. */
   async fit(examples: Examples, labels: Labels, options: FitOptions = {}): Promise<EpochResult[]> {
     const { validation, epochs, batchSize, learningRate, shuffle, seed } = options;
-    const held = Array.isArray(validation)
+    // `validation` is either a pair of examples and labels, or the share of the examples to hold out.
+    const heldOut = Array.isArray(validation)
       ? labelled(validation[0], validation[1])
       : (validation as number | undefined);
-    const request = Promise.all([labelled(examples, labels), held]).then(([training, validation]) => {
+    const request = Promise.all([labelled(examples, labels), heldOut]).then(([training, validation]) => {
       return { training, validation, epochs, batchSize, learningRate, shuffle, seed };
     });
-    // An answer must not wait for the end of a training.
+    // Stop offering this worker to a `Client`, whose calls would have to wait for the end of the training.
     readyWorkers.delete(this.#calls);
     return this.#calls.call('fit', request, options);
   }

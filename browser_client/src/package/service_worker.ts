@@ -18,12 +18,13 @@ declare const self: {
 };
 
 const CACHE_NAME = 'fedbus-pages';
-/** Limits of the cache. Both engines together have 44 MB. */
+/** Limits of the cache. The training engines for the CPU and the GPU together take 44 MB. */
 const MAX_BYTES = 100_000_000;
 const MAX_FILES = 200;
+/** Each cache key records its response's size in this header, so that eviction need not read any bodies. */
 const SIZE_HEADER = 'fedbus-bytes';
 const PAGE_PARTS = ['document', 'iframe', 'script', 'worker', 'style', 'font', 'image'];
-/** What the package fetches and does not keep itself. The other files of a model are in its own cache. */
+/** The files that the package loads with `fetch` and does not cache itself, as it does the other files of a model. */
 const FETCHED_FILES = /\.(wasm|mjs|zip)$|\/manifest\.json$/;
 /** With `credentialless`, a page can still show images of other origins. Browsers that lack it use one thread. */
 const ISOLATION = { 'Cross-Origin-Opener-Policy': 'same-origin', 'Cross-Origin-Embedder-Policy': 'credentialless' };
@@ -34,6 +35,7 @@ self.addEventListener('activate', (event) => event.waitUntil(self.clients.claim(
 self.addEventListener('fetch', (event) => {
   const { destination, method, headers, url } = event.request;
   const { pathname, searchParams, protocol } = new URL(url);
+  // Cache only what needs no token. The Cache API stores neither other schemes than HTTP nor partial responses.
   const isPublic = method === 'GET' && !headers.has('authorization') && !searchParams.has('token');
   const isNeeded = PAGE_PARTS.includes(destination) || FETCHED_FILES.test(pathname);
   const isKept = isPublic && isNeeded && protocol.startsWith('http') && !headers.has('range');
@@ -43,8 +45,9 @@ self.addEventListener('fetch', (event) => {
   event.respondWith(isIsolated ? response.then((found) => withHeaders(found, ISOLATION)) : response);
 });
 
+/** Fetch a file and cache it. If the network or the server fails, return the cached copy. */
 async function networkFirst(event: WorkerEvent): Promise<Response> {
-  // The fragment can contain a token.
+  // Keep the URL's fragment out of the cache, because it can contain a token.
   const url = event.request.url.split('#')[0]!;
   const response = await fetch(event.request).catch(() => null);
   if (response === null || response.status >= 500) {
@@ -66,16 +69,17 @@ async function keep(url: string, response: Response): Promise<void> {
   const cache = await caches.open(CACHE_NAME);
   await cache.put(new Request(url, { headers: { [SIZE_HEADER]: String(body.size) } }), new Response(body, response));
   let bytes = 0;
+  // A cache lists its keys in the order in which they were last stored.
   const newestFirst = [...(await cache.keys())].reverse();
-  for (const [newer, key] of newestFirst.entries()) {
+  for (const [newerFiles, key] of newestFirst.entries()) {
     bytes += Number(key.headers.get(SIZE_HEADER));
-    if (bytes > MAX_BYTES || newer >= MAX_FILES) await cache.delete(key);
+    if (bytes > MAX_BYTES || newerFiles >= MAX_FILES) await cache.delete(key);
   }
 }
 
 /** Return the response with those of the headers that it lacks. */
 function withHeaders(response: Response, more: object): Response {
-  // A script can neither read nor copy a redirect or an error.
+  // Status 0 marks an opaque redirect or a network error, which a script can neither read nor copy.
   if (response.status === 0) return response;
   const headers = new Headers(response.headers);
   for (const [name, value] of Object.entries(more)) {

@@ -1,13 +1,19 @@
 /**
- * Reads the terms of a protected run from the statements of its helpers, the parties that hold the keys of the masks.
- * The caller chooses whether signatures are verified, because that needs much more code (statements.ts).
+ * Reads the privacy terms of a run, such as its noise and the fewest users in a sum. In a protected run, clients mask
+ * their updates, and parties called helpers hold the keys of the masks. Each helper signs a statement of the terms.
+ *
+ * The caller passes `read` to choose whether signatures are verified, because that needs much more code
+ * (statements.ts).
  */
 import { CheckError, parseJson } from '../schemas/checks';
 import type { RunLine } from '../schemas/generated/gateway';
 import { type SignedStatement, Statement } from '../schemas/generated/protocol';
 import { type Helper, RefusalError, type Terms } from './policy';
 
-/** What a gateway offers. `terms` is null for a plain run. */
+/**
+ * The terms on which a client can join a run, or why there are none. `awaiting` names the helpers that have not signed
+ * yet. `terms` is null for a plain run, whose updates are not masked.
+ */
 export type Offer =
   | { readonly state: 'no run' }
   | { readonly state: 'awaiting'; readonly helpers: readonly string[] }
@@ -32,10 +38,12 @@ export function termsOf(run: string, signed: readonly SignedStatement[], read: R
   const helpers: Helper[] = [];
   let agreed: Omit<Terms, 'helpers'> | null = null;
   for (const statement of signed) {
+    // Statements may differ only in the helper's name, and in the key with which clients encrypt mask seeds for it.
     const { helper: name, seal_key: sealKey, ...promised } = read(statement);
     if (promised.run !== run) throw new RefusalError(`the statement of the helper ${name} is for another run`);
     if (helpers.some((helper) => helper.name === name)) throw new RefusalError(`the helper ${name} is named twice`);
     agreed ??= promised;
+    // Parsing has put the fields into the schema's order, so equal terms give the same JSON.
     if (JSON.stringify(promised) !== JSON.stringify(agreed)) {
       throw new RefusalError(`the helpers ${helpers[0]!.name} and ${name} promise different things`);
     }
@@ -45,7 +53,10 @@ export function termsOf(run: string, signed: readonly SignedStatement[], read: R
   return { ...agreed, helpers };
 }
 
-/** Return what an open run offers. */
+/**
+ * Return the offer of an unfinished run. `helpers` maps each helper to its statement, or to null until it has signed.
+ * It is null itself for a plain run.
+ */
 export function offerOf({ run, helpers }: Pick<RunLine, 'run' | 'helpers'>, read: Read): Offer {
   if (helpers === null) return { state: 'open', terms: null };
   const awaited = Object.keys(helpers).filter((name) => helpers[name] === null);

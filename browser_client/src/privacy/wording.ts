@@ -1,6 +1,10 @@
 /**
  * Explains a run's protection to the person at the device. Every sentence must hold for the given terms, so change one
  * only together with the threat model in docs/privacy.md.
+ *
+ * A protected run uses secure aggregation: clients mask their updates, and parties called helpers unmask only sums. Its
+ * terms are what the helpers have signed, and are null for a plain run. The operator runs the server and the helper
+ * `OWN_HELPER`, so only outside helpers protect against the operator. The policy is what the person demands of a run.
  */
 import { DEFAULT_DELTA, LARGEST_USEFUL_EPSILON, OWN_HELPER } from '../schemas/generated/constants';
 import { epsilonOf } from './epsilon';
@@ -21,7 +25,10 @@ export interface Wording {
 const NOTHING: Wording = { summary: [], helpers: [], sent: [], unprotected: [] };
 const PLAIN_RUN_WARNING = 'the server sees your update, and for simple models it can rebuild examples from it';
 const ABOUT_THE_CLIENT = "this client's name, its training engine and its measured speed";
-/** `fedbus audit-privacy --noise` rebuilds nothing from this noise on. Ten rounds of the default noise average to it. */
+/**
+ * The smallest noise multiplier at which the attacks of `fedbus audit-privacy --noise` rebuild no examples. Averaging
+ * ten rounds with the default noise leaves about this much.
+ */
 const TRIED_NOISE = 0.15;
 const NAMES = new Intl.ListFormat('en-GB');
 
@@ -35,6 +42,7 @@ export function explain(offer: Offer, policy: Policy, own: string | null): Wordi
       }
       return only(
         'There is no active run for this tab. If you start now, the tab trains for the next one, on examples from the server.',
+        // Check whether the policy would refuse a plain run.
         whyRefused(null, policy) !== null
           ? 'The tab refuses runs that do not mask updates.'
           : `If that run is not protected, ${PLAIN_RUN_WARNING}.`,
@@ -76,6 +84,7 @@ function plainRun(own: string | null): Wording {
   };
 }
 
+/** Explain a run with masks. `pins` are the helpers' public keys that the person's link demands. */
 function protectedRun(terms: Terms, { pins }: Policy, own: string | null): Wording {
   const source = own === null ? 'This run shows the method. Its examples are on the server.' : ownExamples(own);
   const hasOutsider = outsideHelpers(terms).length > 0;
@@ -136,6 +145,7 @@ function promises(terms: Terms, own: string | null): readonly string[] {
     aboutNoise(terms, own),
     assumptions,
   ];
+  // Only an asynchronous run allows stale updates, so the updates in one sum need not come from the same model.
   if (max_staleness > 0) {
     paragraphs.push(
       'This run is asynchronous. That protects less from a cheating operator, who can give you a model of your own.',
@@ -144,13 +154,14 @@ function promises(terms: Terms, own: string | null): readonly string[] {
   return paragraphs;
 }
 
-/** Return what the noise promises. `updates` is the reader's word for them. */
+/** Return the sentences about differential privacy. `updates` is the word that they use for the person's updates. */
 export function aboutNoise(terms: Terms, own: string | null, updates = 'updates'): string {
   const { noise, max_participations } = terms;
   if (noise === 0) {
     return 'This run adds no noise. Examples can be rebuilt from a sum, and your update from the difference of two sums.';
   }
-  // Own examples replace those of a simulated user or of another visitor, so the alternative to their update is another update.
+  // ε compares the person's update with an alternative. That is normally an update of zeros, at most 1 clip norm away.
+  // Own examples take the place of another user's, so the alternative is another update, up to 2 clip norms away.
   const epsilon = epsilonOf(terms, own === null ? 1 : 2);
   const alternative = own === null ? 'updates of zeros' : `other ${own}`;
   const compared = `δ = ${DEFAULT_DELTA}, compared with ${alternative}`;
@@ -159,7 +170,7 @@ export function aboutNoise(terms: Terms, own: string | null, updates = 'updates'
     return `The noise limits what the models reveal about your ${updates} (${figures}). A smaller ε is more private.`;
   }
   const weak = `too weak for a formal promise (ε = ${Math.ceil(epsilon)}, ${compared}).`;
-  // An operator can repeat one model in all rounds, and average their noise.
+  // A cheating operator can send the same model in all k rounds and average the sums, which divides the noise by √k.
   const averagedNoise = noise / Math.sqrt(max_participations);
   if (averagedNoise >= TRIED_NOISE) return `The noise stopped the reconstructions that we tried. It is ${weak}`;
   return `The noise is ${weak} The operator may be able to rebuild examples from the sums.`;

@@ -1,5 +1,5 @@
 /**
- * Says what a run has, so that pages need not know the kinds of runs.
+ * Describes a run by flags, such as whether it has held-out examples, so that pages need not know the kinds of runs.
  *
  * A run learns from simulated users whose examples are on the server, from sites (institutions that keep their data),
  * or from the visitors of a website. Its model is trained in gradient steps or solved from sums, as in a fit of a
@@ -16,11 +16,11 @@ import type { DataOf } from './entry';
 /** What follows from the task type, such as classes. `TaskTraits` in agents/core/learning/task_types describes it. */
 export type TaskTraits = Readonly<typeof CLASSIFIER_TRAITS>;
 
-/** Return the traits of a task type. One of a later version counts as a classifier. */
+/** Return the traits of a task type. An unknown type, as from a later version of fedbus, counts as a classifier. */
 export const traitsOf = (kind: string): TaskTraits =>
   Object.hasOwn(TRAITS, kind) ? TRAITS[kind as keyof typeof TRAITS] : CLASSIFIER_TRAITS;
 
-/** What a view assumes until it has `run.started`. */
+/** All flags, with their values for a plain run of simulated users. A view assumes them until it has `run.started`. */
 export const BEFORE_START = {
   ...traitsOf(DEFAULT_KIND),
   /** The server has the labels of the users' examples. */
@@ -29,22 +29,24 @@ export const BEFORE_START = {
   held_out: true,
   /** Clients predict their examples before they train. A simulation can skip that. */
   predictions: true,
-  /** Each update reports its predictions, losses, counts and times. A masked update does not. */
+  /** Each update reports its predictions, losses, counts and times. With secure aggregation, it does not. */
   user_figures: true,
   /** Rounds spend a privacy budget, and report noisy means over their users. */
   budget: false,
-  /** The names of the helpers that must answer in each round. */
+  /** The names of the helpers: with secure aggregation, the parties that must unmask each round's sum. */
   helpers: [] as readonly string[],
   /** Evaluations measure the backdoor of an attack. */
   backdoor: false,
   /**
-   * A round's tasks are places that anybody may take. The client tells who took part, and `task.user` does not. Free
-   * places are normal, and the run can go on after a failed round.
+   * A round's tasks are places that any visitor may take. `task.user` then names the place, and `task.client` the
+   * visitor. Unfilled places are normal, and the run can go on after a failed round.
    */
   places: false,
   /** Rounds take a foreseeable time, so durations, deadlines and the time left mean something. */
   pace: true,
-  /** The run gives one model to web pages while it goes on. It can hold models back, and its owner can undo rounds. */
+  /**
+   * Websites use the run's model while it goes on. The run can withhold a worse model, and its owner can undo rounds.
+   */
   shared_model: false,
   /**
    * Each round's model is a result that is worth scoring and comparing. Otherwise only the last model counts, and the
@@ -58,21 +60,24 @@ export const BEFORE_START = {
 };
 export type RunContents = Readonly<typeof BEFORE_START>;
 
+// Each kind of run overrides some of the defaults.
 const AT_SITES = { labels: false, held_out: false, predictions: false };
 const WITH_VISITORS = { labels: false, predictions: false, places: true, pace: false, shared_model: true };
 const OF_FITS = { interim_models: false, coefficients: true, training_steps: false };
 
-/** Return what the run with this start has. */
+/** Return the flags of a run, from the settings in its first event. */
 export function contentsOf({ config, simulated }: DataOf<'fedbus.run.started'>): RunContents {
   const has = {
     ...BEFORE_START,
     ...traitsOf(config.kind),
     predictions: simulated?.has_predictions ?? true,
     backdoor: config.attack?.kind === 'backdoor',
+    // This strategy solves the last layer from the sums of each class's features.
     training_steps: config.strategy !== 'class-sums',
   };
   if (config.sites.length > 0) Object.assign(has, AT_SITES);
   if (config.visitors) Object.assign(has, WITH_VISITORS, { held_out: config.visitors.has_held_out });
+  // `fit` names the type of a regression model, and `protection` has the settings of secure aggregation.
   if (config.fit !== null) Object.assign(has, OF_FITS);
   if (config.protection) Object.assign(has, { user_figures: false, budget: true, helpers: config.protection.helpers });
   return has;
@@ -90,10 +95,10 @@ export function listedContents(line: RunLine): ListedContents {
   return has;
 }
 
-/** Return true if the run's estimates also rest on the rows that sites hold out. */
+/** Return true if the coefficients also use the rows that sites hold out for scoring, as only a linear fit's do. */
 export const estimatesFromAllRows = ({ config }: DataOf<'fedbus.run.started'>): boolean => config.fit === 'linear';
 
-/** Return true if an evaluation follows each model. */
+/** Return true if each model is evaluated, by the server or by sites. Visitors do not evaluate models. */
 export const hasEvaluations = (has: RunContents): boolean => has.held_out || !has.places;
 
 /** Return true if the rounds compete for the run's result. Otherwise the last model or the shared one is the result. */

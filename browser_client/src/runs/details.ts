@@ -7,7 +7,7 @@ import { type ClassScores, Details, UNEVEN_RATIO } from '../schemas/generated/re
 import { wordFor } from '../schemas/tokens';
 import { sum } from './statistics';
 
-/** The results of a model by class, with all rows of its confusion matrix. */
+/** The accuracy of a model on each class (`per_class`), and its confusion matrix with a row for each true class. */
 type FullScores = Omit<ClassScores, 'confusion'> & { readonly confusion: readonly (readonly number[])[] };
 export type ClassResults = Pick<Details, 'classes'> & { readonly base: FullScores; readonly updated: FullScores };
 
@@ -17,7 +17,7 @@ export function parseDetails(body: string | Uint8Array): ClassResults {
   return { classes, base: withAllRows(base), updated: withAllRows(updated) };
 }
 
-/** Fill in a confusion matrix that is a list of its cells: true class, predicted class, and count. */
+/** Expand a sparse confusion matrix, which lists its cells as true class, predicted class and count. */
 function withAllRows({ per_class, confusion, auc }: ClassScores): FullScores {
   if (!('cells' in confusion)) return { per_class, confusion, auc };
   const { classes, cells } = confusion;
@@ -58,7 +58,10 @@ export function mostFrequent(classes: readonly ClassChange[], most: number): rea
   return classes.filter((change) => chosen.has(change));
 }
 
-/** Return a word for an invisible token. Of several comma-separated names, as in ImageNet, return the first. */
+/**
+ * Return a class's name for display. The classes of a language model are tokens, and an invisible one gets a word such
+ * as "space". Of several comma-separated names, as in ImageNet, return the first.
+ */
 export function displayName(name: string): string {
   return wordFor(name) ?? (name.split(',')[0] || name);
 }

@@ -1,10 +1,13 @@
 /**
  * Decides which model a run with visitors gives to the web pages that embed it.
  *
- * That is the newest model, unless the run has held-out examples. Then a new model is held back until it is evaluated,
- * and for good if it is clearly worse than the best one that pages have had. Training continues from the newest model,
- * so that a run can recover. The operator overrules the scores by going back to any model, or by taking the answers of
- * rounds or visitors out. Mirrors agents/core/rounds/model_choice.py.
+ * That is the newest model, unless the run has held-out examples. Then a new model is withheld ("held back") until it
+ * is evaluated, and permanently if it is clearly worse than the best one that pages have had. Training continues from
+ * the newest model, so that a run can recover. To "share" a model is to give it to the pages.
+ *
+ * The operator overrules the scores by going back to any model, or by taking out the answers (labelled examples) of
+ * some rounds or visitors. Later models are then compared with the operator's choice. Mirrors
+ * agents/core/rounds/model_choice.py.
  */
 import type { HeadCounts, Removal } from '../schemas/generated/events';
 import { decidingCriterion, lowestMerit } from './clearly_worse';
@@ -15,7 +18,8 @@ interface RoundModel {
   /** The round whose model it continues. */
   readonly parent: number;
   /**
-   * The numbers of answers in a last layer that is solved from class sums. Null for a model that is trained in steps.
+   * Set if the last layer is solved from sums of features by class, from which the rounds since `first_removable` can
+   * be subtracted again. Null for a model that is trained in gradient steps.
    */
   readonly head: HeadCounts | null;
 }
@@ -29,7 +33,7 @@ export class ModelChoice {
   readonly models = new Map<number, RoundModel>();
   /** The rounds whose models pages have had. */
   readonly shared = new Set([0]);
-  /** Why pages have not got a round's model. */
+  /** Why pages have not got a round's model. `failed` means that its evaluation has failed. */
   readonly held_back = new Map<number, 'unevaluated' | 'failed' | 'worse'>();
   /** For each round that starts from a model of the operator's choice, the round of that model. */
   readonly went_back = new Map<number, number>();
@@ -76,6 +80,7 @@ export class ModelChoice {
     } else if (type === 'fedbus.evaluation.failed' && this.held_back.get(data.round) === 'unevaluated') {
       this.held_back.set(data.round, 'failed');
     } else if (type === 'fedbus.run.finished') {
+      // After the end of the run, no late model or score changes the choice.
       this.#ended = this.#decided = Infinity;
     }
   }
@@ -88,6 +93,7 @@ export class ModelChoice {
     const first = Math.max(1, head.first_removable);
     const goneRounds = new Set<number>();
     let goneVisitors = new Set<string>();
+    // Walk from the newest model to its ancestors, so that a removal applies only to the rounds before it.
     for (let round = this.newest; round >= first; round = this.models.get(round)!.parent) {
       const removal = this.taken_out.get(round);
       if (removal) {
@@ -100,10 +106,13 @@ export class ModelChoice {
     return rounds;
   }
 
+  /** Note a planned round, and what it takes out (`without`). If it goes back to a model, share that one at once. */
   #foldPlan({ round, base_model, without }: DataOf<'fedbus.round.planned'>): void {
     this.#planned = round;
     if (without) this.taken_out.set(round, without);
+    // A model that this run has not made counts as round 0.
     const origin = this.#madeIn.get(base_model.sha256) ?? 0;
+    // The operator can also request the newest model, which releases it if it was held back.
     if (this.#requested.has(round) || origin !== this.newest) {
       this.went_back.set(round, origin);
       this.newest = this.#best = origin;
@@ -124,6 +133,9 @@ export class ModelChoice {
     }
   }
 
+  /**
+   * Note a model's score. If the model was held back, share it unless it is clearly worse or a later choice was made.
+   */
   #foldScore(evaluated: DataOf<'fedbus.model.evaluated'>): void {
     const { round, base, updated, images } = evaluated;
     const criterion = decidingCriterion(evaluated);
@@ -132,7 +144,9 @@ export class ModelChoice {
     this.#merits.set(0, ofBase).set(round, ofRound);
     const wasHeldBack = this.held_back.delete(round);
     if (!wasHeldBack) return;
+    // The operator can choose a model without a score. The base model always has one.
     const best = this.#merits.get(this.#best) ?? ofBase;
+    // `lowestMerit` is the limit for "clearly worse", which depends on the number of held-out examples (`images`).
     if (ofRound < lowestMerit(best, criterion, images)) {
       this.held_back.set(round, 'worse');
     } else if (round > this.#decided) {
@@ -142,7 +156,7 @@ export class ModelChoice {
     }
   }
 
-  /** Share the models that differ from the shared one only by what the operator has taken out. */
+  /** Share the models that only take answers out of the shared one. Such a removal applies whatever its score is. */
   #followRemovals(): void {
     for (const round of this.taken_out.keys()) {
       if (this.models.get(round)?.parent === this.round && round > this.#decided) {

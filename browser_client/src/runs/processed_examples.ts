@@ -1,4 +1,8 @@
-/** Works out from a run's settings which examples its training processes, with all epochs and augmented copies. */
+/**
+ * Works out from a run's settings which examples its training processes, with all epochs and augmented copies.
+ * `flatten` returns each setting as a string under its dotted name. `start` is null until the run's first event is
+ * read.
+ */
 import type { Progress } from '../schemas/generated/events';
 import { flatten, isForImages, type RunStart } from './settings_table';
 
@@ -16,7 +20,7 @@ export function trainsOnAll(start: RunStart | null): boolean {
 export function processedLabel(start: RunStart | null): string {
   const settings = flatten(start?.config);
   const epochs = settings.get('training.epochs') ?? '1';
-  // Only misclassified images are augmented.
+  // Training adds augmented copies only in runs that select the misclassified images.
   const hasCopies = isForImages(settings) && !trainsOnAll(start) && settings.get('training.augmentations') !== '0';
   const passes = epochs === '1' ? '' : ` in ${epochs} epochs`;
   return `training examples processed${passes}${hasCopies ? ', incl. augmented copies' : ''}`;
@@ -24,7 +28,8 @@ export function processedLabel(start: RunStart | null): string {
 
 /**
  * Return a function that estimates from the progress of a task how many examples its whole training processes. Each
- * epoch and augmented copy counts.
+ * epoch and augmented copy counts. Despite their names, the progress's fields count examples of any type: the predicted
+ * ones, and the misclassified ones among them.
  */
 export function expectedExamples(
   start: RunStart | null,

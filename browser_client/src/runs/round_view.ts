@@ -2,8 +2,11 @@
  * Derives the state of one round from its events.
  *
  * A round assigns a task to each selected user, collects their updates until it closes, and then gets a model and a
- * score. In a protected run, updates are masked. Each helper then checks the seals, which contain the encrypted seeds
- * of the masks, and sends the sum of its masks. `foldEvent` in run_view.ts passes each event to `foldRound`.
+ * score. In a protected run, updates are masked, and parties called helpers unmask their sum. Each helper first checks
+ * the seals, which contain the encrypted seeds of the masks, and then sends the sum of its masks. In a run for a
+ * website's visitors, the tasks are "places" that any client may fill, and `user` names the place.
+ *
+ * `foldEvent` in run_view.ts passes each event to `foldRound`.
  *
  * Mirrors agents/core/views/round.py, and agents/core/rounds/state.py for the rules on which updates count.
  */
@@ -64,10 +67,12 @@ export interface RoundView {
   /** When the last labels arrived, if the round had to wait for them. */
   labelled_at: string | null;
   planned_at: string | null;
+  /** The times at which the deadline was extended. */
   readonly extended_at: string[];
   ended_at: string | null;
   published_at: string | null;
   evaluated_at: string | null;
+  /** The number of expected updates, and the number that is enough to close the round. */
   users: number;
   quorum: number;
   base_model: string | null;
@@ -107,9 +112,9 @@ export interface RoundView {
   readonly excluded: Set<string>;
   /** Whether late updates count in the next round, as in all but the last round of an asynchronous run. */
   readonly leavesLate: boolean;
-  /** The hostile users of the run. */
+  /** The users that the run simulates as attackers. */
   readonly hostile: ReadonlySet<string>;
-  /** What the run has. */
+  /** The flags of the run's kind, such as whether its tasks are places, and the names of its helpers. */
   readonly has: RunContents;
   /** The examples of each user that `compared_images` counts. */
   readonly compared: Map<string, number>;
@@ -182,7 +187,7 @@ export function phaseOf(view: RoundView): Phase {
   return view.planned_at !== null ? 'open' : 'asked';
 }
 
-/** Return the helpers for whose next answer the closed round waits. */
+/** Return the helpers that a closed round waits for: first for their checks of the seals, and then for their sums. */
 export function awaitedHelpers(view: RoundView): readonly string[] {
   const answered = view.checked_at.size < view.has.helpers.length ? view.checked_at : view.summed_at;
   return phaseOf(view) === 'closed' ? view.has.helpers.filter((name) => !answered.has(name)) : [];
@@ -212,8 +217,8 @@ export function isCounted(task: TaskView): boolean {
 }
 
 /**
- * Return the tasks with a rejected update, even if a later one was accepted. The codes `stale` and `duplicate` do not
- * count.
+ * Return the tasks with a rejected update, even if a later one was accepted. Rejections that are nobody's fault do not
+ * count: `stale`, `duplicate`, and that of a site which the round has stopped waiting for (`EXCUSED`).
  */
 export function rejectedTasks(view: RoundView): readonly TaskView[] {
   if (view.rejections === 0 && view.refused === 0) return [];
@@ -229,6 +234,7 @@ export function foldRound(view: RoundView, event: RoundEvent, sequence: number, 
     case 'fedbus.round.planned': {
       if (view.planned_at !== null) break;
       const { quorum, learning_rate, base_model } = event.data;
+      // In an asynchronous run, `carried` counts the open tasks of earlier rounds, whose updates can count in this one.
       const users = event.data.users + event.data.carried;
       Object.assign(view, { users, quorum, learning_rate, base_model: base_model.sha256, planned_at: time });
       view.clip_norm = event.data.protection?.clip_norm ?? null;
@@ -244,6 +250,7 @@ export function foldRound(view: RoundView, event: RoundEvent, sequence: number, 
       applyRejected(view, event.data, time);
       break;
     case 'fedbus.round.extended':
+      // Extensions are numbered from 1, so a repeated event is ignored.
       if (isOpen(view) && event.data.extension === view.extended_at.length + 1) view.extended_at.push(time);
       break;
     case 'fedbus.round.closed':
@@ -264,6 +271,7 @@ export function foldRound(view: RoundView, event: RoundEvent, sequence: number, 
       // After a round has closed, it fails only with a code: its strategy or a helper failed, or an object was lost.
       if (view.ended_at !== null && !event.data.code) break;
       Object.assign(view, { failed: true, ended: event.data.reason, ended_at: time });
+      // A single visitor can cause some failures, so a run with places goes on after those.
       view.isDropped = view.has.places && SURVIVED_FAILURES.some((code) => code === event.data.code);
       break;
     case 'fedbus.model.published':
@@ -312,6 +320,7 @@ function newTask(user: string): TaskView {
   };
 }
 
+/** Return a user's task, and add it to the round if it is new. */
 function taskOf(view: RoundView, user: string): TaskView {
   let task = view.tasks.get(user);
   if (task === undefined) {
@@ -322,6 +331,7 @@ function taskOf(view: RoundView, user: string): TaskView {
   return task;
 }
 
+/** Record an update in its task, and count it for the round or reject it. */
 function applySubmitted(
   view: RoundView,
   data: DataOf<'fedbus.update.submitted'>,
@@ -340,9 +350,12 @@ function applySubmitted(
     if (task.submitted_at !== null) return;
   }
   const { mismatched_images, trained_images, predict_s, train_s } = metrics;
+  // The view's events keep only the number of an update's predictions.
   const results = { images: metrics.predictions, mismatched_images, trained_images, predict_s, train_s, norm };
   Object.assign(task, { client, submitted_at: time, staleness, ...results });
   view.sequences.set(user, sequence);
+  // The base model's accuracy may count only honest predictions of this round's model on the user's examples. With
+  // `own_examples`, the person at the client has used their examples instead.
   const isComparable =
     hasUserPredictions(view.has) && !metrics.own_examples && staleness === 0 && !view.hostile.has(user);
   view.compared.set(user, isComparable ? metrics.examples : 0);
@@ -350,7 +363,7 @@ function applySubmitted(
 
   const sinceLastUpdate = (Date.parse(time) - Date.parse(view.counted_at ?? view.planned_at!)) / 1_000;
   const idle = sinceLastUpdate - predict_s - train_s;
-  // Without the client's times, a long task cannot be told from a pause.
+  // A masked update lacks the client's times (`user_figures`), so a long task could not be told from a pause.
   if (view.has.user_figures && idle >= SHORTEST_PAUSE_S) view.paused_s += idle;
   view.counted_at = time;
   move(view, task, 'submitted');
@@ -377,32 +390,42 @@ function acceptsLateUpdate(view: RoundView, user: string): boolean {
   return !hasUpdate && !view.excluded.has(user) && isOpen(view);
 }
 
+/**
+ * Apply a rejection. `data.attempt` tells three cases apart:
+ *
+ * `seq-` and a stream sequence means that the aggregator has rejected that published update. `EXCUSED` means that the
+ * round goes on without a site. Any other value names an upload that the gateway has rejected before publishing it.
+ */
 function applyRejected(view: RoundView, data: DataOf<'fedbus.update.rejected'>, time: string): void {
-  // An excuse is no fault. It says that the round goes on without a site.
   const isExcuse = data.attempt === EXCUSED;
   if (!NO_FAULT.includes(data.code) && !isExcuse) view.rejections += 1;
+  // The code `refused` means that the gateway has given up the task, because no client could do it.
+  const isGivenUp = data.code === 'refused';
   const isLate = data.round !== view.round;
   if (isLate && !view.tasks.has(data.user)) {
-    if (data.code === 'refused' && isOpen(view)) view.excluded.add(data.user);
+    // The task belongs to an earlier round, so do not add it to this one.
+    if (isGivenUp && isOpen(view)) view.excluded.add(data.user);
     return;
   }
   const task = taskOf(view, data.user);
-  // The aggregator rejects updates that are already in the stream. Then `attempt` is `seq-` and the update's sequence.
-  if (!data.attempt.startsWith('seq-')) {
-    // The gateway rejected an upload. Another client can still do the task, unless the code is `refused`: then the
-    // gateway has given up the task, because no client could do it.
-    if (data.code === 'refused' && isOpen(view) && !isCounted(task)) view.excluded.add(data.user);
+  const isFromAggregator = data.attempt.startsWith('seq-');
+  if (!isFromAggregator) {
+    // Unless the task is given up, another client can still do it.
+    if (isGivenUp && isOpen(view) && !isCounted(task)) view.excluded.add(data.user);
     if (task.submitted_at !== null || isLate) return;
     task.client = data.client;
     reject(view, task, isExcuse ? EXCUSED : data.code, data.reason, time);
   } else if (data.attempt === `seq-${view.sequences.get(data.user)}`) {
     if (isOpen(view) && isCounted(task)) leaveOut(view, task, data.code, data.reason, time);
-    // The end of the round has left an outlier out, and this event has the reason.
+    // `applyClosed` rejects an outlier without a reason, which this event now supplies.
     else if (task.code === data.code) task.reason ||= data.reason;
   }
 }
 
-/** Accept the updates up to the stream sequence `data.through`. Later ones are stale, or left to the next round. */
+/**
+ * Accept the updates up to the stream sequence `data.through`, except those whose norm is an outlier. Later ones are
+ * stale, or left to the next round.
+ */
 function applyClosed(view: RoundView, data: DataOf<'fedbus.round.closed'>, time: string): void {
   Object.assign(view, { ended: data.reason, missing: data.missing, ended_at: time, closed_at: time });
   const outliers = new Set(data.outliers);
@@ -436,7 +459,7 @@ function leaveOut(view: RoundView, task: TaskView, code: string, reason: string,
   reject(view, task, code, reason, time);
 }
 
-/** Remove an update that the next round receives. */
+/** Remove an update that the next round receives. Its task stays, as `assigned`, only if this round has assigned it. */
 function postpone(view: RoundView, task: TaskView): void {
   const { user, client, assigned_at, staleness } = task;
   move(view, task, 'assigned');

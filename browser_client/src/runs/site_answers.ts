@@ -1,29 +1,35 @@
 /**
- * Collects the doubts about each site's data. A doubt is a warning, such as "few rows", that a site sends in its answer
- * to a run (`user.joined`). Pages show the doubts above a run's figures. Events call a site a user.
+ * Collects the doubts about the data of each site, such as a hospital. A doubt is the code of a warning, such as "few
+ * rows", that a site sends when it joins a run (`user.joined`). Pages show the doubts above a run's figures. The code
+ * calls a site a "real user", as opposed to a simulated one.
  */
 import { DOUBTS, type UserJoined } from '../schemas/generated/events';
 import type { RealUser } from './real_users';
 
 const WITHDRAWN = 'it was withdrawn; its updates and scores are deleted, but whatever they added to the models remains';
 
-/** Return a user who has not answered yet. */
+/** Return the record of a site that has not joined yet. */
 export function newRealUser(user: string): RealUser {
   return { user, joined: null, announced: null, doubts: new Set(), evaluations: new Map() };
 }
 
-/** Note a user's answer to the run. Mirrors agents/core/views/real_user.py. */
+/**
+ * Record a site's `user.joined`. A site can join again, as after repairing its data. Its earlier doubts then stay,
+ * because earlier rounds have used the old data. Mirrors agents/core/views/real_user.py.
+ */
 export function joinUser(user: RealUser, data: UserJoined): void {
   user.joined = data;
+  // A site that reports a problem does not take part, so its data affect no result.
   if (data.problem !== null) return;
   for (const doubt of data.doubts) user.doubts.add(doubt);
-  // A site of an earlier version sends no doubts, but its number of examples shows most changes.
+  // A site with an older fedbus does not report `changed_data` itself. Most changes still show as a number of examples
+  // that differs from the one that it announced before.
   const areKnown = user.announced !== null && data.examples !== null;
   if (areKnown && user.announced !== data.examples) user.doubts.add('changed_data');
   user.announced = data.examples;
 }
 
-/** Return a sentence for each doubt of each user. */
+/** Return a sentence for each doubt of each site, and for each site that was withdrawn from the run. */
 export function doubtsOfUsers(users: Iterable<RealUser>): string[] {
   const sentences = [];
   for (const { user, doubts, withdrawn } of users) {

@@ -2,7 +2,10 @@
  * Counts what the visitors of a run report.
  *
  * A visitor is a browser on a website that embeds the run's model. Its user judges the model's predictions, and
- * corrects the wrong ones. Nobody can verify the reported numbers. Mirrors agents/core/views/visitors.py.
+ * corrects the wrong ones. Nobody can verify the reported numbers.
+ *
+ * With secure aggregation, updates are masked and contain no such numbers, so `has.user_figures` is false. Each model
+ * then comes with a noisy mean accuracy instead. Mirrors agents/core/views/visitors.py.
  */
 import { MOST_POOLS, POOLED_EXAMPLES } from '../schemas/generated/results';
 import type { RunContents } from './contents';
@@ -44,7 +47,10 @@ export class VisitorsView {
     return this.choice.went_back;
   }
 
-  /** The result of `ModelChoice.removable`, kept until the next event because each row of a table asks for it. */
+  /**
+   * The rounds that can be subtracted from the newest model, each with the visitors who were already removed. The
+   * result is kept until the next event, because each row of a table asks for it.
+   */
   get removable(): ReadonlyMap<number, ReadonlySet<string>> {
     this.#removable ??= this.choice.removable();
     return this.#removable;
@@ -59,6 +65,7 @@ export class VisitorsView {
       const { judged, corrected } = data.metrics;
       const before = this.totals.get(data.client) ?? { judged: 0, corrected: 0 };
       this.totals.set(data.client, { judged, corrected });
+      // Updates report running totals. Limit the increase, so that one false report cannot dominate the score.
       const added = Math.min(judged - before.judged, this.#cap);
       const wrong = Math.max(0, Math.min(corrected - before.corrected, added));
       if (added > 0 && this.has.user_figures) this.#add(data.round, added, added - wrong);
@@ -72,7 +79,7 @@ export class VisitorsView {
     this.scores.set(round, joined(this.scores.get(round), { first: round, last: round, count, right }));
   }
 
-  /** Count the new examples and the corrections of a round or of all. A count that the run lacks is left out. */
+  /** Count the new examples and the corrections of a round, or by default of all. Only a classifier has corrections. */
   counts(round?: number): (readonly [label: string, count: number])[] {
     if (!this.has.user_figures) return [];
     const scores = round === undefined ? [...this.scores.values()] : [this.scores.get(round) ?? EMPTY];
@@ -81,10 +88,16 @@ export class VisitorsView {
     return this.has.classes ? [examples, ['corrections', count - right]] : [examples];
   }
 
-  /** The scores of neighbouring rounds, joined so that each rests on enough examples. Going back begins a new pool. */
+  /**
+   * The scores of neighbouring rounds, joined so that each rests on enough examples. A new pool begins where the
+   * operator went back to an earlier model. Only a classifier has scores, because an estimate is neither right nor
+   * wrong.
+   */
   get pools(): Pool[] {
     if (!this.has.classes) return [];
     const scores = [...this.scores.values()].sort((a, b) => a.first - b.first);
+    // Masked scores count updates, so the minimum of examples does not apply. A long run gets larger pools instead of
+    // more.
     const smallest = this.has.user_figures ? POOLED_EXAMPLES : 0;
     const size = Math.max(smallest, countOf(scores) / MOST_POOLS);
     const starts = [0, ...this.went_back.keys()];

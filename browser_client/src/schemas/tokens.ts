@@ -1,6 +1,6 @@
 /**
- * Shows tokens as readable text. A token for a single byte that is not a visible ASCII character is written as an
- * escape, such as `\x0a` for a line feed. data/tokens.py defines these tokens.
+ * Shows the tokens of a language model as readable text. A token for a single byte that is not a visible ASCII
+ * character is written as an escape, such as `\x0a` for a line feed. data/tokens.py defines these tokens.
  */
 
 const BYTE = /^\\x([0-9a-f]{2})$/;

@@ -1,6 +1,6 @@
 /**
- * Adapts `TabClient` to the gateway's own page: it follows the person's stored demands for protection, continues after
- * a reload, and reloads after an upgrade. The module is loaded only in a tab that trains.
+ * Adapts the training client `TabClient` to the dashboard. It refuses runs with less privacy than the person's stored
+ * `Demands`, continues after a reload, and reloads after an upgrade. The module is loaded only in a tab that trains.
  */
 import type { Ref } from '../schemas/generated/protocol';
 import type { Guess } from '../training/logits';
@@ -12,6 +12,7 @@ import { type GatewayMessage, TabClient } from './tab_client';
 
 export class Participation extends TabClient {
   readonly #page = new PageVersion();
+  /** Matches the worker's predictions for the person's own examples to their requests. */
   readonly #guesses = new OwnGuesses();
   #wasStuck = false;
 
@@ -28,21 +29,27 @@ export class Participation extends TabClient {
         document.body.dataset.state = this.state;
         onChange();
       },
+      // Store the public keys of the helpers that unmask this run's sums, so that a changed key is noticed in a later
+      // run.
       onTerms: (terms) => demands.remember(terms),
     });
     this.follow(demands.policy);
     demands.subscribe(() => this.follow(demands.policy));
   }
 
-  /** Reload the page if the gateway rejects its protocol version. The new page has the gateway's version. */
+  /**
+   * Reload the page if the gateway rejects its protocol version, because the gateway serves a matching page.
+   * `TabClient` calls this hook with each message of the gateway, and handles the returned one instead.
+   */
   protected override inspect(message: GatewayMessage): GatewayMessage {
     if (message.type !== 'error' || message.code !== 'version') return message;
+    // If the page cannot reload by itself, `reload` returns advice for the person.
     return { ...message, message: `${message.message}. ${this.#page.reload()}` };
   }
 
   /**
-   * Look for a new version of the page when the client has stopped: an upgrade may have replaced a file that the
-   * trainer needs.
+   * Look for a new version of the page when an error has just stopped the client (`stuck`). An upgrade may have
+   * replaced a file that the trainer needs.
    */
   #reloadIfStuck(): void {
     const { stuck } = this.view;
@@ -50,6 +57,7 @@ export class Participation extends TabClient {
     this.#wasStuck = stuck;
   }
 
+  /** Start training, and store that, so that the tab continues by itself after a reload. */
   override start(): void {
     rememberTraining(true);
     super.start();
@@ -60,7 +68,10 @@ export class Participation extends TabClient {
     super.pause();
   }
 
-  /** Predict the classes of a shard's examples with `model`, or the round's base model. `guessesFor` returns them. */
+  /**
+   * Ask the worker to predict the examples that `shard` encodes. It uses `model`, or else the base model of the round
+   * that `spec` describes. `guessesFor` returns the predictions once they have arrived.
+   */
   guess(run: string, spec: Ref, shard: Uint8Array<ArrayBuffer>, model?: Ref): void {
     this.trainer.post({ type: 'guess', id: this.#guesses.idFor(run, shard), spec, model, shard });
   }

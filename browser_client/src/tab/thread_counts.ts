@@ -18,5 +18,6 @@ export function threadCounts(
     return THREADS.filter((threads) => threads <= most);
   }
   const threads = Math.floor(Number(requested));
+  // A request that is no number gives NaN, and so one thread.
   return [threads >= 1 ? Math.min(threads, processors) : 1];
 }

@@ -14,8 +14,8 @@ const BLANKS = ' \u00a0\u2009\u202f';
 
 /**
  * Return the pattern of a number such as `-€1,234.50` or `12 %`. `whole` has the digits before the decimal sign,
- * `group` their separator, and `rest` the fraction and exponent. A number that begins with 0 and another digit is a
- * code.
+ * `group` their separator, and `rest` the fraction and exponent. Digits with a leading 0, as in the postcode 01234, are
+ * an identifier and do not match. The lookahead demands at least one digit, since `whole` and `rest` can be empty.
  */
 const numberPattern = (decimal: string, thousands: string): RegExp =>
   new RegExp(
@@ -30,7 +30,9 @@ const LARGEST_FLOAT32 = (2 - 2 ** -23) * 2 ** 127;
 /** A number as programs write it. Digits that begin with 0 are a code, as in the postcode 01234. */
 const PROGRAM_NUMBER = /^(?!0\d+$)[-+]?(?:\d+\.?\d*|\.\d+)(?:[eE][-+]?\d+)?$/;
 
-/** Return the number that a cell contains, or null if it is not a finite number. */
+/**
+ * Return the number that a cell contains, or null if it has none that fits into a float32, the input type of models.
+ */
 export function numberOf(text: string, decimal: Notation['decimal']): number | null {
   const isPlain = decimal === '.' && PROGRAM_NUMBER.test(text);
   const number = isPlain ? Number(text) : localNumber(text, decimal);
@@ -45,13 +47,17 @@ export function withoutUnit(cell: string, unit: string): string {
   return (rest.endsWith(unit) ? rest.slice(0, -unit.length) : rest).trim();
 }
 
-/** Return a text with a leading minus if it is negative in the notation of accountants: `(12.50)` or `12.50-`. */
+/**
+ * Return a text with a leading minus if it is negative in the notation of accountants: `(12.50)` or `12.50-`. A
+ * trailing minus counts only in a text with a point or a comma.
+ */
 function signed(text: string): string {
   if (text.endsWith('-') && /[.,]/.test(text)) return `-${text.slice(0, -1)}`;
   if (text.startsWith('(') && text.endsWith(')')) return `-${text.slice(1, -1)}`;
   return text;
 }
 
+/** Parse a number that may have a currency, a percent sign or separators of thousands. `12 %` gives 12. */
 function localNumber(text: string, decimal: Notation['decimal']): number | null {
   const groups = NUMBERS[decimal].exec(signed(text))?.groups;
   if (groups === undefined) return null;
@@ -64,6 +70,7 @@ export function findDecimal(cells: readonly string[], usual: Notation['decimal']
   const signs = new Set<Notation['decimal']>();
   for (const cell of cells) {
     if (!/[.,]/.test(cell)) continue;
+    // A cell such as `1,234` is valid with either sign, so it shows nothing.
     const readings = (['.', ','] as const).filter((sign) => NUMBERS[sign].test(signed(cell)));
     if (readings.length === 1) signs.add(readings[0]!);
   }

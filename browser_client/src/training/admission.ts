@@ -1,9 +1,12 @@
 /**
  * Holds each task to what the person at this browser has agreed to. `TaskRunner` asks here before it trains.
  *
- * The run's terms of protection, which are null for a plain run, must meet the person's policy. Their own examples need
- * more: the very terms that they were given for. A task without examples from the server is a visitor's "place", which
- * only own examples can fill. In any other task, own examples would replace those of a simulated user.
+ * A run's terms state its privacy protection, such as the noise, and are null for a plain run without masks. They must
+ * meet the policy, which is the least that the person demands. Examples that the person has added ("own" examples) are
+ * used only under exactly the terms that the person agreed to.
+ *
+ * A task without a `shard` of examples from the server is a "place" for a website's visitor, which only own examples
+ * can fill. In any other task, own examples would replace those of a simulated user.
  */
 import { claimRound } from '../privacy/own_rounds';
 import {
@@ -42,7 +45,9 @@ export class Admission {
     private readonly claim = claimRound,
   ) {}
 
-  /** Return how to pack the task's update. Throws RefusalError if the tab must not train the task. */
+  /**
+   * Return the run's terms, and how to encode or mask the update. Throws RefusalError if the terms are unacceptable.
+   */
   async admit(task: Task, spec: TaskSpec): Promise<Packing> {
     const packing = await packingOf(task, spec);
     this.check(packing.terms);
@@ -56,12 +61,14 @@ export class Admission {
   }
 
   /**
-   * Return the person's examples if this task may use them, and count that. With null, the tab trains on the user's
-   * examples as any other tab does, so the gateway does not learn the reason. Throws for a place that they cannot fill.
+   * Return the person's examples if this task may use them, and record the round as used. After null, the tab trains on
+   * the simulated user's examples as any other tab does, so the gateway does not learn the reason. A place has no such
+   * examples to fall back on, so the method throws instead.
    */
   async ownFor(task: Task, spec: TaskSpec, terms: Terms | null): Promise<OwnExamples | null> {
     const { own } = this;
     const isPlace = task.shard === null;
+    // Examples that name no run are meant for the places of any run.
     const isForThisTask = own?.run === null ? isPlace : own?.run === task.run;
     if (own === null || !isForThisTask) {
       if (isPlace) throw new RefusalError('this device has no examples for it');
@@ -72,6 +79,7 @@ export class Admission {
       case 'granted':
         return own;
       case 'not in this round':
+        // This fails only the task. A RefusalError would refuse the whole run.
         if (isPlace) throw new Error('this browser has already trained in this round');
         return null;
       case 'refused':
@@ -81,30 +89,37 @@ export class Admission {
     }
   }
 
+  /** Decide whether a task may use own examples. Granting that also records the round, where rounds are limited. */
   async #permission(own: OwnExamples, task: Task, spec: TaskSpec, terms: Terms | null): Promise<Permission> {
     if (!isSameTerms(own.terms, terms)) return refused('the run has other terms than those that you agreed to');
+    // Instead of training, a run can ask for the sums of each class's features, which needs its own consent.
     const asksForSums = spec.sums > 0;
     if (asksForSums !== (own.sendsClassSums ?? false)) {
       return refused(`the run asks for ${asksForSums ? 'class sums' : 'training'}, and you have not agreed to that`);
     }
+    // With SCAFFOLD's control variates, personal layers or Ditto, the server stores state for each user. If the token
+    // is public, strangers could download that state.
     const keepsUserState = spec.has_control || spec.personal.length > 0 || spec.ditto > 0;
     if (own.isPublic && keepsUserState) {
       return refused("they would shape a user's personal model or correction, which other visitors can download");
     }
     if (terms === null) return this.#claimPlainRound(own, task);
 
+    // Own examples need a minimum of noise and of users in a sum, even if the policy demands none.
     const weakness = whyTooWeak(terms, asksForSums);
     if (weakness !== null) return refused(weakness);
-    // There is no budget to spend. The page sees to it that each answer counts once.
+    // Class sums have no noise, and so no privacy budget. The page makes sure that each example enters only one sum.
     if (asksForSums) return GRANTED;
+    // The run's ε holds for a limited number of rounds, which `claim` counts on the disk for all tabs of this browser.
     const claim = await this.claim(task.round, terms).catch(() => null);
     if (claim === null) return refused('this browser cannot store how often they were used');
     if (claim === 'spent') return refused("this device has taken part as often as the run's terms allow");
     return claim === 'granted' ? GRANTED : NOT_IN_THIS_ROUND;
   }
 
+  /** Allow own examples to replace only one simulated user in each round of a plain run. */
   #claimPlainRound(own: OwnExamples, { run, round, shard }: Task): Permission {
-    // The server counts one update of a visitor in each round, so a lost place can be trained again.
+    // A place needs no limit, because the server itself counts only one update of a visitor in each round.
     if (shard === null) return GRANTED;
     const key = `${run}/${round}`;
     if (this.#plainRounds.has(key) || own.usedRounds?.includes(round)) return NOT_IN_THIS_ROUND;

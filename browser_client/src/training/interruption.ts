@@ -6,7 +6,10 @@
 /** The page does not want the running work any more. The engine has not failed. */
 export class Interrupted extends Error {}
 
-/** Let the worker handle its messages. Waiting for the engine alone never returns to the event loop. */
+/**
+ * Let the worker handle its messages. Awaiting the training engine alone never returns to the event loop. A message to
+ * itself does, without the minimum delay of `setTimeout`.
+ */
 export function yieldToEvents(): Promise<void> {
   return new Promise((resolve) => {
     const { port1, port2 } = new MessageChannel();

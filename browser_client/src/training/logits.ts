@@ -3,15 +3,21 @@
  * example.
  */
 
+/** The number of float32 values in 64 MiB. */
+const MAX_BATCH_LOGITS = 2 ** 24;
+
 /**
  * Return how many examples with this many logits to predict at a time. Their logits then take at most 64 MiB, unless
  * those of a single example take more.
  */
 export function predictBatchSize(logits: number): number {
-  return Math.max(1, Math.floor(2 ** 24 / logits));
+  return Math.max(1, Math.floor(MAX_BATCH_LOGITS / logits));
 }
 
-/** Return the logits of each of `count` examples. They are the last `classes` values in an example's outputs. */
+/**
+ * Return the logits of each of `count` examples, which are the last `classes` values of its outputs. A language model
+ * has logits for every position, and only those of the last one predict the next token.
+ */
 export function logitsOf(outputs: Float32Array, count: number, classes: number): Float32Array[] {
   const row = outputs.length / count;
   return Array.from({ length: count }, (_, index) => outputs.subarray((index + 1) * row - classes, (index + 1) * row));

@@ -2,8 +2,9 @@
  * Describes the examples that the person at this browser has added, with what an update's metrics may report about
  * them. The examples never leave the browser; the update trained on them does.
  *
- * A task without a shard is a visitor's place, and only such examples can fill it. In a run of simulated users, they
- * replace one user's examples in each round, and the update has the weight of that user.
+ * A task normally comes with a shard, the file with a simulated user's examples. Own examples replace those of one such
+ * user in each round, and the update has that user's weight. A task without a shard is a "place" for a website's
+ * visitor, which only own examples can fill.
  */
 import type { Terms } from '../privacy/policy';
 import type { Task, UpdateMetrics } from '../schemas/generated/protocol';
@@ -11,7 +12,9 @@ import type { Task, UpdateMetrics } from '../schemas/generated/protocol';
 export interface OwnExamples {
   /** The run that may use the examples, or null for the places of any run. */
   readonly run: string | null;
-  /** The terms that the person has seen and agreed to, or null for a plain run. No other terms get the examples. */
+  /**
+   * The privacy terms that the person has agreed to, or null for a run without masks. The run's terms must equal them.
+   */
   readonly terms: Terms | null;
   /** The examples in the format of a user's shard. */
   readonly shard: Uint8Array<ArrayBuffer>;
@@ -19,13 +22,13 @@ export interface OwnExamples {
   readonly labels: readonly (number | null)[];
   /** True if strangers share the token, so that they can download what the run keeps for a user. */
   readonly isPublic?: boolean;
-  /** True if the person has agreed to send class sums. The examples are then used for nothing else. */
+  /** True if the person has agreed to send the sums of each class's features. The examples are then not trained on. */
   readonly sendsClassSums?: boolean;
   /** The rounds in which earlier workers of this page have used the examples. */
   readonly usedRounds?: readonly number[];
-  /** Factor on the update. A lesson shows with it what a cheat can do. */
+  /** Multiplies the update. The classroom demonstration uses it to show what an attacker can do. */
   readonly scale?: number;
-  /** What earlier places have found. Without it, an update reports no corrections. */
+  /** The results of the predictions in the visitor's earlier tasks. Without them, an update reports no corrections. */
   readonly verdicts?: Verdicts;
 }
 
@@ -38,7 +41,10 @@ export interface Verdicts {
   readonly corrected: number;
 }
 
-/** Add the new examples to a visitor's totals. Only an example's first prediction counts as right or wrong. */
+/**
+ * Return the metrics with a visitor's totals, including the new examples. Only an example's first prediction counts as
+ * right or wrong, because later models may have been trained on it. `isEstimate` is true for a regression model.
+ */
 export function withVerdicts(
   metrics: UpdateMetrics,
   { labels, verdicts }: OwnExamples,
@@ -61,7 +67,8 @@ export function withVerdicts(
 
 /**
  * Remove everything from the metrics that depends on the person's examples, except how much and how long they were
- * trained on, and a visitor's totals. Where they replace a user's examples, `examples` is the number of those.
+ * trained on, and a visitor's totals. If they replace a simulated user's examples, `examples` is the number of that
+ * user's labelled examples, so that the update keeps the user's weight.
  */
 export function withoutExampleData(metrics: UpdateMetrics, task: Task): UpdateMetrics {
   return {

@@ -14,16 +14,18 @@ import { personalRanges, type Range, readVector } from './user_state';
 export interface RoundInputs {
   readonly spec: TaskSpec;
   readonly manifest: Manifest;
+  /** What the engine pool needs to choose and open an engine: the model and the batch size. */
   readonly job: Job;
   readonly taskType: TaskType;
   readonly base: Float32Array;
-  /** The server's control variate, or null for zeros. */
+  /** The server's control variate for SCAFFOLD. It is null if it is all zeros, or if the run has none. */
   readonly control: Float32Array | null;
-  /** The positions of the parameters that stay with their user. */
+  /** The positions of the personal parameters, which each user keeps instead of having them averaged. */
   readonly personal: readonly Range[];
 }
 
 export class Rounds {
+  /** The latest request, which may still be downloading, with the digest of its spec. */
   #latest: { readonly spec: string; readonly inputs: Promise<RoundInputs> } | null = null;
   /** The round that was loaded last. The next one often has the same manifest, and may have the same model. */
   #loaded: RoundInputs | null = null;
@@ -48,6 +50,7 @@ export class Rounds {
     return this.#latest!.inputs;
   }
 
+  /** Download a round's data, and reuse the manifest and the parameters of the previous round if they are the same. */
   async #fetch(ref: Ref): Promise<RoundInputs> {
     const { objects } = this;
     const spec = parseJson(await objects.get(ref), TaskSpec, 'spec');
@@ -55,7 +58,7 @@ export class Rounds {
     const hasSameManifest = this.#loaded?.spec.artifacts.sha256 === spec.artifacts.sha256;
     const manifest = hasSameManifest ? this.#loaded!.manifest : parseManifest(await objects.get(spec.artifacts));
     const sameBase = this.#loaded?.spec.base_model.sha256 === spec.base_model.sha256 ? this.#loaded.base : null;
-    // Release another model before the download, because it can be large.
+    // Free the previous round's parameters before downloading new ones, because both can be large.
     if (sameBase === null) this.#loaded = null;
 
     // Without a batch size, a step takes one image with its augmented copies.
@@ -64,10 +67,11 @@ export class Rounds {
     // Reject a model that cannot be trained here before downloading it.
     await this.engines.choose(job);
 
+    // Protect these objects from eviction from the browser's cache, until the next round replaces them.
     const needed = [spec.artifacts, spec.base_model, spec.control].filter((object) => object !== null);
     objects.need('round', needed);
     const bytes = sameBase ?? (await objects.get(spec.base_model, spec.run));
-    const base = new Float32Array(bytes.buffer, bytes.byteOffset, bytes.byteLength / 4);
+    const base = new Float32Array(bytes.buffer, bytes.byteOffset, bytes.byteLength / Float32Array.BYTES_PER_ELEMENT);
     let control = null;
     if (spec.control !== null) {
       control = readVector(await objects.get(spec.control), base.length, "the server's control variate");

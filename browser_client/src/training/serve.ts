@@ -13,9 +13,11 @@ import { servesAsThread } from './vit/threads';
 const TICK_MS = 250;
 
 /**
- * Run this worker. Under the name `ticker`, it posts a message four times a second. Browsers can slow the timers of a
- * hidden page down to one call a minute, but not those of its workers. A further thread of an engine
- * has its own name. Under any other name, the worker is a trainer.
+ * Run this worker in the role that its name selects.
+ *
+ * A `ticker` posts a message four times a second. Browsers can slow the timers of a hidden page down to one call a
+ * minute, but not those of its workers. `servesAsThread` takes over a worker that is an extra thread of the Vision
+ * Transformer's kernels, and then returns true. Any other worker is a trainer.
  */
 export function serve(engines: Engines): void {
   if (self.name === 'ticker') return void setInterval(() => self.postMessage(null), TICK_MS);
@@ -38,13 +40,15 @@ export function poolOptions({ engine, ...settings }: EngineSettings, engines: En
 
 const emit = (event: TrainerEvent, transfer: Transferable[] = []): void => self.postMessage(event, { transfer });
 
+/** Create the task runner, and report to the page which engine it expects to use, or that none works (`unable`). */
 async function open(settings: TrainerSettings, engines: Engines): Promise<TaskRunner> {
   const { objectsFolder: folder, token, cacheBytes } = settings;
   const onDownload = (ref: Ref, loaded: number): void => emit({ type: 'download', ref, loaded });
   const cache = await openObjectCache(folder, cacheBytes);
   const objects = new ObjectStore(folder, cache, onDownload, authorizedFetch(token));
-  const results = cacheBytes === 0 ? new MemoryFeatures() : deviceFeatures();
-  const runner = new TaskRunner(poolOptions(settings, engines), objects, emit, results, settings.headless);
+  // Cache the outputs of the model's frozen layers on the device, unless the page allows no storage.
+  const featureCache = cacheBytes === 0 ? new MemoryFeatures() : deviceFeatures();
+  const runner = new TaskRunner(poolOptions(settings, engines), objects, emit, featureCache, settings.headless);
   await runner.engines.announce().catch((error: unknown) => {
     if (!(error instanceof EngineChoiceError)) throw error;
     emit({ type: 'unable', reason: `${error.code}: ${error.message}` });
@@ -52,6 +56,7 @@ async function open(settings: TrainerSettings, engines: Engines): Promise<TaskRu
   return runner;
 }
 
+/** Pass a command to the runner. Commands do not wait for each other, so `drop` can abandon a task during its `run`. */
 async function handle(command: TrainerCommand, runner: TaskRunner): Promise<void> {
   if (command.type === 'measure') await runner.engines.measure();
   else if (command.type === 'open') await runner.open(command.artifacts);

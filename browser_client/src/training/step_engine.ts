@@ -1,6 +1,9 @@
 /**
  * Trains with ONNX graphs that contain a whole training step, as artifacts/engines/step.py does. All engines on the
  * current onnxruntime-web use this module.
+ *
+ * The graphs keep no state: a step takes the parameters as an input, and returns new ones. For each task, the caller
+ * uses `begin`, computes the examples' `features`, predicts and trains on those, and reads the `parameters`.
  */
 import type * as Ort from 'onnxruntime-web';
 import { WEIGHTS_FILE } from '../schemas/generated/constants';
@@ -15,7 +18,7 @@ type Feeds = Record<string, Ort.Tensor>;
 
 /** Frozen layers that something else than onnxruntime-web computes. */
 export interface Prefix {
-  /** Return the features of at most `forwardBatch` examples. */
+  /** Return the features of one batch. With `isThinned`, a Vision Transformer may skip every second patch. */
   run(inputs: Float32Array, count: number, isThinned: boolean): Promise<Float32Array>;
   release(): Promise<void>;
 }
@@ -39,6 +42,7 @@ export async function openStepEngine(
 ): Promise<Engine> {
   const spec = manifest.step;
   if (spec === null) throw new EngineError('the manifest does not describe a training step');
+  // If the model has a separate file of weights, its graphs refer to it as ONNX external data.
   const weights = files.get('weights');
   const options = {
     executionProviders: [provider],
@@ -66,9 +70,11 @@ class StepEngine implements Engine {
    * `anchor` the parameters from the beginning of the task.
    */
   #feeds: Feeds | null = null;
+  /** The number of steps since `begin`, which an optimizer with state takes as an input. */
   #steps = 0;
   /** Set when the GPU is lost. Work on it may then never end. */
   #lost: EngineError | null = null;
+  /** Rejects the running call. There is at most one at a time. */
   #failWork: (error: EngineError) => void = () => undefined;
 
   constructor(
@@ -84,14 +90,17 @@ class StepEngine implements Engine {
     });
   }
 
+  /** Start a task from the parameters `base`, with a fresh optimizer. */
   async begin(base: Float32Array, learningRate: number): Promise<void> {
     const count = this.manifest.trainable_count;
     checkBase(base, this.manifest);
+    // Check the rate as a float32, in which an extreme one becomes 0 or infinite.
     const rate = Math.fround(learningRate);
     if (!(rate > 0 && rate < Infinity)) {
       throw new EngineError(`the learning rate ${learningRate} is not a positive finite number`);
     }
     this.#disposeFeeds();
+    // `state` is the number of values that the optimizer keeps for each parameter, such as 2 for Adam.
     const { state, anchored } = this.spec;
     this.#steps = 0;
     this.#feeds = {
@@ -125,10 +134,12 @@ class StepEngine implements Engine {
     });
   }
 
+  /** Take one step towards these class indices. The last dimension of the outputs is the number of classes. */
   async trainStep(features: Float32Array<ArrayBuffer>, labels: readonly number[]): Promise<number> {
     return this.trainTowards(features, softTargets(labels, this.spec.outputs.at(-1)!, this.manifest.label_smoothing));
   }
 
+  /** Take one step on n examples with n times the learning rate, so that it replaces n steps on single examples. */
   async trainSummed(features: Float32Array<ArrayBuffer>, labels: readonly number[]): Promise<number> {
     const feeds = this.#currentFeeds();
     const rate = feeds.learning_rate!;
@@ -138,6 +149,7 @@ class StepEngine implements Engine {
     return loss;
   }
 
+  /** Take one step towards soft targets, which have a weight for each output. Return the loss before the step. */
   async trainTowards(features: Float32Array<ArrayBuffer>, targets: Float32Array): Promise<number> {
     const feeds = this.#currentFeeds();
     const { features: shape, outputs, state } = this.spec;
@@ -154,6 +166,7 @@ class StepEngine implements Engine {
     }
     Object.assign(inputs, feeds);
     const results = await this.#orDeviceLost(this.sessions.step.run(inputs, wanted));
+    // The results become the inputs of the next step. Dispose of the old tensors, which can occupy GPU memory.
     for (const name of ['parameters', 'state']) {
       const result = results[`new_${name}`];
       if (result === undefined) continue;
@@ -197,7 +210,7 @@ class StepEngine implements Engine {
 
   /** Wait for work on the device. Throws EngineError if it fails or the GPU is lost. */
   #orDeviceLost<T>(work: Promise<T>): Promise<T> {
-    // `Promise.race` with a promise that stays pending would keep every result in memory.
+    // Racing each call against `device.lost` would leak: that promise stays pending, and would keep every result alive.
     return new Promise((resolve, reject) => {
       this.#failWork = reject;
       if (this.#lost !== null) reject(this.#lost);

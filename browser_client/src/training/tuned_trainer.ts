@@ -1,6 +1,9 @@
 /**
- * A trainer with the fastest number of threads. onnxruntime-web sets its threads once for each worker, so each number
- * is measured with its own trainer, and the best trainer stays.
+ * Wraps a trainer, the page's handle on a training worker, and finds the best number of threads for it. onnxruntime-web
+ * sets its threads once for each worker, so each number is measured with its own trainer, and the best trainer stays.
+ *
+ * The tuning starts when the first trainer answers the page's command `measure`. The page receives a single `measured`
+ * event, after the choice.
  */
 import { formatSpeed, threadCount } from './speed';
 import type { Trainer, TrainerCommand, TrainerEvent, TrainerSettings } from './trainer';
@@ -31,7 +34,9 @@ export function fewestFastThreads<T extends MeasuredThreads>(tried: readonly T[]
 
 interface Candidate extends MeasuredThreads {
   readonly trainer: Trainer;
-  /** The trainer's `ready` event, or null if it was already passed on. */
+  /**
+   * The trainer's `ready` event, which names its engine. Null for the first trainer, whose event the page already has.
+   */
   readonly ready: Ready | null;
 }
 
@@ -42,12 +47,15 @@ export class TunedTrainer implements Trainer {
   #settings: TrainerSettings | null = null;
   #hasEnded = false;
   /**
-   * The latest command of each type about the policy and the person's own examples. If another trainer replaces the
-   * first, it needs them too.
+   * The latest command of each type that a replacing trainer must get too: the person's privacy demands (`policy`),
+   * their examples (`own`), and their request for predictions (`guess`).
    */
   readonly #lasting = new Map<string, TrainerCommand>();
 
-  /** `numbers` are the thread counts to choose from. The first is used if there is no time to measure others. */
+  /**
+   * `numbers` are the thread counts to choose from. The page's command `settings` must contain the first, which is used
+   * if there is no time to measure others.
+   */
   constructor(
     private readonly make: () => Trainer,
     private readonly numbers: readonly number[],
@@ -67,6 +75,7 @@ export class TunedTrainer implements Trainer {
     this.#trainer.end();
   }
 
+  /** Pass a trainer's events on to the page, except `measured`, which starts the tuning. Return the trainer. */
   #forwardEvents(trainer: Trainer): Trainer {
     trainer.onEvent = (event) => {
       if (event.type === 'measured') void this.#tune(event);

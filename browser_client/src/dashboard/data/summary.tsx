@@ -12,7 +12,7 @@ import { Table } from '../parts/tables';
 /** Classes with a row of their own at first. More would push the rest of the page out of sight. */
 const CLASSES_SHOWN = 12;
 
-/** The numbers of examples, classes and columns. */
+/** The numbers of examples, classes and columns. Owners are the people or groups that the data assign examples to. */
 export function Figures({ summary }: { summary: DataSummary }): JSX.Element {
   const { examples, held_out: heldOut, owners, class_count: classes, skipped_count: skipped } = summary;
   return (
@@ -27,26 +27,29 @@ export function Figures({ summary }: { summary: DataSummary }): JSX.Element {
   );
 }
 
-/** The distribution of what the model learns to predict. */
+/**
+ * The distribution of the labels: a histogram if they are a numeric quantity, or else a table of classes. The summary
+ * lists only the most frequent classes, and `class_count` is the number of all.
+ */
 export function Labels({ summary }: { summary: DataSummary }): JSX.Element | null {
-  const { classes, class_count: count, quantity: amount, label } = summary;
-  if (amount !== null) {
-    const most = Math.max(...amount.bars, 1);
+  const { classes, class_count: count, quantity: numeric, label } = summary;
+  if (numeric !== null) {
+    const most = Math.max(...numeric.bars, 1);
     return (
       <Card title="Predicted quantity" id="labels">
         <p>
-          <ExternalText>{label}</ExternalText> is a number from {counted(amount.low)} to {counted(amount.high)}.
+          <ExternalText>{label}</ExternalText> is a number from {counted(numeric.low)} to {counted(numeric.high)}.
         </p>
         <div class="histogram" role="img" aria-label={`Distribution of ${label}`}>
-          {amount.bars.map((height, index) => (
+          {numeric.bars.map((height, index) => (
             <i key={index} style={{ height: `${(100 * height) / most}%` }} />
           ))}
         </div>
       </Card>
     );
   }
-  // `users` counts the examples of a class that the users train on.
-  // The run labels photos without class folders.
+  // `users` is a class's number of training examples. All counts are 0 for photos that came without a folder for each
+  // class, because they get their labels only during the run.
   if (classes.every(({ users, held_out: heldOut }) => users + heldOut === 0)) return null;
   const most = Math.max(...classes.map(({ users, held_out: heldOut }) => users + heldOut), 1);
   const row = ({ name, users, held_out: heldOut }: (typeof classes)[number]): JSX.Element => (
@@ -82,12 +85,13 @@ export function Labels({ summary }: { summary: DataSummary }): JSX.Element | nul
   );
 }
 
-/** A few examples with their labels, as rows, texts or images. */
+/** A few examples with their labels. The summary contains either rows, texts or images, in the order of `labels`. */
 export function Examples({ summary }: { summary: DataSummary }): JSX.Element | null {
   const { images, texts, rows, header, labels, label, columns } = summary;
   if (labels.length === 0) return null;
   if (rows.length > 0) {
-    const more = columns.length - header.length;
+    // `header` names only the columns that the example rows include.
+    const omittedColumns = columns.length - header.length;
     return (
       <Card title="Example rows" id="examples" class="whole">
         <Table label="Example rows" class="rows" head={[label || 'Label', ...header]}>
@@ -104,7 +108,7 @@ export function Examples({ summary }: { summary: DataSummary }): JSX.Element | n
             </tr>
           ))}
         </Table>
-        {more > 0 && <p class="lead">{quantity(more, 'more columns')} not shown here</p>}
+        {omittedColumns > 0 && <p class="lead">{quantity(omittedColumns, 'more columns')} not shown here</p>}
       </Card>
     );
   }
@@ -137,7 +141,7 @@ export function Examples({ summary }: { summary: DataSummary }): JSX.Element | n
   );
 }
 
-/** List what was guessed, merged, skipped or left out. */
+/** List what the gateway has guessed, merged or left out, and a sample of the files and rows that it has skipped. */
 export function Notes({ summary }: { summary: DataSummary }): JSX.Element | null {
   const { notes, skipped, skipped_count: count } = summary;
   if (notes.length + count === 0) return null;

@@ -15,7 +15,10 @@ import { ClientElement } from './client_element';
 import { CopyBlock } from './copy_block';
 import { mayManage, PageFields, problemsOfPage, useOwnersPage } from './owners_page';
 
-/** The gateway's answer. `link` and `preview` let people try the run without the website. */
+/**
+ * The gateway's response with the code. `link` and `preview`, the attributes for a `<fedbus-client>` element, let
+ * people try the run without the website. `clients` is the token's limit of simultaneous connections.
+ */
 const Embedded = record({
   html: text(),
   link: text(),
@@ -26,9 +29,13 @@ const Embedded = record({
   warning: text(),
 });
 
-/** With `isRequested`, the person has just described the page for this run, and need not confirm it. */
+/**
+ * Show the form that creates the code, or the equivalent command if this dashboard may not create tokens. With
+ * `isRequested`, the person has just entered their website while starting the run, so the form submits itself.
+ */
 export function EmbedCode({ run, isRequested = false }: { run: string; isRequested?: boolean }): JSX.Element | null {
   const model = useModel();
+  // Creating a token needs a gateway that has accepted the dashboard's token (`me`), and a run that is not from a file.
   if (model.api === null || model.me === null || run.endsWith(FILE_SUFFIX)) return null;
   if (mayManage(model)) return <FormOrCode key={run} api={model.api} run={run} isRequested={isRequested} />;
   return (
@@ -39,10 +46,11 @@ export function EmbedCode({ run, isRequested = false }: { run: string; isRequest
   );
 }
 
-/** Ask for the owner's page until the gateway has created its code, and then show the code. */
+/** Ask for the details of the owner's website until the gateway has created the code, and then show the code. */
 function FormOrCode({ api, run, isRequested }: { api: GatewayApi; run: string; isRequested: boolean }): JSX.Element {
   const [page, setPage] = useOwnersPage();
-  // The gateway cannot show a token again. This one is public, so the tab may keep it.
+  // The gateway shows a token only once, so keep the code in the tab's session storage. That is safe for a public
+  // token.
   const [embedded, setEmbedded] = useDraft(`embedded.${run}`, optional(Embedded), null);
   const submission = useSubmission(async () => {
     const problems = await problemsOfPage(api, page);
@@ -52,6 +60,7 @@ function FormOrCode({ api, run, isRequested }: { api: GatewayApi; run: string; i
   useEffect(() => {
     if (isRequested) submission.submit();
   }, []);
+  // In the form below, `problems['']` is a problem that belongs to no single field.
   if (embedded !== null && !submission.isBusy) return <Code {...embedded} onAnother={() => setEmbedded(null)} />;
   return (
     <form id="embed-form" onSubmit={submission.submit}>
@@ -69,7 +78,8 @@ function FormOrCode({ api, run, isRequested }: { api: GatewayApi; run: string; i
 
 function Code(props: Checked<typeof Embedded> & { onAnother: () => void }): JSX.Element {
   const { html, link, origin, token_id, clients, warning, preview, onAnother } = props;
-  // Opening the link would replace the administrator's token for new tabs, so the element is shown here.
+  // The link contains the public token. Opening it in this browser would replace the administrator's stored token for
+  // new tabs, so the administrator tries the element inside this page instead.
   const [isTrying, setTrying] = useState(false);
   return (
     <>

@@ -10,25 +10,30 @@ import { numberText } from './numbers';
 const meanText = (mean: number, deviation: number): string => `${numberText(mean)} (${numberText(deviation)})`;
 
 /**
- * Return "n (%)" or "mean (SD)" of some rows, whichever the line of the pooled rows has. A site may have described the
- * column in the other way, because only numbers that have both 0 and 1, and nothing else, are counted.
+ * Return the cell that a description, such as that of one site, has in the table's line `pooled`. The line of the
+ * pooled rows decides whether the cell is "n (%)" or "mean (SD)".
+ *
+ * A site may have described the column in the other way. A numeric column is counted like a category if it contains
+ * both 0 and 1 and nothing else, which can hold at one site and not in the pooled rows, or the reverse.
  */
 export function characteristicText(pooled: Characteristic, { rows, lines }: RowsDescription): string {
   if (rows === 0) return NONE;
   const ofColumn = lines.filter(({ column }) => column === pooled.column);
   const countOf = (wanted: string): number | undefined => ofColumn.find(({ level }) => level === wanted)?.rows;
-  const numbers = ofColumn.find(({ mean }) => mean !== null);
+  const meanLine = ofColumn.find(({ mean }) => mean !== null);
   if (pooled.mean === null) {
-    // The table shows a count. If the site has given a mean of zeros or ones instead, that is the share of ones.
-    const ones = numbers && pooled.level !== MISSING ? Math.round(Math.abs(numbers.mean!) * numbers.rows) : 0;
+    // The table shows a count. A site with only zeros or only ones has sent a mean instead, which is its share of ones.
+    // `MISSING` is the level that counts empty cells.
+    const ones = meanLine && pooled.level !== MISSING ? Math.round(Math.abs(meanLine.mean!) * meanLine.rows) : 0;
     const count = countOf(pooled.level) ?? ones;
     return `${counted(count)} (${percent(count / rows, 1)})`;
   }
-  if (numbers !== undefined) return meanText(numbers.mean!, numbers.deviation ?? 0);
+  if (meanLine !== undefined) return meanText(meanLine.mean!, meanLine.deviation ?? 0);
   // The table shows a mean, but the site has only zeros and ones, and has counted them.
   const ones = countOf('1');
   if (ones === undefined) return NONE;
   const filled = rows - (countOf(MISSING) ?? 0);
   const mean = ones / filled;
+  // This is the sample standard deviation: the squared deviations of zeros and ones add up to ones * (1 - mean).
   return meanText(mean, Math.sqrt((ones * (1 - mean)) / (filled - 1)));
 }

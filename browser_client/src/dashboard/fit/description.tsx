@@ -1,4 +1,7 @@
-/** Table 1 of a paper: the rows of a fit, in all and at each site that has described its own. */
+/**
+ * Shows Table 1 of a medical paper, which describes the rows that a regression model (a "fit") was estimated from. It
+ * has a column for the pooled rows, and one for each site, such as a hospital, that has sent a description of its own.
+ */
 import type { JSX } from 'preact';
 import type { Characteristic, RowsDescription } from '../../schemas/generated/events';
 import { counted } from '../format';
@@ -15,6 +18,7 @@ const MOST_COLUMNS = 6;
 /** Columns to show at first. More tables would push the coefficients far down. */
 const FIRST_COLUMNS = 2 * MOST_COLUMNS;
 
+/** A column of the table: the pooled rows, or those of one site. */
 interface Source {
   readonly name: string;
   readonly description: RowsDescription;
@@ -26,20 +30,21 @@ export function Description({ paper }: { paper: Paper }): JSX.Element {
   for (const { name, evaluation } of paper.sites) {
     if (evaluation?.description) sources.push({ name, description: evaluation.description });
   }
-  const hasHeldOut = paper.usesAllRows && paper.sites.length > 0;
-  const [shown, more] = useFirstRows(sources, FIRST_COLUMNS, 'columns');
+  // Some fits also use the rows that sites hold out for scoring. A simulation, which has no sites, never does.
+  const includesHeldOut = paper.usesAllRows && paper.sites.length > 0;
+  const [shown, moreButton] = useFirstRows(sources, FIRST_COLUMNS, 'columns');
   return (
     <Card title="Table 1. Rows in the fit" id="description">
       <p class="lead">
         Numbers have their mean (SD), and categories n (%).
-        {!hasHeldOut && ' Held-out rows are not included.'}
+        {!includesHeldOut && ' Held-out rows are not included.'}
         {sources.length > 1 && ' A site counts a value that is too rare for its rules as a frequent one.'}
         {paper.isMasked && paper.sites.length > 0 && ' Masks hide the values of single sites.'}
       </p>
       {inGroups(shown, MOST_COLUMNS).map((group, index) => (
         <Part key={index} pooled={pooled} sources={group} />
       ))}
-      {more}
+      {moreButton}
     </Card>
   );
 }
@@ -63,12 +68,13 @@ function Part({ pooled, sources }: { pooled: RowsDescription; sources: readonly 
   );
 }
 
-/** The lines for one column of the data. */
+/** The table's lines for one column of the data. Each has either a mean, or the count of one level (category). */
 function Column(props: { lines: readonly Characteristic[]; descriptions: readonly RowsDescription[] }): JSX.Element {
   const { lines, descriptions } = props;
   const first = lines[0]!;
   const cells = (line: Characteristic): string[] =>
     descriptions.map((description) => characteristicText(line, description));
+  // Several levels get a heading above them. A mean or a single level shares its row with the column's name.
   const hasHeading = first.mean === null && lines.length > 1;
   return (
     <>

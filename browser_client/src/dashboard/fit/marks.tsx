@@ -1,4 +1,7 @@
-/** The colours, texts and axes that a fit's figures share. They use attributes, so that a file needs no style sheet. */
+/**
+ * The colours, texts and axes that the SVG figures of a regression report share. They are styled with attributes, so
+ * that a figure that is saved as a file needs no style sheet.
+ */
 import type { JSX } from 'preact';
 import { type Axis, scaleOf, type Tick } from './axes';
 
@@ -25,13 +28,13 @@ export function textWidth(text: string, isBold = false): number {
   return Math.ceil(ruler.measureText(text).width);
 }
 
-/** Shorten a text in its middle, because long names often differ only at their end. */
-function fitted(text: string, room: number, isBold: boolean): string {
+/** Shorten a text to `room` pixels. Cut out its middle, because long names often differ only at their end. */
+function shortened(text: string, room: number, isBold: boolean): string {
   const letters = [...text];
   let shown = text;
-  let kept = Math.floor(Math.min(letters.length, MOST_CHARACTERS) / 2);
-  for (; kept > 0 && textWidth(shown, isBold) > room; kept--) {
-    shown = [...letters.slice(0, kept), '…', ...letters.slice(-kept)].join('');
+  let keptAtEachEnd = Math.floor(Math.min(letters.length, MOST_CHARACTERS) / 2);
+  for (; keptAtEachEnd > 0 && textWidth(shown, isBold) > room; keptAtEachEnd--) {
+    shown = [...letters.slice(0, keptAtEachEnd), '…', ...letters.slice(-keptAtEachEnd)].join('');
   }
   return shown;
 }
@@ -48,9 +51,11 @@ interface LabelProps {
   readonly isSoft?: boolean;
 }
 
+/** One line of text. If it has to be shortened, a tooltip shows the whole text. */
 export function Label({ x, y, text, room = Infinity, anchor, isBold = false, isSoft }: LabelProps): JSX.Element {
   const whole = text.replace(UNPRINTABLE, ' ');
-  const shown = fitted(whole, room, isBold);
+  const shown = shortened(whole, room, isBold);
+  // SVG positions a text by its baseline, which is about a third of the font size below the middle of its letters.
   const baseline = y + FONT_SIZE / 3;
   return (
     <text
@@ -74,7 +79,7 @@ export interface Box {
   readonly bottom: number;
 }
 
-/** Return every tick, or every second or third one if their labels would overlap. Zero always stays. */
+/** Return every n-th tick, with the smallest n at which no labels overlap. A tick at zero always stays. */
 function spacedTicks(ticks: readonly Tick[], x: (value: number) => number): Tick[] {
   const areApart = (a: Tick, b: Tick): boolean =>
     Math.abs(x(a.value) - x(b.value)) >= (textWidth(a.text) + textWidth(b.text)) / 2 + GAP;

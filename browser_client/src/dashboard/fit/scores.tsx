@@ -1,4 +1,7 @@
-/** The score of a fit at each site, beside that of the model which the site fits alone. */
+/**
+ * Shows Table 3 of the report on a regression model (a "fit"). For each site, such as a hospital, it compares the score
+ * of the joint model with that of a model from the site's rows alone. A simulation has no sites, and gets a single row.
+ */
 import type { JSX } from 'preact';
 import { valueIn } from '../../runs/criterion';
 import type { RunView } from '../../runs/run_view';
@@ -12,18 +15,21 @@ import { Row } from './table_rows';
 
 export function Scores({ paper, view }: { paper: Paper; view: RunView }): JSX.Element {
   const { sites, evaluation: pooled } = paper;
+  // The criterion is the AUC for a logistic model, R² for a linear one, and the concordance for survival.
   const criterion = fitCriterion(view.has);
   const metric = metricBy(criterion, view.kind);
   const name = paper.result.classes.length === 2 ? 'AUC' : capital(metric.name);
+  // The last argument of `valueIn` matters only for criteria of a single class, which these are not.
   const valueOf = (score: Score | null | undefined): number | null => valueIn(score, criterion, criterion);
   const cellsOf = ({ evaluation }: PaperSite): string[] => {
     const together = valueOf(evaluation?.score);
     const alone = valueOf(evaluation?.alone);
-    // Give no difference for an R² of 0, which stands for any negative one.
+    // A negative R² is reported as 0, so a difference to a score of 0 would be wrong. Treat it like a missing score.
     const difference = together && alone ? metric.change(together - alone) : NONE;
     const rows = evaluation?.examples ? counted(evaluation.examples) : NONE;
     return [rows, metric.text(together), metric.text(alone), difference];
   };
+  // `images` counts the held-out rows, and `updated` is the final model's score. Events call the sites users.
   const pooledCells = [pooled ? counted(pooled.images) : NONE, metric.text(valueOf(pooled?.updated))];
   const isPartial = pooled !== undefined && pooled.users.length < view.users;
   return (
@@ -59,6 +65,7 @@ export function Scores({ paper, view }: { paper: Paper; view: RunView }): JSX.El
   );
 }
 
+/** Explain the columns "Together" and "Alone". With `usesAllRows`, the published model has seen the held-out rows. */
 function explanation({ usesAllRows }: Paper): string {
   const together = usesAllRows
     ? 'The estimates use all complete rows, so for “together” a site scores the model refitted without its own held-out rows.'

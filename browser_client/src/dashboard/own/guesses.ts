@@ -13,10 +13,16 @@ export interface Guesses {
   readonly status: string;
 }
 
-/** Predict the classes of the examples that `shard` encodes, and again with each new model of the run. */
+/**
+ * Let the tab's training worker predict the examples that `shard` encodes, and again with each new model of the run.
+ * The page is redrawn when the worker has finished, and the hook then returns its predictions.
+ */
 export function useGuesses({ playback }: OpenRun, shard: Uint8Array<ArrayBuffer> | null): Guesses {
+  // `useModel` returns the dashboard's state. `tab.load` loads its training client, which then is `tab.participation`.
   const tab = useModel().tab!;
   const hasEnded = playback.view.finished_at !== null;
+  // The worker finds the model's files through a round's spec. Wait until the run's past events are read (`isRead`), so
+  // that it does not predict with outdated models. Any round's spec will do, so a new one does not repeat the effect.
   const spec = playback.isRead ? playback.latestData('fedbus.round.planned')?.spec : undefined;
   const model = playback.latestData('fedbus.model.published')?.model;
   useEffect(() => {
@@ -37,7 +43,7 @@ export function useGuesses({ playback }: OpenRun, shard: Uint8Array<ArrayBuffer>
 /** Format the guesses for one example: "cat 80%, dog 15%". */
 export function guessText(guesses: readonly Guess[] | null, classes: readonly string[], isQuantity = false): string {
   if (guesses === null) return 'predicting …';
-  // The levels of a quantity have no probabilities.
+  // In a regression model, the classes are numeric values. Show the nearest one, which has no probability.
   if (isQuantity) return `estimate: ${classes[guesses[0]!.index]}`;
   return guesses.map(({ index, share }) => `${displayName(classes[index]!)} ${percent(share)}`).join(', ');
 }

@@ -29,11 +29,11 @@ interface Props<Item> {
   /** The person's examples of this type. */
   readonly list: OwnList<Item>;
   readonly classes: readonly string[];
-  /** The quantities that the classes stand for, if the model estimates a quantity. */
+  /** Only for a regression model: the numeric value that each class stands for. */
   readonly levels?: readonly number[] | undefined;
   /** Add dropped files. */
   readonly onFiles: (files: readonly File[]) => void;
-  /** Add files to a class. With this, each class has a card. */
+  /** Add files as examples of one class. If this is given, each class gets a card with its own button and gallery. */
   readonly onCardFiles?: ((files: readonly File[], label: string) => void) | undefined;
   /** Return the name of an example for screen readers. */
   readonly titleOf: (item: Item, index: number) => string;
@@ -44,29 +44,36 @@ interface Props<Item> {
 
 export function OwnTraining<Item>(props: Props<Item>): JSX.Element {
   const { run, noun, list, classes, onFiles, onCardFiles, children } = props;
+  // `model` is the dashboard's state. `participation` is the tab's training client, once its code has loaded.
   const model = useModel();
   const name = run.playback.run;
   const participation = model.tab?.participation ?? null;
   const { guesses, status } = useGuesses(run, list.shard);
   const hasEnded = run.playback.view.finished_at !== null;
   const isTraining = !hasEnded && model.own.isTraining(name, list);
-  // The person agrees to the terms that the page shows at the moment of the click.
+  // The offer contains the run's privacy terms as the page shows them, and a click on "Train" agrees to exactly those.
+  // They must be complete (`open`), meet the person's demands, and be strong enough for own examples (`true`).
   const offer = useContext(RunOffer);
   const isAcceptable = offer?.state === 'open' && !obstacleOf(offer.terms, model.tab!.demands.policy, true);
-  const agreed = isAcceptable ? offer : null;
+  const acceptableOffer = isAcceptable ? offer : null;
+  // The training client can still refuse the examples later, as when the run's privacy budget is spent.
   const whyUnused = isTraining ? (participation?.view.ownProblem ?? '') : '';
 
   useDroppedFiles(onFiles, list);
 
+  // `list.chosen` contains the added examples. One that the person has not labelled takes its prediction as its label.
   const predictions = list.chosen.map((_, index) => guesses?.[index]?.[0]?.index ?? null);
   const labels = list.labels(classes, predictions);
   const wrong = labels.filter((label, index) => label !== predictions[index]).length;
+  // Some runs train only on misclassified examples.
   const hasNothingToLearn = wrong === 0 && !trainsOnAll(runStartOf(run));
   const train = async (): Promise<void> => {
     const loaded = await model.tab!.load();
+    // Store the predicted labels as chosen ones, so that a later model cannot change them.
     list.accept(classes, predictions);
     const examples = { shard: list.shard!, labels: list.labels(classes, predictions) };
-    loaded.trainOn({ ...examples, run: name, terms: agreed!.terms, isPublic: Boolean(model.me?.run) });
+    // A token that is limited to one run (`me.run`) counts as public: strangers may have the same one.
+    loaded.trainOn({ ...examples, run: name, terms: acceptableOffer!.terms, isPublic: Boolean(model.me?.run) });
     model.own.train(name, list);
     loaded.start();
     model.drawNow();
@@ -82,10 +89,10 @@ export function OwnTraining<Item>(props: Props<Item>): JSX.Element {
   const isUsed = isTraining && !whyUnused;
   const hint = (): string => {
     if (status !== '') return status;
-    if (agreed === null) return `The tab cannot use your ${noun} for this run. The reason is below.`;
+    if (acceptableOffer === null) return `The tab cannot use your ${noun} for this run. The reason is below.`;
     if (hasNothingToLearn && !isUsed)
       return `This run trains only on ${noun} that the model gets wrong. Add or correct one.`;
-    const risk = ownRisk(agreed.terms, noun);
+    const risk = ownRisk(acceptableOffer.terms, noun);
     if (isUsed) return `The tab trains on them once per round. ${risk}`;
     return model.own.wasEndedByEdit
       ? `After your change, the tab does not use them until you press the button. ${risk}`
@@ -130,7 +137,7 @@ export function OwnTraining<Item>(props: Props<Item>): JSX.Element {
             <button
               type="button"
               id="train-own"
-              disabled={agreed === null || guesses === null || hasNothingToLearn}
+              disabled={acceptableOffer === null || guesses === null || hasNothingToLearn}
               onClick={() => void train()}
             >
               Train on these {noun}
@@ -158,18 +165,19 @@ interface GalleryProps<Item> extends Props<Item> {
   readonly labels: readonly (number | null)[];
 }
 
+/** The examples in one class's card, or those outside all cards. Only the latter have a control for their label. */
 function OwnGallery<Item>(props: GalleryProps<Item>): JSX.Element | null {
   const { noun, list, classes, levels, titleOf, renderItem, card, cards, guesses, predictions, labels } = props;
   // An example stays where the person has added it, so that choosing a class does not move it away.
-  const places = list.chosen.map(({ label, isInCard }) => {
+  const cardOfExample = list.chosen.map(({ label, isInCard }) => {
     return isInCard && cards.includes(label!) ? label : null;
   });
-  if (list.shard === null || !places.includes(card)) return null;
+  if (list.shard === null || !cardOfExample.includes(card)) return null;
   const mostGuesses = card === null ? Infinity : 1;
   return (
     <ol class="gallery own" data-type={noun} aria-label={card === null ? `Your ${noun}` : `Your ${noun} of ${card}`}>
       {list.chosen.map(({ item, label }, index) => {
-        if (places[index] !== card) return null;
+        if (cardOfExample[index] !== card) return null;
         const title = titleOf(item, index);
         // An estimated quantity is neither right nor wrong.
         const isComparable = label !== null && guesses !== null && levels === undefined;
@@ -201,7 +209,9 @@ function OwnGallery<Item>(props: GalleryProps<Item>): JSX.Element | null {
   );
 }
 
-/** Choose the true class of an example, or enter its true quantity. */
+/**
+ * Let the person choose an example's class. For a regression model, they enter a number, which picks the nearest level.
+ */
 function LabelInput(props: {
   title: string;
   classes: readonly string[];

@@ -20,9 +20,13 @@ import { useDetails } from '../run_objects';
 export function FitPage({ run }: { run: OpenRun }): JSX.Element {
   const { playback } = run;
   const { view } = playback;
+  // `details` are the evaluation's results by class. `Doubts` warns if the scores may mean little.
   const { value: details } = useDetails(run);
+  // The stored result with the coefficients exists once the fit has converged.
   const hasResult = resultRef(playback) !== null;
   const isCompleted = view.status === 'completed';
+  // Events call sites, such as hospitals, real users. A simulation has none.
+  const hasSites = view.real_users.size > 0;
   return (
     <div class="fit-page">
       <RunStatus run={run} />
@@ -31,7 +35,7 @@ export function FitPage({ run }: { run: OpenRun }): JSX.Element {
       <FitReport run={run} />
       {hasResult && <Downloads run={run} />}
       {!hasResult && view.finished_at === null && <CurrentRound run={run} round={currentRound(view)} />}
-      {view.real_users.size > 0 && !isCompleted && <Sites run={run} />}
+      {hasSites && !isCompleted && <Sites run={run} />}
       <Privacy view={view} />
       <Rounds run={run} />
     </div>

@@ -26,24 +26,32 @@ import { YourPages } from '../run/your_pages';
 import { useDetails } from '../run_objects';
 import { useSections } from '../sections';
 
+/** The page is drawn from the top in this many sections, one more in each frame, so that no frame takes long. */
+const SECTION_COUNT = 5;
+
 export function RunPage({ run }: { run: OpenRun }): JSX.Element {
   const name = useRunName();
+  // `view` is the run's state. `isLive` is false while a replay shows an earlier moment.
   const { view, isLive } = run.playback;
   const details = useDetails(run);
-  const sections = useSections(5);
-  // The results by class can change the leading figure, so wait for the first ones.
+  const drawnSections = useSections(SECTION_COUNT);
+  // The results by class (`details`) can change which score `Quality` leads with, so wait for the first ones.
   const isSettled = details.value !== null || !details.isLoading;
-  const hasDownloads = (view.finished_at !== null || view.has.shared_model) && roundsDone(view) > 0;
+  // A run learns from the visitors of websites, from sites such as hospitals, or from simulated users on the server.
+  const { places: hasVisitors, shared_model: servesWebPages, labels: hasDataOnServer } = view.has;
+  const hasSites = view.real_users.size > 0;
+  // A model that web pages already use can be downloaded before the run ends.
+  const hasDownloads = (view.finished_at !== null || servesWebPages) && roundsDone(view) > 0;
   return (
     <>
       <RunStatus run={run} />
       <Doubts run={run} details={details.value} />
       {isSettled ? <Quality run={run} details={details.value} /> : <div class="card quality" aria-busy="true" />}
-      {sections > 1 && view.has.shared_model && <YourPages run={run} />}
-      {sections > 1 && isLive && hasPhotos(run) && <RunPhotos key={name} run={run} />}
-      {sections > 2 && (
+      {drawnSections > 1 && servesWebPages && <YourPages run={run} />}
+      {drawnSections > 1 && isLive && hasPhotos(run) && <RunPhotos key={name} run={run} />}
+      {drawnSections > 2 && (
         <>
-          {view.real_users.size > 0 && <Sites run={run} />}
+          {hasSites && <Sites run={run} />}
           <Privacy view={view} />
           <div class="columns even">
             <CurrentRound run={run} round={currentRound(view)} />
@@ -51,37 +59,41 @@ export function RunPage({ run }: { run: OpenRun }): JSX.Element {
           </div>
         </>
       )}
-      {sections > 3 && (
+      {drawnSections > 3 && (
         <>
           <Rounds run={run} />
-          {view.has.places && <VisitorList run={run} />}
+          {hasVisitors && <VisitorList run={run} />}
           <Breakdown run={run} loaded={details} />
         </>
       )}
-      {sections > 4 && view.has.labels && <Clients view={view} />}
-      {sections > 4 && hasDownloads && <Downloads run={run} />}
+      {drawnSections > 4 && hasDataOnServer && <Clients view={view} />}
+      {drawnSections > 4 && hasDownloads && <Downloads run={run} />}
     </>
   );
 }
 
-/** The results by class and by user. */
+/**
+ * The results by class, and by user if the server has the users' labels. They compare the latest model with the base
+ * model, which counts as round 0.
+ */
 function Breakdown({ run, loaded }: { run: OpenRun; loaded: Loadable<ClassResults> }): JSX.Element {
   const { view } = run.playback;
   const { value: details, isLoading } = loaded;
-  const isCompared = keptRounds(view).length > 1;
+  // `keptRounds` lists the evaluated models, including the base model, without later ones than web pages now get.
+  const hasComparison = keptRounds(view).length > 1;
   return (
     <>
-      {details !== null && isCompared && !areComparable(view, 0, scoredRounds(view).at(-1)!.round) && (
+      {details !== null && hasComparison && !areComparable(view, 0, scoredRounds(view).at(-1)!.round) && (
         <p class="lead">Other sites measured the base model than the latest one, so the changes below are rough.</p>
       )}
-      {isCompared && details === null && isLoading && <ReservedCards />}
+      {hasComparison && details === null && isLoading && <ReservedCards />}
       <div class="columns even">
-        {details !== null && (isCompared || view.status === 'completed') && view.has.classes && (
+        {details !== null && (hasComparison || view.status === 'completed') && view.has.classes && (
           <Classes run={run} details={details} />
         )}
-        {details !== null && isCompared && <Confusion details={details} hasClasses={view.has.classes} />}
+        {details !== null && hasComparison && <Confusion details={details} hasClasses={view.has.classes} />}
       </div>
-      {isCompared && view.has.labels && <UserResults run={run} details={details} isLoading={isLoading} />}
+      {hasComparison && view.has.labels && <UserResults run={run} details={details} isLoading={isLoading} />}
     </>
   );
 }

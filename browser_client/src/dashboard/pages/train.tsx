@@ -18,6 +18,7 @@ import { describeClient, TaskPanel } from '../parts/task_panel';
 import { isTouched } from '../screen';
 
 export function TrainPage(): JSX.Element {
+  // `model` is the dashboard's state, and `model.me` describes its token.
   const model = useModel();
   const participation = model.tab?.participation ?? null;
   const [loading, setLoading] = useState(false);
@@ -37,10 +38,14 @@ export function TrainPage(): JSX.Element {
   };
   const isForbidden = model.me !== null && !model.hasRole('train');
   const running = participation?.view.running === true;
+  // This page trains only for runs whose examples are on the server (`runsForTabs`).
   const open = openRuns(model.runsForTabs);
   const isIdle = model.runList !== null && open.length === 0;
-  const withPlaces = model.runList?.filter((line) => listedContents(line).places) ?? [];
-  const shown = participation?.view.shown ?? null;
+  // A run with `places` leaves its tasks to the visitors of a website, so the page only mentions it.
+  const visitorRuns = model.runList?.filter((line) => listedContents(line).places) ?? [];
+  // The panel shows the latest task whose data have loaded, also while the next one is downloading.
+  const shownTask = participation?.view.shown ?? null;
+  const usesOwnExamples = open.some((run) => run === model.own.run);
   const consent = useConsent();
   return (
     <>
@@ -49,7 +54,7 @@ export function TrainPage(): JSX.Element {
       </Heading>
       <div class="card tools take-part">
         <p>
-          {open.some((run) => run === model.own.run)
+          {usesOwnExamples
             ? 'This device trains a shared model on your own examples, too, and sends back what it has learned.'
             : 'This device trains a shared model on examples from the server, and sends back what it has learned.'}
         </p>
@@ -84,14 +89,14 @@ export function TrainPage(): JSX.Element {
       )}
       <div class="columns wide-first">
         <div>
-          {shown !== null && <TaskPanel view={participation!.view} held={shown} isIdle={isIdle} />}
-          {shown === null && running && (
+          {shownTask !== null && <TaskPanel view={participation!.view} held={shownTask} isIdle={isIdle} />}
+          {shownTask === null && running && (
             <Card title="This tab" id="client">
               <p class="phase">{describeClient(participation.view, isIdle)}</p>
             </Card>
           )}
           {consent}
-          {openRuns(withPlaces).map((run) => (
+          {openRuns(visitorRuns).map((run) => (
             <p key={run} class="lead">
               <Link to={{ view: 'run', run }}>{run}</Link> learns from visitors, who take part through a link of their
               own.
@@ -116,6 +121,7 @@ export function TrainPage(): JSX.Element {
 /** Load and return the card that explains what leaves the device. */
 function useConsent(): JSX.Element {
   const { tab } = useModel();
+  // A page that cannot train has no `tab`. The key is null then, so nothing is loaded.
   const { value, problem } = useLoaded(tab && 'consent', async () => ({ Consent: await tab!.loadConsent() }));
   if (value !== null) return <value.Consent />;
   return <Problem>{problem && `The terms of the runs failed to load: ${problem}. Reload the dashboard.`}</Problem>;

@@ -14,6 +14,7 @@ interface Props {
 }
 
 export function Change({ metric, label, value = null, before = null, against }: Props): JSX.Element {
+  // Subtract the rounded values, so that the difference matches the numbers on the page.
   const change = value === null || before === null ? null : shownChange(metric, before, value);
   return (
     <Figure

@@ -16,13 +16,19 @@ const OTHER_CLASSES = { index: -1, name: '(other)' };
 /** A smaller share would be rounded to 0%, so its cell stays empty. */
 const SMALLEST_SHOWN_SHARE = 0.005;
 
-/** The confusion matrix of the base model or the latest model. For a quantity, the classes are ranges of it. */
+/**
+ * The confusion matrix of the base model or of the trained one (`updated`). Without `hasClasses`, the model estimates a
+ * number, and the classes are ranges of that number.
+ */
 export function Confusion({ details, hasClasses }: { details: ClassResults; hasClasses: boolean }): JSX.Element {
   const [model, setModel] = useState<'base' | 'updated'>('updated');
+  // `changes` lists the classes that have held-out examples, each with its index, name and number of examples.
   const shown = mostFrequent(changes(details), MAX_CLASSES);
-  const hasCounts = hasFewExamples(shown);
+  // Percentages would mislead for a class with few examples, so all cells then show counts.
+  const showsCounts = hasFewExamples(shown);
   const rows = details[model].confusion;
   const title = hasClasses ? 'Confusion matrix' : 'True and estimated values';
+  /** Count the examples of the class `truth` that the model has predicted as the class at `index`. */
   const countOf = (truth: ClassChange, index: number): number => {
     if (index !== OTHER_CLASSES.index) return rows[truth.index]?.[index] ?? 0;
     return truth.examples - sum(shown.map((column) => countOf(truth, column.index)));
@@ -32,8 +38,8 @@ export function Confusion({ details, hasClasses }: { details: ClassResults; hasC
   const cell = (truth: ClassChange, { index, name }: typeof OTHER_CLASSES): JSX.Element => {
     const count = countOf(truth, index);
     const share = count / Math.max(1, truth.examples);
-    const isShown = hasCounts ? count > 0 : share >= SMALLEST_SHOWN_SHARE;
-    const number = hasCounts ? count : Math.round(100 * share);
+    const isShown = showsCounts ? count > 0 : share >= SMALLEST_SHOWN_SHARE;
+    const number = showsCounts ? count : Math.round(100 * share);
     return (
       <td
         key={index}
@@ -63,7 +69,7 @@ export function Confusion({ details, hasClasses }: { details: ClassResults; hasC
         {hasClasses
           ? 'Each row is a true class, each column a predicted class.'
           : 'Each row is a range of true values, each column a range of estimates.'}{' '}
-        Numbers are {hasCounts ? 'counts' : 'percentages'} of the row's held-out examples.
+        Numbers are {showsCounts ? 'counts' : 'percentages'} of the row's held-out examples.
       </p>
       <Table
         label={title}

@@ -14,24 +14,27 @@ import { Card, Problem } from './elements';
 import { hasPhotos } from './photos';
 
 /**
- * Return which round's model to offer, what the token may download, and `save`. `busy` is the path of the file that is
- * being saved, or empty.
+ * Return the state that the download buttons share. `round` is the round whose model they offer. `save` downloads a
+ * file by its path below the run, and `busy` is that path while it does, or else empty.
  */
 function useDownloads(run: OpenRun) {
   const model = useModel();
   const { view } = run.playback;
   const [busy, setBusy] = useState('');
   const [problem, setProblem] = useState('');
-  // Without its score, the base model does not compete.
+  // Offer only trained models: removing the base model's score keeps it from being chosen as the best.
   const best = hasBestRound(view.has) ? bestRound({ ...view, base: null }) : null;
+  // Prefer the model that the run gives to websites, then the one with the best score, and then the last one.
   const round = view.visitors?.shared_round ?? best?.round ?? roundsDone(view);
-  // A recording has no gateway, and a token for one run gets no files from it.
+  // The gateway serves no files for a run that was opened from a file (it has no `feed`), nor to a token that is
+  // limited to one run (`me.run`). Models and photos also need a token that may train.
   const isServed = run.feed !== null && model.me?.run === null;
   const mayTrain = isServed && model.hasRole('train');
   const save = async (path: string): Promise<void> => {
     setBusy(path);
     setProblem('');
     try {
+      // Without the gateway, the only button is that for the table of rounds, which an HTML report contains.
       const content = isServed ? await model.api!.file(`runs/${view.run}/${path}`) : run.table!;
       const download = `${view.run}-${path.replace(/^rounds\/(\d+)\//, 'round-$1-')}`;
       saveFile(content, download);
@@ -67,6 +70,7 @@ export function Downloads({ run }: { run: OpenRun }): JSX.Element {
     </button>
   );
   const wording = wordingOf(view.has);
+  // Classifiers and regression models (`quantity`) are exported as ONNX.
   const isOnnx = view.has.classes || view.has.quantity;
   const modelLabel = wording.modelFile(round, isOnnx);
   const buttons = (

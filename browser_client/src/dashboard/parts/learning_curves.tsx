@@ -22,24 +22,29 @@ export function lastRoundOfAxis(done: number, needed: number): number {
 /** The curve of a chosen criterion, by round or by time. `baseName` names the model of round 0. */
 export function Curves({ view, baseName }: { view: RunView; baseName: string }): JSX.Element {
   const [axis, setAxis] = useState<XAxis>('round');
+  // `criteriaOf` leaves out the loss, which `reportedCriteria` adds if the run reports it.
   const criteria = new Set([...criteriaOf([view]), ...reportedCriteria(view)]);
-  const [criterion, choice] = useCriterion([view], [...criteria]);
+  const [criterion, criterionSelect] = useCriterion([view], [...criteria]);
   const metric = metricBy(criterion, view.kind);
+  // Leave room for coming rounds only if they arrive at a foreseeable pace, unlike those that wait for visitors.
   const showsComingRounds = axis === 'round' && view.has.pace;
   const end = showsComingRounds ? lastRoundOfAxis(roundsDone(view), roundsNeeded(view)) : undefined;
   const things = thingsOf(view.kind);
   const points = modelCurve(view, axis, criterion);
+  // Without held-out examples on the server, each site scores the model, and the curve shows their pooled score.
   const curves: Curve[] = [
     { name: view.has.held_out ? `held-out ${things}` : 'sites pooled', colour: 'accent', points },
     { name: baseName.replace(/^the /, ''), colour: 'soft', points: baseLine(points, end), dashed: true },
   ];
+  // On the users' own training examples, only the accuracy is measured, which is the default criterion.
   const onOwnExamples = criterion === DEFAULT_CRITERION ? ownCurve(view, axis) : [];
   if (onOwnExamples.length > 0) curves.push({ name: `own ${things}`, colour: 'good', points: onOwnExamples });
+  // The title says "on held-out examples" only if that is true of all curves.
   const measured = onOwnExamples.length > 0 ? '' : measuredOn(criterion, `held-out ${things}`);
   return (
     <div id="curves">
       <div class="tools">
-        {choice ?? capital(metric.name)}
+        {criterionSelect ?? capital(metric.name)}
         <AxisChoice axis={axis} onChoose={setAxis} />
       </div>
       <LineChart
@@ -57,14 +62,16 @@ export function Curves({ view, baseName }: { view: RunView; baseName: string }):
 function baseLine(points: Curve['points'], end = 0): Curve['points'] {
   if (points.length === 0) return [];
   const [firstX, baseValue] = points[0]!;
+  // The base model is the point at 0, which is missing if it has no score.
   if (firstX !== 0) return [];
   const xs = new Set([...points.map(([x]) => x), end]);
   return [...xs].map((x) => [x, baseValue]);
 }
 
 /**
- * Return the criterion of curves, and the list to choose it from if there are several. At first it is the `best_by`
- * that the runs share. By default the loss is no choice, because it has its own chart.
+ * Return the chosen criterion, and a `<select>` for it, which is null if there is nothing to choose. At first, the
+ * criterion is the one by which all these runs pick their best round (`best_by`), or else the first. The default
+ * `criteria` leave out the loss, which has its own chart.
  */
 export function useCriterion(
   views: readonly RunView[],
@@ -74,6 +81,8 @@ export function useCriterion(
   const isShared = (option: string): boolean => views.every(({ best_by }) => best_by === option);
   const byDefault = criteria.find(isShared) ?? criteria[0] ?? 'loss';
   const criterion = criteria.includes(chosen) ? chosen : byDefault;
+  // The task type (`kind`) decides what a metric is called. Several runs may differ in it, so they get the default
+  // names.
   const kind = views.length === 1 ? views[0]!.kind : DEFAULT_KIND;
   const list = (
     <select aria-label="Metric" value={criterion} onChange={(event) => setChosen(event.currentTarget.value)}>

@@ -19,11 +19,11 @@ import { Card, Chip, ExternalText, Link } from './elements';
 const SHOWN_FIRST = 3;
 /** Least milliseconds between two requests during a run. Rounds can be too short to look at their photos. */
 const REFRESH_MS = 10_000;
-/** Users try a model in the round after it, so predictions of a trained model need two rounds. */
+/** Users predict their photos with the model that a round starts from, so a trained model is first used in round 2. */
 const FEWEST_ROUNDS = 2;
 const OUTCOMES = { corrected: 'now right', wrong: 'still wrong', lost: 'lost', right: 'still right' };
 
-/** Return true for a run in which clients predict images. */
+/** Return true for a run of images whose clients report the predicted class of each one. */
 export const hasPhotos = ({ playback: { view } }: OpenRun): boolean => view.has.images && measuresOwn(view);
 
 /** Show the photos of a report or of the gateway, or the reason why they are missing. */
@@ -33,16 +33,20 @@ export function RunPhotos({ run }: { run: OpenRun }): JSX.Element | null {
   const done = roundsDone(view);
   const isOver = view.finished_at !== null;
   const isDue = isOver || done >= FEWEST_ROUNDS;
-  const asked = useRef({ done: 0, time: 0 });
-  const isOutdated = asked.current.done < FEWEST_ROUNDS || model.now() - asked.current.time > REFRESH_MS;
-  if (isOutdated) asked.current = { done, time: model.now() };
+  // `useLoaded` requests the photos again whenever `key` changes. To limit the requests, the key follows the number of
+  // completed rounds only every `REFRESH_MS`. The previous photos stay on the screen while the next ones load.
+  const lastRefresh = useRef({ done: 0, time: 0 });
+  const isOutdated = lastRefresh.current.done < FEWEST_ROUNDS || model.now() - lastRefresh.current.time > REFRESH_MS;
+  if (isOutdated) lastRefresh.current = { done, time: model.now() };
+  // A run from a file has no `feed` from a gateway. The gateway shows users' data only to tokens that may train.
   const mayAsk = run.feed !== null && model.hasRole('train') && isDue;
-  const key = isOver ? 'over' : String(asked.current.done);
+  const key = isOver ? 'over' : String(lastRefresh.current.done);
   const { value, problem } = useLoaded(
     mayAsk ? key : null,
     () => model.api!.compute(`runs/${view.run}/photos`, Photos),
     true,
   );
+  // `run.photos` are those that an HTML report contains. `missing` says why there are none, and is otherwise empty.
   const photos = run.photos ?? value;
   if (photos?.missing === '') return <Comparison run={run} photos={photos} />;
   if (mayAsk && photos === null && problem === '') return <div class="card photos-loading" aria-hidden="true" />;
@@ -67,6 +71,7 @@ function Comparison({ run, photos }: { run: OpenRun; photos: Photos }): JSX.Elem
   const [isOpen, setOpen] = useState(false);
   const classes = useManifest(run).value?.model.classes;
   const nameOf = (index: number): string => displayName(classes?.[index] ?? `class ${index}`);
+  // The groups leave out the photos that both models get right. Each has its full count, but only a sample of photos.
   const right = total - groups.reduce((sum, { count }) => sum + count, 0);
   const contained = groups.flatMap((group) => group.photos).length;
   const prediction = (modelName: string, index: number, { label }: Photo): JSX.Element => (
@@ -95,7 +100,7 @@ function Comparison({ run, photos }: { run: OpenRun; photos: Photos }): JSX.Elem
           ` Round ${round + 1} is not shown, because users try a model only in the round after it.`}
       </p>
       <div class="outcomes">
-        {groups.map(({ outcome, count, photos: some }) => (
+        {groups.map(({ outcome, count, photos: sample }) => (
           <div key={outcome} data-outcome={outcome}>
             <h3>
               <b>{counted(count)}</b> {OUTCOMES[outcome]}
@@ -103,7 +108,7 @@ function Comparison({ run, photos }: { run: OpenRun; photos: Photos }): JSX.Elem
             </h3>
             {count === 0 && <p class="lead">No such photos.</p>}
             <ol class="gallery">
-              {(isOpen ? some : some.slice(0, SHOWN_FIRST)).map((photo, index) => (
+              {(isOpen ? sample : sample.slice(0, SHOWN_FIRST)).map((photo, index) => (
                 <li key={index}>
                   <Picture image={photo.image} label={`a photo of ${photo.user}`} />
                   <b>
@@ -122,7 +127,10 @@ function Comparison({ run, photos }: { run: OpenRun; photos: Photos }): JSX.Elem
   );
 }
 
-/** One training step: a photo that the base model got wrong, and its augmented copies. */
+/**
+ * One training step: a photo that the base model got wrong, and its augmented copies. `images` contains the original
+ * and the first copies, and `copies` is the number of all copies.
+ */
 function Step({
   photo,
   copies,

@@ -1,4 +1,9 @@
-/** The controls of the replay, which shows a run as it was after any of its events. */
+/**
+ * The controls of the replay, which shows a run as it was after any of its events.
+ *
+ * `playback.entries` are the run's events, `position` is the number of those that the page has applied, and `current`
+ * is the last of these. `seek` sets the position. With null, the page follows the run live.
+ */
 import type { JSX } from 'preact';
 import { useEffect, useState } from 'preact/hooks';
 import type { Playback } from '../../runs/playback';
@@ -46,6 +51,7 @@ function Controls({ playback }: { playback: Playback }): JSX.Element | null {
   const { entries, isLive, position } = playback;
   useEffect(() => {
     if (!playing) return undefined;
+    // `time` is the replay's clock in the run's time. It advances `speed` times as fast as real time.
     let time = Date.parse(playback.current?.time ?? '');
     let previous = performance.now();
     const timer = setInterval(() => {
@@ -69,7 +75,8 @@ function Controls({ playback }: { playback: Playback }): JSX.Element | null {
     model.toggleReplay(playback);
     document.getElementById('replay')?.focus({ preventScroll: true });
   };
-  const play = (): void => {
+  const togglePlaying = (): void => {
+    // At the end of the run, playing starts again from the first event.
     const from = position >= entries.length ? 1 : position;
     if (!playing) model.seek(playback, from);
     setPlaying(!playing);
@@ -82,12 +89,13 @@ function Controls({ playback }: { playback: Playback }): JSX.Element | null {
     const share = KEYS[event.key];
     if (share === undefined) return;
     event.preventDefault();
+    // Ignore a step forward at the last event, because seeking would stop the page from following the run live.
     if (share < 0 || position < entries.length) seek(playback.positionAfter(share * (last - first)));
   };
   return (
     <section class="scrubber" aria-label="Replay" data-live={isLive}>
       <b class="wide">Replay</b>
-      <button type="button" class="icon" aria-label={playing ? 'Pause' : 'Play'} onClick={play}>
+      <button type="button" class="icon" aria-label={playing ? 'Pause' : 'Play'} onClick={togglePlaying}>
         {playing ? '❚❚' : '▶'}
       </button>
       <button

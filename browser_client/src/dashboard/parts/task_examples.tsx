@@ -21,7 +21,7 @@ import { Card } from './elements';
 import { classNameOf, Gallery } from './gallery';
 import { ImageCanvas } from './image_canvas';
 
-/** A task with its loaded objects. */
+/** A task with its round's settings (`spec`), and its examples in the form in which pages show them (`exhibit`). */
 interface LoadedTask {
   readonly task: Task;
   readonly spec: TaskSpec;
@@ -35,7 +35,9 @@ export function TaskExamples(props: { run: OpenRun; assignment: Entry; update: U
   const name = useRunName();
   const { value: manifest, problem: manifestProblem } = useManifest(run);
   const { value: loaded, problem } = useLoaded(manifest && assignment.id, () => load(run, assignment, manifest!));
-  const [chosen, setChosen] = useState<number | null>(null);
+  // This is the index of the example whose augmented copies are shown.
+  const [expanded, setExpanded] = useState<number | null>(null);
+  // A run without a `feed` of events was opened from a file. A gateway gives examples only to tokens that may train.
   if (loaded === null)
     return (
       <NoExamples
@@ -47,19 +49,23 @@ export function TaskExamples(props: { run: OpenRun; assignment: Entry; update: U
     );
   const { task, spec, exhibit } = loaded;
   const predictions = update?.metrics.predictions ?? [];
+  // The update does not list the trained examples, so repeat the client's selection.
   const trained = new Set(update === null ? [] : selectExamples(predictions, task.labels, spec.select));
   const classes = manifest!.model.classes;
   const { has } = run.playback.view;
+  // With secure aggregation, updates are masked and report no figures of a single user, such as predictions.
+  const isMasked = !has.user_figures;
   const isPredicted = hasUserPredictions(has);
+  // Only a task without a batch size augments: each of its steps takes one image with its copies.
   const hasCopies = spec.batch_size === null && exhibit.type === 'images' && spec.augmentations > 0;
   return (
     <Card title="Examples" id="examples">
       <p class="lead">
         {isPredicted && "Each example shows its label, and below it the model's prediction. "}
-        {!has.user_figures && 'These examples are on the server, so no mask protects them. '}
+        {isMasked && 'These examples are on the server, so no mask protects them. '}
         Clients train on {spec.select === 'all' ? 'all labelled examples' : 'the misclassified examples'}
         {hasCopies && ` and on ${spec.augmentations} augmented copies of each`}
-        {hasCopies && has.user_figures && `. Select “trained ×${1 + spec.augmentations}” to see them`}.
+        {hasCopies && !isMasked && `. Select “trained ×${1 + spec.augmentations}” to see them`}.
       </p>
       <Gallery
         run={name}
@@ -76,8 +82,8 @@ export function TaskExamples(props: { run: OpenRun; assignment: Entry; update: U
             <button
               type="button"
               class="mini"
-              aria-expanded={chosen === index}
-              onClick={() => setChosen(chosen === index ? null : index)}
+              aria-expanded={expanded === index}
+              onClick={() => setExpanded(expanded === index ? null : index)}
             >
               trained ×{1 + spec.augmentations}
             </button>
@@ -86,19 +92,22 @@ export function TaskExamples(props: { run: OpenRun; assignment: Entry; update: U
           ))
         }
       </Gallery>
-      {chosen !== null && hasCopies && exhibit.type === 'images' && (
+      {expanded !== null && hasCopies && exhibit.type === 'images' && (
         <Copies
           loaded={loaded}
           exhibit={exhibit}
-          index={chosen}
-          label={classNameOf(classes, task.labels[chosen] ?? 0, 'images')}
+          index={expanded}
+          label={classNameOf(classes, task.labels[expanded] ?? 0, 'images')}
         />
       )}
     </Card>
   );
 }
 
-/** Show the augmented copies that the client trained on. They follow from the task's seed, or from the image. */
+/**
+ * Recompute and show the augmented copies that the client trained on. They follow from the task's seed. The special
+ * seed `FROM_IMAGES` stands for the image's checksum, which gives the same copies in every task.
+ */
 function Copies(props: {
   loaded: LoadedTask;
   exhibit: Extract<Exhibit, { pictures: unknown }>;
@@ -107,7 +116,7 @@ function Copies(props: {
 }): JSX.Element {
   const { loaded, exhibit, index, label } = props;
   const { task, spec } = loaded;
-  // For large images, this takes longer than the time between two drawings.
+  // Keep the result, because augmenting a large image takes longer than the time between two drawings of the page.
   const batch = useMemo(() => {
     const image = sliceImages(exhibit.pictures, index, index + 1);
     return task.seed === FROM_IMAGES

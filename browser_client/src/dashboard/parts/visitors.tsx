@@ -1,6 +1,7 @@
 /**
  * Shows what a website's visitors report about a run's model. Single rounds have few examples, so scores are given for
- * pools of neighbouring rounds (runs/visitors.ts).
+ * pools. A pool sums the rounds `first` to `last`, in which `right` of `count` predictions were correct.
+ * `view.visitors` is null for a run without visitors.
  */
 import type { JSX } from 'preact';
 import type { RunView } from '../../runs/run_view';
@@ -9,7 +10,7 @@ import { nounFor, percent, poolText } from '../format';
 import { type Curve, LineChart } from './charts';
 import { Figure } from './elements';
 
-/** Show the counts of a round, or of the whole run. */
+/** Show the numbers of new examples and corrections in a round. Without `round`, show totals and count the visitors. */
 export function VisitorCounts({ view: { visitors }, round }: { view: RunView; round?: number }): JSX.Element[] {
   if (visitors === null) return [];
   const counts = visitors.counts(round);
@@ -17,7 +18,7 @@ export function VisitorCounts({ view: { visitors }, round }: { view: RunView; ro
   return counts.map(([nouns, count]) => <Figure key={nouns} value={count} label={nounFor(count, nouns)} />);
 }
 
-/** Show how often the model was right around a round, or lately. */
+/** Show the accuracy in the pool that contains `round`, or by default in the latest pool. */
 export function VisitorScore({ view, round }: { view: RunView; round?: number }): JSX.Element | null {
   const pools = view.visitors?.pools ?? [];
   const pool = round === undefined ? pools.at(-1) : poolWith(round, pools);

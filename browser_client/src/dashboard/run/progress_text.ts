@@ -9,6 +9,7 @@ import { wordingOf } from '../wording';
 
 /** Format the completed rounds: "3 / 10". A run that needed fewer than planned has only their number. */
 export function roundsText(view: RunView): string {
+  // Without `interim_models`, the run iterates until it converges, so its planned rounds are only an upper limit.
   const isOpenEnded = !view.has.interim_models || view.rounds_planned === NO_LAST_ROUND;
   if (isOpenEnded || roundsNeeded(view) < view.rounds_planned) return String(roundsDone(view));
   return `${roundsDone(view)} / ${view.rounds_planned}`;
@@ -29,7 +30,7 @@ export const endReason = (reason: string): string => CLOSE_REASONS.get(reason) ?
 export function statusText(view: RunView, round: RoundView | null): string {
   if (view.finished_at !== null) return 'ended';
   if (view.status === 'labelling') return 'labelling the examples';
-  // Helpers are the services that unmask the sum of a protected run's updates.
+  // With secure aggregation, services called helpers must join before round 1, and unmask each round's sum of updates.
   const helpers = round === null ? absentHelpers(view) : awaitedHelpers(round);
   if (helpers.length > 0) {
     const named = `the ${helpers.length === 1 ? 'helper' : 'helpers'} ${helpers.join(', ')}`;
@@ -40,13 +41,16 @@ export function statusText(view: RunView, round: RoundView | null): string {
   return plannedRoundText(view, round);
 }
 
+/** Describe the stage of a planned round: it collects updates, combines them into a model, and has that evaluated. */
 function plannedRoundText(view: RunView, round: RoundView): string {
   const name = `round ${round.round}`;
   const hasModel = round.model !== null;
+  // Such a round collects nothing. It only removes examples that a website's visitors have labelled from the model.
   if (view.visitors?.choice.taken_out.has(round.round) && !hasModel) return 'taking answers out';
   const awaitedSites = shortList(awaitedUsers(view, hasModel ? 'scores' : 'update'), NAMES_IN_A_LINE);
   if (awaitedSites !== '') return `${name} waits for ${hasModel ? 'the scores of ' : ''}${awaitedSites}`;
   if (round.ended_at === null) return wordingOf(view.has).collecting(round, view);
+  // A run whose tasks are `places` for visitors goes on after a failed round, and need not evaluate its models.
   if (view.has.places && (round.failed || hasModel)) return `${name} has ended`;
   return hasModel ? `evaluating the model of ${name}` : `combining the updates of ${name}`;
 }

@@ -16,14 +16,15 @@ import { useCommands } from './command';
 import { roundColumns } from './round_columns';
 import { Answer, RoundMarks, RoundUndo } from './undo';
 
-/** Number of rounds on a page of their table. A keyboard has to pass the link of each. */
+/** Number of rounds on a page of their table. It is small because keyboard users must tab through each round's link. */
 const ROUNDS_PER_PAGE = 10;
 
 export function Rounds({ run }: { run: OpenRun }): JSX.Element | null {
   const { view } = run.playback;
+  // `commands` sends an administrator's commands, such as an undo, and `Answer` shows the gateway's response.
   const commands = useCommands(run);
   const name = useRunName();
-  // The next round can have been requested when a run completes early.
+  // When a run completes early, its next round may already have been requested. Leave that round out.
   const rounds = [...view.rounds.values()]
     .filter(({ round }) => round <= roundsNeeded(view))
     .sort((a, b) => b.round - a.round);
@@ -32,9 +33,10 @@ export function Rounds({ run }: { run: OpenRun }): JSX.Element | null {
   );
   if (rounds.length === 0) return null;
   const best = hasBestRound(view.has) ? bestRound(view) : null;
-  // Half of the held-out examples choose the best round. If another one looks better on all, it is only called
-  // "chosen".
-  const isChosen = best !== null && isOutdone(view, best);
+  // The best round is selected on one half of the held-out examples, but the table shows scores on all of them. If
+  // another round looks better there, the selected one is marked "chosen" instead of "best".
+  const looksOutdone = best !== null && isOutdone(view, best);
+  // Rounds can be undone only in a run that gives its current model to websites (`shared_model`).
   const mayUndo = view.has.shared_model && commands.isAllowed;
   const things = thingsOf(view.kind);
   const columns = roundColumns(view, shown);
@@ -45,7 +47,7 @@ export function Rounds({ run }: { run: OpenRun }): JSX.Element | null {
         <Link to={{ view: 'round', run: name, round: round.round }}>Round {round.round}</Link>{' '}
         {round.isDropped && <Chip kind="unfinished">dropped</Chip>}
         {view.has.shared_model && <RoundMarks view={view} round={round} />}
-        {round.round === best?.round && <Chip kind="best">{isChosen ? 'chosen' : 'best'}</Chip>}
+        {round.round === best?.round && <Chip kind="best">{looksOutdone ? 'chosen' : 'best'}</Chip>}
       </th>
       {columns.map(({ cell }) => cell(round))}
       {mayUndo && (
@@ -61,7 +63,7 @@ export function Rounds({ run }: { run: OpenRun }): JSX.Element | null {
       <Table label="Rounds" class="rounds" head={head}>
         {shown.map(row)}
       </Table>
-      {isChosen && <ChoiceNote view={view} chosen={best} />}
+      {looksOutdone && <ChoiceNote view={view} chosen={best} />}
       {ownAccuracyByRound(view).size > 0 && (
         <p class="lead">
           Users measure a model on their own {things} in the next round, so the newest model has no such figure.
@@ -75,6 +77,7 @@ export function Rounds({ run }: { run: OpenRun }): JSX.Element | null {
 function ChoiceNote({ view, chosen }: { view: RunView; chosen: ScoredRound }): JSX.Element {
   const metric = metricBy(view.best_by, view.kind);
   const textOf = (half: Score): string => metric.text(valueIn(half, view.best_by, view.best_by));
+  // The `selection` half of the held-out examples picks the round, and the `report` half checks it independently.
   const chosenAt = textOf(chosen.halves!.selection);
   const checkedAt = textOf(chosen.halves!.report);
   return (

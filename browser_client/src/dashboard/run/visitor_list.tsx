@@ -1,6 +1,6 @@
 /**
- * The table of a run's visitors, with what each has reported. If the model is solved from sums, an administrator can
- * take a visitor's answers out of it here.
+ * The table of the browsers that have contributed to a run through a website, with what each has reported. If the model
+ * is solved from sums of features, an administrator can subtract the examples of such a visitor from it here.
  */
 import type { JSX } from 'preact';
 import { useMemo } from 'preact/hooks';
@@ -19,11 +19,15 @@ const VISITORS_PER_PAGE = 10;
 export function VisitorList({ run }: { run: OpenRun }): JSX.Element | null {
   const { view, version } = run.playback;
   const commands = useCommands(run);
+  // Events change `view` in place, so only `version` shows that the rows are outdated.
   const rows = useMemo(() => rowsOf(view), [version]);
   const [shown, pager] = usePage(rows, VISITORS_PER_PAGE, (first, last) =>
     first === last ? `${first.rank}` : `${first.rank} to ${last.rank}`,
   );
+  // With secure aggregation, updates are masked and report no figures of a single visitor.
   if (rows.length === 0 || !view.has.user_figures) return null;
+  // Only a classifier has corrections. If the run is scored on held-out examples, this card adds the visitors' own
+  // score.
   const { classes, held_out } = view.has;
   const mayTakeOut = commands.isAllowed && rows.some(({ isRemovable }) => isRemovable);
   return (
@@ -63,18 +67,21 @@ export function VisitorList({ run }: { run: OpenRun }): JSX.Element | null {
 /** Return a row for each visitor, those with the most corrections first. */
 function rowsOf(view: RunView) {
   const { choice, removable, totals } = view.visitors!;
-  // Only sums can be subtracted again.
+  // Visitors of the round that is still collecting (`choice.open`) can be removed too, but only if updates are sums.
+  // The effect of gradient steps cannot be subtracted.
   const inOpenRound = !view.has.training_steps && choice.open !== null ? visitorsIn(view, choice.open) : [];
   const inModel = new Set(inOpenRound);
   const takenOut = new Set<string>();
-  for (const [round, gone] of removable) {
+  // `removable` lists the past rounds that can still be subtracted, each with the visitors who were already removed.
+  for (const [round, removedVisitors] of removable) {
     for (const visitor of visitorsIn(view, round)) {
-      if (gone.has(visitor)) takenOut.add(visitor);
+      if (removedVisitors.has(visitor)) takenOut.add(visitor);
       else inModel.add(visitor);
     }
   }
   const rows = [...totals].map(([visitor, { judged, corrected }]) => {
     const isRemovable = inModel.has(visitor);
+    // A visitor who has contributed again after a removal is in the model again.
     const isOut = takenOut.has(visitor) && !isRemovable;
     return { visitor, examples: judged, corrections: corrected, isRemovable, isOut };
   });

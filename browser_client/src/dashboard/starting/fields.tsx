@@ -24,6 +24,7 @@ interface FieldProps {
   readonly onChange: (value: string) => void;
 }
 
+/** A labelled control with a line of help below it. A problem replaces the help. */
 export function Field(props: FieldProps): JSX.Element {
   const { name, label, help, problem } = props;
   return (
@@ -131,6 +132,7 @@ export interface Submission {
 export function useSubmission(send: () => Promise<Problems>): Submission {
   const [problems, setProblems] = useState<Problems>({});
   const [isBusy, setBusy] = useState(false);
+  // Depend on `isBusy` only, so that dismissing one problem does not move the focus while the person types.
   useEffect(() => {
     if (!isBusy && hasAny(problems)) document.querySelector<HTMLElement>('[aria-invalid=true]')?.focus();
   }, [isBusy]);

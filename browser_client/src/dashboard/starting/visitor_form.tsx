@@ -15,6 +15,9 @@ import { newRun } from '../route';
 import { forgetDraft, useDraft } from './drafts';
 import { CHECK_AFTER_MS, Field, Fold, hasAny, NameField, Options, useSubmission } from './fields';
 
+/**
+ * The fields as the person has typed them. `classes` has a name on each line, and `visitors` is the number per round.
+ */
 const Form = record({
   name: text(),
   examples: literal('texts', 'multilingual', 'photos'),
@@ -26,19 +29,20 @@ const EMPTY_FORM: Form = { name: '', examples: 'texts', classes: '', visitors: '
 const checkResult = record({ problems: named(text()), command: text() });
 const accepted = record({ run: text() });
 
-const DESCRIBED = 'One on each line. The model starts from these names, and from a description after a colon.';
+const TEXT_CLASSES_HELP = 'One on each line. The model starts from these names, and from a description after a colon.';
+/** For each type of examples, the texts of its radio button, and the placeholder and help of the field "Classes". */
 const EXAMPLES = {
   texts: {
     title: 'English texts',
     about: 'Visitors load about 40 MB',
     classes: 'billing: invoices and charges\ndelivery\nreturns',
-    help: DESCRIBED,
+    help: TEXT_CLASSES_HELP,
   },
   multilingual: {
     title: 'Multilingual texts',
     about: 'Visitors load about 130 MB',
     classes: 'Rechnung: Zahlungen und Gebühren\nLieferung\nRückgabe',
-    help: DESCRIBED,
+    help: TEXT_CLASSES_HELP,
   },
   photos: {
     title: 'Photos',
@@ -48,10 +52,11 @@ const EXAMPLES = {
   },
 };
 
+/** Keys under which `useDraft` keeps values in the tab's session storage, so that they survive a reload. */
 const FORM_DRAFT = 'visitor-form';
 const REQUESTED_DRAFT = 'requested-run';
 
-/** The run that this tab has requested, until it has started. */
+/** Return the name of the run that this tab has requested and still waits for, or an empty text, and its setter. */
 export const useRequestedRun = () => useDraft(REQUESTED_DRAFT, text(), '');
 
 export const forgetForm = (): void => [FORM_DRAFT, REQUESTED_DRAFT].forEach(forgetDraft);
@@ -59,6 +64,7 @@ export const forgetForm = (): void => [FORM_DRAFT, REQUESTED_DRAFT].forEach(forg
 export function VisitorForm({ api }: { api: GatewayApi }): JSX.Element {
   const model = useModel();
   const [form, setForm] = useDraft(FORM_DRAFT, Form, EMPTY_FORM);
+  // `page` has the fields about the website that will embed the model.
   const [page, setPage] = useOwnersPage();
   const [, setRequested] = useRequestedRun();
   const submission = useSubmission(async () => {
@@ -70,8 +76,9 @@ export function VisitorForm({ api }: { api: GatewayApi }): JSX.Element {
     model.go({ ...newRun('visitors'), requested: run });
     return {};
   });
+  // The problems are listed by the name of their field. The empty name stands for the whole form.
   const { problems } = submission;
-  const bound = (name: Exclude<keyof Form, 'examples'>) => ({
+  const fieldProps = (name: Exclude<keyof Form, 'examples'>) => ({
     name,
     value: form[name],
     problem: problems[name],
@@ -91,7 +98,7 @@ export function VisitorForm({ api }: { api: GatewayApi }): JSX.Element {
           chosen={form.examples}
           onChoose={(examples) => setForm({ ...form, examples })}
         />
-        <Field {...bound('classes')} kind="lines" label="Classes" placeholder={classes} help={help} />
+        <Field {...fieldProps('classes')} kind="lines" label="Classes" placeholder={classes} help={help} />
       </Card>
       <Card title="Your page">
         <PageFields page={page} onChange={setPage} submission={submission} />
@@ -105,9 +112,9 @@ export function VisitorForm({ api }: { api: GatewayApi }): JSX.Element {
       </div>
       <Fold title="More settings" hasProblem={Boolean(problems.name || problems.visitors)}>
         <div class="fields">
-          <NameField {...bound('name')} />
+          <NameField {...fieldProps('name')} />
           <Field
-            {...bound('visitors')}
+            {...fieldProps('visitors')}
             kind="number"
             label="Visitors in a round"
             help="The model learns after each round. To try it alone, enter 1."
@@ -119,6 +126,7 @@ export function VisitorForm({ api }: { api: GatewayApi }): JSX.Element {
   );
 }
 
+/** Let the gateway validate the form without starting a run. It also returns the equivalent terminal command. */
 const check = (api: GatewayApi, form: Form) => api.post('visitor-runs/check', form, checkResult);
 
 /** The command that starts the same run. The gateway writes it whenever the typing pauses. */

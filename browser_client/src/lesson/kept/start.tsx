@@ -10,8 +10,10 @@ import { shrunk } from '../photos';
 import { type KeptModel, openKeptModel } from './model';
 import { Webcam } from './webcam';
 
-/** The answer to the newest photo, or a sentence that says why there is none. */
-type Result = { readonly photo: Blob; readonly guesses: readonly Guess[] } | string;
+/** A sentence for the person that says why there is no prediction. */
+type ProblemText = string;
+/** The newest photo with the model's most probable classes, or the reason why that has failed. */
+type Result = { readonly photo: Blob; readonly guesses: readonly Guess[] } | ProblemText;
 
 async function resultOf(model: KeptModel, file: ImageBitmapSource): Promise<Result> {
   const photo = await shrunk(file);
@@ -30,13 +32,16 @@ function Problem({ text }: { text: string }): JSX.Element {
   );
 }
 
+/** Let the person take or choose a photo, and show the prediction. `model.things` are the names of its classes. */
 function Trial({ model }: { model: KeptModel }): JSX.Element {
   const [result, setResult] = useState<Result | null>(null);
-  // The engine takes one photo at a time.
+  // The model can predict only one photo at a time, so each photo waits for the previous one.
   const work = useRef(Promise.resolve());
   const choose = ([file]: readonly ImageBitmapSource[]): void => {
     work.current = work.current.then(() => resultOf(model, file!)).then(setResult);
   };
+  // On phones, a file input can open the camera app. Other devices need a view of the webcam in the page.
+  const hasCameraInput = 'capture' in HTMLInputElement.prototype;
   return (
     <>
       <p>
@@ -49,7 +54,7 @@ function Trial({ model }: { model: KeptModel }): JSX.Element {
         ))}
         . It must choose one of them, whatever you show it.
       </p>
-      {'capture' in HTMLInputElement.prototype ? (
+      {hasCameraInput ? (
         <PhotoButton text="Photograph something new" source="camera" onChoose={choose} />
       ) : (
         <Webcam onPhoto={(photo) => choose([photo])} onProblem={setResult} />

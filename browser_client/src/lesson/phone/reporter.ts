@@ -10,8 +10,9 @@ const RETRY_MS = 1_000;
 
 /** Sends one report at a time, so that an earlier one cannot replace a later one. */
 export class Reporter {
-  /** The JSON of the newest report, and of the one that the lesson has or is being sent. Empty stands for none. */
+  /** The JSON of the newest report, or empty while there is nothing to send. */
   #latest = '';
+  /** The JSON of the report that has arrived or is on its way, or empty if it is unknown what the laptop has. */
   #delivered = '';
   #isSending = false;
 
@@ -21,8 +22,10 @@ export class Reporter {
   ) {}
 
   /**
-   * Send a report unless the lesson has it, and repeat that until it arrives. A hidden page sends one report and then
-   * none, because another tab may use the seat now.
+   * Send a report unless the laptop already has it, and retry until it arrives.
+   *
+   * A hidden page (`is_away`) reports that once, without retries. The pupil may have opened the lesson in another tab,
+   * whose reports this page must not overwrite.
    */
   send(report: PhoneReport): void {
     if (!report.is_away) {
@@ -30,12 +33,12 @@ export class Reporter {
       void this.#deliver();
     } else if (this.#latest !== '') {
       this.stop();
-      // The phone may freeze the page before an earlier request ends.
+      // Do not wait for an earlier request, because the phone may freeze the hidden page before that ends.
       void this.#post(JSON.stringify(report));
     }
   }
 
-  /** Let the next `send` repeat its report, because the lesson may have another one. */
+  /** Make the next `send` post even an unchanged report. Call this if the laptop may lack it, as after an outage. */
   doubt(): void {
     this.#delivered = '';
   }
@@ -45,6 +48,7 @@ export class Reporter {
     this.#latest = this.#delivered = '';
   }
 
+  /** Post the newest report until it has arrived. If the loop is already running, it picks up the new report itself. */
   async #deliver(): Promise<void> {
     if (this.#isSending) return;
     this.#isSending = true;
@@ -57,6 +61,7 @@ export class Reporter {
     this.#isSending = false;
   }
 
+  /** Post a report once, and return whether the laptop has accepted it. */
   async #post(body: string): Promise<boolean> {
     const headers = { 'content-type': 'application/json' };
     const init = { method: 'POST', body, headers, keepalive: true, signal: AbortSignal.timeout(TIMEOUT_MS) };

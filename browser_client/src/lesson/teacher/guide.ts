@@ -4,6 +4,9 @@
  * The pupils' phones train one model on photos of a few things. In the step "cheat", some phones become saboteurs. They
  * first swap their labels (`quiet`), and then also scale up their updates (`loud`, or shouting). The defence is a
  * robust aggregation. An order is a command to the lesson's server.
+ *
+ * `view.rounds` has a result for each model, and begins with the untrained one. The teacher can choose new saboteurs,
+ * so `since` is the first round of the present ones, and earlier cheating is ignored.
  */
 import { asSentence, NAMES_IN_A_LINE, percent, quantity, shortList } from '../../dashboard/format';
 import { type GoToStep, type Order, type TeacherView, WANTED_PHOTOS } from '../../schemas/generated/lesson';
@@ -19,7 +22,7 @@ export interface Guide {
   readonly title: string;
   /** What the teacher says or asks. The class reads it too. */
   readonly say: string;
-  /** The button that leads on. The last step has its own. */
+  /** The main button, which continues the lesson. It is null in the last step, whose screen has its own buttons. */
   readonly next: Action | null;
   readonly others: readonly Action[];
 }
@@ -32,6 +35,7 @@ const ONCE = action('Train one round', { type: 'train', training: 'once' });
 const KEEP = action('Keep training', GO_ON);
 const STOP = action('Stop training', HALT);
 const SHOUT = action('Let them shout', { type: 'cheat', cheating: 'loud' });
+/** Saboteurs normally start shouting with a button on their phones. This makes them shout without it. */
 const FORCE = action('Shout for them', { type: 'cheat', cheating: 'loud', is_forced: true });
 const HONEST = action('Make all honest', { type: 'cheat', cheating: 'none' });
 const DEFEND = action('Defend the model', { type: 'defend', is_defended: true }, GO_ON);
@@ -41,11 +45,13 @@ const ENOUGH_ROUNDS = 3;
 /** Rounds that the guide waits for the model to recover. */
 const PATIENT_ROUNDS = 15;
 
+/** Count the phones that can train: those that wait for a round, train in one, or have sent their update. */
 export const readyPhones = ({ phones }: TeacherView): number =>
   phones.filter(({ state }) => ['ready', 'learning', 'sent'].includes(state)).length;
 
 /** Return what keeps phones or the whole class from training, or an empty text. */
 export function obstacleOf({ phones, problem }: TeacherView): string {
+  // Phones are named after animals.
   const blocked = phones.filter(({ state }) => state === 'blocked').map(({ animal }) => animal);
   const advice = 'cannot train: the browser or the Wi-Fi blocks the connection. Try another browser, such as Chrome.';
   const sentences = [];
@@ -69,16 +75,15 @@ export function problemWith(things: readonly string[]): string {
   return twice === undefined ? '' : `“${twice.trim()}” is there twice. Give each thing its own name.`;
 }
 
-/**
- * Return the script for the present state. `since` is the first round that the present saboteurs could take part in.
- */
+/** Return the script for the present state, with the buttons that start or stop the training. */
 export function guideOf(view: TeacherView, since: number): Guide {
   const guide = linesOf(view, since);
   const { step, training } = view;
   const trains = step === 'train' || step === 'cheat';
-  const isWaiting = training === 'once' || (training === 'stopped' && view.is_in_round);
+  // While a single or last round finishes, disable the main button. During continuous training, it offers to stop.
+  const isFinishingRound = training === 'once' || (training === 'stopped' && view.is_in_round);
   let { next } = guide;
-  if (trains && isWaiting) next = action('Training…');
+  if (trains && isFinishingRound) next = action('Training…');
   else if (training === 'on' && (next === ONCE || next === KEEP)) next = STOP;
   const buttons = [...guide.others];
   if (training !== 'stopped') buttons.push(STOP);
@@ -93,6 +98,7 @@ const lines = (title: string, say: string, next: Action | null, ...others: Actio
   others,
 });
 
+/** Return the script of the current step, regardless of whether a round is running. */
 function linesOf(view: TeacherView, since: number): Guide {
   const trained = view.rounds.length - 1;
   switch (view.step) {
@@ -147,6 +153,7 @@ function cheatingLines(view: TeacherView, since: number): Guide {
 }
 
 function linesBeforeCheating({ saboteurs }: TeacherView): Guide {
+  // Before the cheating, `saboteurs` is the number that the server would choose.
   if (saboteurs === 0) {
     const say =
       'Saboteurs need an honest majority around them. Let more phones join and take photos, or skip this step.';
@@ -161,11 +168,17 @@ function linesBeforeCheating({ saboteurs }: TeacherView): Guide {
   );
 }
 
+/** Compare the accuracy before the cheating with the present one. `damage` is null until both are measured. */
 function damageText(damage: Damage | null): string {
   return damage ? `Before the cheating ${percent(damage.before)} were right, now ${percent(damage.now)}.` : '';
 }
 
+/**
+ * Return the script while the saboteurs only swap labels. `damage.isHarmed` means that the accuracy is clearly lower.
+ */
 function quietLines({ rounds, saboteurs }: TeacherView, since: number): Guide {
+  // No result shows cheating yet. If a round has nevertheless ended since the saboteurs were chosen, they all missed
+  // it.
   if (firstCheatingRound(rounds, 'quiet', since) < 0) {
     const say =
       since > 0 && rounds.length > since
@@ -181,6 +194,9 @@ function quietLines({ rounds, saboteurs }: TeacherView, since: number): Guide {
   return lines(title, `${damageText(damage)} ${question}`, SHOUT, HONEST);
 }
 
+/**
+ * Return the script while the saboteurs may shout. It leads to the defence once the harm shows, or after a few rounds.
+ */
 function loudLines(view: TeacherView, since: number): Guide {
   const { rounds, saboteurs, shouting } = view;
   const loudRounds = rounds.slice(since).filter((round) => round.cheating === 'loud').length;
@@ -204,6 +220,7 @@ function loudLines(view: TeacherView, since: number): Guide {
   return lines('The saboteurs shout', `${numbers} Look at the bars: can you spot the shouting?`, next, HONEST);
 }
 
+/** Explain the defence until a defended round has given an unharmed model, and then announce the success. */
 function defendedLines({ rounds }: TeacherView, since: number): Guide {
   const damage = damageOf(rounds, since);
   const numbers = damageText(damage);

@@ -26,7 +26,7 @@ const SCREENS = { join: Join, photos: Photos, train: Training, try: Try, cheat: 
 
 export function start(root: HTMLElement): void {
   const token = new URLSearchParams(location.hash.split('?')[1]).get('token');
-  // The class sees the address bar.
+  // Remove the teacher's token from the address bar, which the whole class sees on the projector.
   history.replaceState(null, '', '#/lesson');
   if (token) localStorage.setItem(TOKEN_KEY, token);
   const api = new GatewayApi(new URL('.', location.href).href, localStorage.getItem(TOKEN_KEY) ?? '');
@@ -34,20 +34,26 @@ export function start(root: HTMLElement): void {
 }
 
 function Page({ api }: { api: GatewayApi }): JSX.Element {
+  // `view` is the lesson's state on the server. In the step "cheat", some phones sabotage the training. `since` is the
+  // first round of the present saboteurs, which the page notes when the cheating is switched on.
   const [{ view, since }, setFollowed] = useState({ view: null as TeacherView | null, since: 0 });
+  // `failure` says why the state cannot be loaded, and `refusal` why the teacher's last command has failed.
   const [failure, setFailure] = useState<GatewayError | null>(null);
   const [refusal, setRefusal] = useState('');
-  // The page follows the lesson's step, unless the teacher is naming the things or has just ended the lesson.
+  // The page follows the lesson's step, unless the teacher is naming the things that the model will tell apart, or has
+  // just ended the lesson.
   const [mode, setMode] = useState<'following' | 'naming' | 'ending'>('following');
   useEffect(() => {
     const onView = (next: TeacherView): void => {
       setFailure(null);
+      // Ending a lesson deletes its data. `is_over` is true meanwhile, and afterwards `deleted` lists what is gone.
       if (next.deleted !== null) setMode((before) => (before === 'ending' ? 'following' : before));
       setFollowed((before) => {
         const hasNewSaboteurs = before.view?.cheating === 'none' && next.cheating !== 'none';
         return { view: next, since: hasNewSaboteurs ? before.view!.rounds.length : before.since };
       });
     };
+    // `follow` keeps polling the server, and passes each new state to `onView`.
     if (api.token !== '') void follow('lesson', api.token, TeacherView, { onView, onError: setFailure });
   }, []);
 
@@ -61,8 +67,8 @@ function Page({ api }: { api: GatewayApi }): JSX.Element {
       </Screen>
     );
   }
-  const lost = failure === null ? '' : sentenceOf(failure);
-  if (view === null) return <Screen step="loading" title="Opening the lesson…" problem={lost} />;
+  const failureText = failure === null ? '' : sentenceOf(failure);
+  if (view === null) return <Screen step="loading" title="Opening the lesson…" problem={failureText} />;
   if (view.is_over || mode === 'ending') {
     return (
       <Screen step="deleting" title="Deleting everything…">
@@ -75,6 +81,7 @@ function Page({ api }: { api: GatewayApi }): JSX.Element {
     );
   }
 
+  /** Make a request, and return whether it has succeeded. If not, the page shows the reason. */
   const attempt: Lesson['attempt'] = async (work) => {
     setRefusal('');
     try {
@@ -86,11 +93,12 @@ function Page({ api }: { api: GatewayApi }): JSX.Element {
       return false;
     }
   };
+  /** Send commands ("orders") to the server one after the other, and stop at the first failure. */
   const send: Lesson['send'] = (...orders) =>
     attempt(async () => {
       for (const order of orders) await api.post('lesson/orders', order, anything);
     });
-  const lesson: Lesson = { view, since, api, attempt, send, problem: lost || refusal };
+  const lesson: Lesson = { view, since, api, attempt, send, problem: failureText || refusal };
   if (view.deleted !== null && mode !== 'naming')
     return <Receipt deleted={view.deleted} onNew={() => setMode('naming')} />;
   if (view.things.length === 0 || mode === 'naming') return <Setup {...lesson} onDone={() => setMode('following')} />;

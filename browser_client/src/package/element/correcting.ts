@@ -1,7 +1,10 @@
 /**
- * The view of `<fedbus-client>` for a run with visitors: the visitor asks the run's model, corrects it, and sees the
- * next model. A `Model` predicts, and a `Client` sends the answers. The `Front`, with the field for an example, is
- * already on the screen when this view is loaded.
+ * The view of `<fedbus-client>` for a run that learns from a website's visitors: the visitor asks the run's model,
+ * corrects it, and sees the next model.
+ *
+ * A `Question` shows one example with its prediction, and the visitor's "answer" is the label that they give it. A
+ * `Model` predicts, and a `Client` keeps the answers in the browser and sends updates from them. The `Front`, with the
+ * field for an example, is already on the screen. It was drawn from the `Preview`, a few facts about the run.
  */
 import type { ConsentFacts, Device, Example, Progress, VisitorStatus } from '../api';
 import { Client, type ClientState, type FedbusError, Model } from '../client';
@@ -40,7 +43,7 @@ class Correcting {
   #error: FedbusError | null = null;
   /** The newest round that the client has reported. */
   #round: number | undefined;
-  /** The answers that the client has not taken yet, each with whether the server is the reason. */
+  /** The answers that the client has not stored yet. `isOffline` marks one that waits because the server is down. */
   readonly #pending = new Set<{ isOffline: boolean }>();
 
   readonly #download = h('div', 'download');
@@ -83,7 +86,11 @@ class Correcting {
     });
   }
 
-  /** Start whatever is not running, and ask the model about an example, or else about the latest one. */
+  /**
+   * Start the client and load the model if necessary, and show the prediction for an example. With null, keep the
+   * present example, or else show the last answered one. `label` is the earlier answer if the visitor reopens an
+   * example.
+   */
   use(example: Example | null, label?: Label): void {
     if (example !== null) this.#pose(example, label);
     void this.#attempt(async () => {
@@ -127,6 +134,7 @@ class Correcting {
     }
     const { about } = this.#model;
     front.showSize();
+    // A row of a table needs a field for each column, which only the loaded model can name.
     if (about.input === 'vectors') {
       const hadFocus = front.input.matches(':focus-within');
       const onRow = (read: () => Example): unknown => this.#attempt(async () => this.use(read()));
@@ -153,6 +161,7 @@ class Correcting {
 
   /** Put another example on the screen. That declines a consent which is still open for the previous one. */
   #pose(example: Example, label?: Label): void {
+    // Through `teacher`, the question checks whether the run still takes answers, and hands over the visitor's one.
     const teacher = {
       isOpen: () => this.#client.state.visitor?.open ?? true,
       teach: this.#teach.bind(this),
@@ -163,7 +172,9 @@ class Correcting {
     this.#card.replaceChildren(question.subject, question.result, question.step);
   }
 
-  /** Show what the newest model says. Without a connection, the loaded one answers. */
+  /**
+   * Fetch the run's newest weights, and show their prediction. If the download fails, use the weights already loaded.
+   */
   async #predict(): Promise<void> {
     const model = this.#model!;
     const question = this.#question;
@@ -177,6 +188,7 @@ class Correcting {
       const [predictions] = await model.predict([question.example], { top: MAX_CHOICES });
       question.show(predictions!, model.about);
     } catch (error) {
+      // Ignore the failure if the visitor has moved on to another example in the meantime.
       if (question !== this.#question) return;
       this.#question = null;
       throw error;
@@ -199,12 +211,14 @@ class Correcting {
     });
   }
 
+  /** Show the consent form when the client asks for it, and return whether the visitor agrees. */
   #askForConsent(facts: ConsentFacts): Promise<boolean> {
     const agrees = this.#consent.ask(facts);
     this.#render();
     return agrees;
   }
 
+  /** Delete one stored answer, or all of them without `id`, and close the present question. */
   async #forget(id?: string): Promise<void> {
     if (id === undefined) this.#pending.clear();
     await this.#client.forget(id);
@@ -213,7 +227,7 @@ class Correcting {
     this.host.box.focus();
   }
 
-  /** Show the client's new state, and ask a new model again. */
+  /** Show the client's new state. If it reports the model of another round, predict the present example again. */
   #follow(): void {
     const round = this.#client.state.visitor?.model;
     if (this.#model !== null && round !== this.#round) {
@@ -223,6 +237,7 @@ class Correcting {
     this.#render();
   }
 
+  /** Bring all nodes up to date, and report the state to the page. `say` hides a node whose text is empty. */
   #render(): void {
     if (this.host.signal.aborted) return;
     const { text } = this.#wording;
@@ -250,11 +265,15 @@ class Correcting {
     this.#status.part.toggle('done', status?.answers === 'arrived');
   }
 
-  /** Return the client's status, without thanks for earlier answers that could pass for news about the present one. */
+  /**
+   * Return the status to show. The client's status covers only the answers that it has stored, and the visitor could
+   * mistake its `arrived` for news about the present answer. So show `sending` or nothing while one is in progress.
+   */
   #currentStatus(): VisitorStatus | undefined {
     const { phase, visitor } = this.#client.state;
     if (visitor === null || phase === 'failed') return undefined;
     const { status } = visitor;
+    // The client stores examples only after consent.
     const hasAgreed = visitor.examples.length > 0 && !this.#consent.isOpen;
     if (hasAgreed && this.#pending.size > 0) return { ...status, answers: 'sending', model: null };
     const isAnswering = this.#pending.size > 0 || this.#question?.isAnswered === false;

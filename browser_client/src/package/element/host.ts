@@ -8,6 +8,7 @@ export interface Host<State> {
   readonly root: ShadowRoot;
   /** The node that the view fills. */
   readonly box: HTMLElement;
+  /** Returns texts by their key, in the owner's words or in English. `FRONT` has those needed before any download. */
   readonly wording: Wording<keyof typeof FRONT>;
   /** The attribute `gateway`, or else the gateway that has served the script. */
   readonly gateway: string | undefined;
@@ -15,7 +16,7 @@ export interface Host<State> {
   readonly attribute: (name: string) => string | undefined;
   /** Send a new state to the page, as the event `fedbus-change`. */
   readonly report: (state: State) => void;
-  /** Ends the view. */
+  /** Aborts when the view must stop, because the element has left the page or its settings have changed. */
   readonly signal: AbortSignal;
 }
 

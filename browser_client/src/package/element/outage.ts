@@ -5,7 +5,10 @@ import type { Client } from '../client';
 const FIRST_PAUSE_MS = 1_000;
 const MAX_PAUSE_MS = 15_000;
 
-/** Return whether an error means that the server is down or still starting. */
+/**
+ * Return whether an error's code suggests that the server is down or still starting: no connection, an HTTP status 5xx,
+ * or no access to the local network. `Object` makes the lookup safe for any thrown value.
+ */
 export const isOutage = (error: unknown): boolean => /unreachable|^status_5|^local_network$/.test(Object(error).code);
 
 /** Wait before the next attempt. A hidden page waits until it is shown, because it gets no animation frames. */

@@ -6,7 +6,7 @@ import { type Host, tellOwner } from './host';
 import { wordingFor } from './word_hints';
 
 const WORDS = { ...FRONT, ...ERRORS };
-/** The sentence for an error, by a pattern for its code. */
+/** Patterns for error codes, each with the key of the sentence that visitors read. The first match counts. */
 const MEANINGS: readonly (readonly [RegExp, keyof typeof WORDS])[] = [
   [/unreachable|^status_5/, 'errorServer'],
   [/^(examples|labels)$/, 'errorExample'],
@@ -21,7 +21,7 @@ const MEANINGS: readonly (readonly [RegExp, keyof typeof WORDS])[] = [
   ],
 ];
 
-/** An error that the visitor can correct. Its `sentence` is in the page's words already. */
+/** An error that the visitor can correct. Its `sentence` is already translated, and is shown as it is. */
 export class VisitorMistake extends FedbusError {
   constructor(
     code: string,
@@ -31,10 +31,14 @@ export class VisitorMistake extends FedbusError {
   }
 }
 
+/** Return any thrown value as a FedbusError. An unexpected one gets the general code `training`. */
 export const asProblem = (error: unknown): FedbusError =>
   error instanceof FedbusError ? error : new FedbusError('training', String(error));
 
-/** Return a node for errors, and the function that fills it. */
+/**
+ * Return a node for errors, and the function that shows one in it, followed by `more` nodes. Null clears the node. The
+ * function ignores the error that is already shown, so a view may call it at each drawing.
+ */
 export function problemView(host: Host<never>): [HTMLElement, (error: FedbusError | null, ...more: Node[]) => void] {
   const { text } = wordingFor(host, WORDS);
   const node = h('div', 'error', { role: 'alert' });

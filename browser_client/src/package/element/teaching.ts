@@ -17,7 +17,7 @@ import type { ModelState } from './state';
 import { answerOf, bar } from './verdict';
 import { wordingFor } from './word_hints';
 
-/** With more classes than these, a model needs the attribute `classes` to learn. It can still be tested. */
+/** A model with more classes gets no cards and can only be tested, unless the attribute `classes` names some. */
 const MAX_OWN_CLASSES = 10;
 const BATCH_SIZE = 8;
 /** By default, training has about this many steps, because few examples need more epochs than many. */
@@ -45,6 +45,7 @@ export function teaching(host: Host<ModelState>): void {
   const namedClasses = attribute('classes')
     ?.split(/\s*,\s*/)
     .filter(Boolean);
+  // `share` is the finished fraction of the download or of the training.
   let state: ModelState = { phase: 'idle', examples: {}, share: 0, loss: null, predictions: [], error: null };
   /** Null until the model's classes are known. Empty if the model can only be tested. */
   let cards: ClassCard[] | null = null;
@@ -75,6 +76,7 @@ export function teaching(host: Host<ModelState>): void {
   const title = h('strong', 'title', {}, text('title'));
   box.append(title, h('div', 'buttons', {}, main, saver), status, progress, figures, problem);
 
+  /** Return what the main button does now, which is also the key of its text. Null hides the button. */
   function mainAction(): 'cancel' | 'train' | 'load' | null {
     if (training) return 'cancel';
     if (cards === null) return 'load';
@@ -85,6 +87,7 @@ export function teaching(host: Host<ModelState>): void {
     const action = mainAction();
     if (action === 'cancel') {
       training!.abort();
+      // Redraw, so that the status says "cancelling" until the worker has stopped.
       set({});
     } else if (action === 'train') {
       train().catch(fail);
@@ -93,6 +96,7 @@ export function teaching(host: Host<ModelState>): void {
     }
   }
 
+  /** Apply changes to the state, redraw the view, and report the state to the page. `say` hides a node without text. */
   function set(changes: Partial<ModelState>): void {
     const examples = Object.fromEntries((cards ?? []).map((card) => [card.name, card.count()]));
     state = Object.freeze({ ...state, ...changes, examples });
@@ -141,6 +145,10 @@ export function teaching(host: Host<ModelState>): void {
     return { model, initial };
   }
 
+  /**
+   * Handle a change of a card's examples. The first change starts the download. The card passes an error to show, null
+   * to clear the shown one, or nothing to leave it. The error of a failed download always stays.
+   */
   function onExamples(error?: FedbusError | null): void {
     isStale = true;
     if (state.phase === 'idle') load().catch(fail);
@@ -148,6 +156,7 @@ export function teaching(host: Host<ModelState>): void {
     set(keepsError ? {} : { error });
   }
 
+  /** Train on the cards' examples until that ends or is cancelled, and then repeat the latest test. */
   async function train(): Promise<void> {
     const filledCards = cards!.filter((card) => card.count() > 0);
     if (filledCards.length < 2) throw new VisitorMistake('examples', text('errorClasses'));
@@ -164,13 +173,14 @@ export function teaching(host: Host<ModelState>): void {
       }
     } finally {
       training = null;
-      // After a cancellation, the model keeps what it has learned.
+      // After a cancellation, the model keeps what it has learned, so it counts as trained after a single step.
       const phase = state.share > 0 ? 'trained' : 'ready';
       set(state.phase === 'training' ? { phase } : {});
     }
     if (tested && state.phase === 'trained') await test(tested);
   }
 
+  /** Train from the initial weights. The position of a card is the index of its class. */
   async function fitFromStart(cancelled: AbortSignal): Promise<void> {
     const { model, initial } = await load();
     const examples = cards!.map((card) => card.examples(model.about));
@@ -194,18 +204,21 @@ export function teaching(host: Host<ModelState>): void {
     });
   }
 
+  /** Show the prediction for an example. It comes from a function, because parsing needs the loaded model's `about`. */
   async function test(example: (about: About) => Example): Promise<void> {
     const { model } = await load();
     const [predictions = []] = await model.predict([example(model.about)]);
-    // Bars that keep their places are easier to follow.
+    // Order the bars like the cards instead of by probability, so that they do not jump between tests.
     const place = ({ label }: Prediction): number => cards!.findIndex(({ name }) => name === label);
     const rowOf = (prediction: Prediction): Node => {
+      // Only the prediction of a regression model has a `value`.
       if (prediction.value === undefined) return bar(prediction, prediction === predictions[0], wording);
       return h('strong', 'value', {}, text('estimate', { value: answerOf(prediction, wording) }));
     };
     const rows = [...predictions].sort((a, b) => place(a) - place(b)).map(rowOf);
-    const isNew = namedClasses && state.phase !== 'trained';
-    bars.replaceChildren(...rows, isNew ? h('small', '', {}, text('untrained')) : '');
+    // Warn that the model has not yet been trained on the classes that the attribute names.
+    const isUntrained = namedClasses && state.phase !== 'trained';
+    bars.replaceChildren(...rows, isUntrained ? h('small', '', {}, text('untrained')) : '');
     set({ predictions });
   }
 
@@ -290,6 +303,9 @@ export function teaching(host: Host<ModelState>): void {
     box.append(input === 'images' ? pictureTestCard() : lineTestCard(input));
   }
 
+  // Start with the outline, the model's type of input and its classes, which the manifest gives without a large
+  // download. A ZIP file has no outline before it is loaded. For any other address, a missing outline points to a
+  // mistake.
   box.hidden = true;
   void fetchOutline(address, signal).then((outline) => {
     const hasSingleClass = namedClasses?.length === 1;

@@ -1,8 +1,10 @@
 /**
- * Takes a visitor's examples to the gateway, one place at a time. A place is one of the tasks of a round.
+ * Computes updates from the examples of a website's visitor, and delivers them to the gateway one at a time. Each
+ * update needs a "place": one of a round's tasks, which the gateway assigns to any visitor who asks.
  *
- * `Visitor` tells the courier when to ask for one. The courier then goes from `resting` or `warm` through `asking`,
- * `computing` and `uploading` back to `resting`. It owns a `Visit`, which contains the engine and the connection.
+ * `Visitor` tells the courier when to ask. The courier then goes from `resting` or `warm` through `asking`, `computing`
+ * and `uploading` back to `resting`. It owns a `Visit`, the training client with the engine and the connection. The
+ * ledger is the browser's stored record of the examples and sent updates, which all its tabs share.
  */
 import type { ActiveTask } from '../../gateway/client';
 import type { Ref } from '../../schemas/generated/protocol';
@@ -26,13 +28,15 @@ export interface Load {
 
 /** The visitor for whom a courier works. */
 export interface Sender {
+  /** Create the training client. */
   open(identity: Identity, listeners: VisitListeners): Visit;
   /** Return the examples for a place of this round. Null gives the place back. */
   load(round: number): Load | null;
-  /** Store that an update leaves. Resolve with false if it must not. */
+  /** Note in the ledger that an update is about to be uploaded. Resolve with false to forbid the upload. */
   record(update: Update, load: Load, predictions: readonly number[]): Promise<boolean>;
   /** Called when a place is over, with its update if the gateway has accepted one. */
   onReturn(accepted: Update | null): void;
+  /** Receives the progress and the errors that the page should show. */
   onState(state: Partial<VisitState>): void;
 }
 
@@ -77,7 +81,7 @@ export class Courier {
     return this.#tab?.view.connection === 'waiting';
   }
 
-  /** Open the model, unless it is open. Close after so many milliseconds without a request. */
+  /** Open the model ahead of the first request, unless it is open. Close it after `lingerMs` without a request. */
   warmUp(identity: Identity, artifacts: Ref, lingerMs: number): void {
     if (this.#tab !== null) return;
     this.#open(identity).openModel(artifacts);
@@ -89,7 +93,7 @@ export class Courier {
   ask(identity: Identity): void {
     const state = this.#state;
     if (state.name !== 'resting' && state.name !== 'warm') return;
-    // Another tab may have named the browser in the meantime.
+    // Another tab may have stored a different client name in the ledger since the warm-up. That needs a new `Visit`.
     if (state.name === 'warm' && state.client !== identity.name) this.close();
     this.#stayOpen();
     const tab = this.#open(identity);
@@ -99,9 +103,9 @@ export class Courier {
     if (this.hasLostConnection) tab.reconnect();
   }
 
-  /** Ask for no place, and close after so many milliseconds. */
+  /** Stop asking for a place, and close after `lingerMs`. With Infinity, an idle courier stays open. */
   rest(lingerMs: number): void {
-    // Only the end of its connection withdraws a request.
+    // The only way to withdraw a request for a place is to close its connection.
     if (this.#state.name === 'asking' || lingerMs === 0) this.close();
     else if (lingerMs === Infinity) this.#stayOpen();
     else if (this.#tab !== null) this.#closing ??= setTimeout(() => this.close(), lingerMs);
@@ -124,12 +128,16 @@ export class Courier {
     return this.#tab;
   }
 
+  /** Cancel the timer that `rest` has set. */
   #stayOpen(): void {
     clearTimeout(this.#closing);
     this.#closing = undefined;
   }
 
-  /** Choose the examples only now, so that those go along which were added during the wait. */
+  /**
+   * Choose the examples when the gateway assigns a place, so that those added during the wait are included. The `Visit`
+   * calls this before it handles each message.
+   */
   #onMessage(message: GatewayMessage): void {
     if (message.type !== 'assignment' || this.#state.name !== 'asking') return;
     const load = this.sender.load(message.task.round);
@@ -138,6 +146,7 @@ export class Courier {
     this.#state = { name: 'computing', load };
   }
 
+  /** Record a computed update, and return whether it may be sent. The `Visit` calls this before each upload. */
   async #mayUpload({ task, predictions }: ActiveTask, sha256: string): Promise<boolean> {
     const computing = this.#state;
     if (computing.name !== 'computing') return false;
@@ -145,6 +154,7 @@ export class Courier {
     const answers = load.entries.map(({ id, index }) => ({ id, index }));
     const update = { round: task.round, place: task.user, sha256, answers };
     const isRecorded = await this.sender.record(update, load, predictions);
+    // The courier may have been closed while the ledger was written.
     if (this.#state !== computing) return false;
     if (isRecorded) this.#state = { name: 'uploading', load, update };
     else this.#giveUp();
@@ -156,23 +166,27 @@ export class Courier {
     this.sender.onReturn(null);
   }
 
+  /**
+   * Follow each change of the `Visit`: detect that the place is over, and pass progress and errors on to the sender.
+   */
   #onState({ phase, error, ...progress }: VisitState): void {
     if (this.isWarm) {
       // The visitor has not asked for anything yet. A failure recurs when they do.
       if (phase === 'failed') this.close();
       return;
     }
-    // The ledger says which of two tabs continues.
+    // Another tab of this browser has connected under the same name. Show no error: the ledger decides which continues.
     if (error?.code === 'replaced') return this.close();
     if (phase === 'failed') return this.sender.onState({ phase, error });
     const { current, uploads, running } = this.#tab!.view;
-    // A running tab would ask for the next place by itself. Pausing calls this method again.
+    // Pause the `Visit` once it has a task (`current`), so that it finishes this one without asking for the next.
+    // Pausing calls this method again.
     if (current !== null && running) return this.#tab!.pause();
     const isAccepted = progress.updates! > this.updates;
     this.updates = progress.updates!;
     const hasTask = current !== null || uploads.length > 0;
     if (this.load !== null && !hasTask) this.#return(isAccepted);
-    // A problem stays on display until an update gets through.
+    // Pass on a null error only after an accepted update, so that a problem stays on display until then.
     if (error || isAccepted) this.sender.onState({ ...progress, error });
     else this.sender.onState(progress);
   }

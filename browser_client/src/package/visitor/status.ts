@@ -1,6 +1,9 @@
 /**
- * Describes what has become of a visitor's answers, as the page reads it in `client.state.visitor`. api.ts explains the
- * values. `model.places` counts the visitors that the current round needs and has, and is null if no round will follow.
+ * Describes what has become of a visitor's answers, as the page reads it in `client.state.visitor`.
+ *
+ * An answer is an example that the visitor has labelled, and the ledger is the browser's stored list of them. It has
+ * "arrived" once the gateway has accepted an update with it. The `Rule` decides when answers are sent. `model.places`
+ * counts the visitors that the current round needs (`count`) and has (`taken`), and is null if no round will follow.
  */
 import type { SharedModel } from '../../schemas/generated/gateway';
 import type { KeptExample, VisitorState, VisitorStatus } from '../api';
@@ -11,26 +14,27 @@ import { textOf } from './words';
 /** What the page is doing about answers that have not arrived. */
 export type Activity = 'offline' | 'sending' | 'queued';
 
+/** Return the state for the page. `model` is the gateway's description of the run's current model. */
 export function describe(kept: Kept, rule: Rule, model: SharedModel, activity: Activity): VisitorState {
   const { ledger } = kept;
   const { places } = model;
   const entries = ledger?.entries ?? [];
-  const rounds = entries.map((entry) => rule.arrivedIn(ledger!, entry));
-  const underway = entries.filter((_, index) => rounds[index] === null);
+  const arrivalRounds = entries.map((entry) => rule.arrivedIn(ledger!, entry));
+  const underway = entries.filter((_, index) => arrivalRounds[index] === null);
   const answers = entries.length > 0 ? fateOf(underway, ledger!, rule, model, activity) : null;
   const missing = places ? Math.max(0, places.count - places.taken) : 0;
   const isDoneForThisRound = answers === 'arrived' || answers === 'nextRound';
   const status: VisitorStatus = {
     answers,
     arrived: entries.length - underway.length,
-    model: isDoneForThisRound ? nextModel(rounds, model, missing) : null,
+    model: isDoneForThisRound ? nextModel(arrivalRounds, model, missing) : null,
     missing,
     end: endOf(rule, model),
   };
   return {
     text: textOf(status),
     status,
-    examples: entries.map((entry, index) => shown(kept, entry, rounds[index] !== null)),
+    examples: entries.map((entry, index) => shown(kept, entry, arrivalRounds[index] !== null)),
     missing,
     model: model.round,
     open: status.end === null,
@@ -47,30 +51,42 @@ function fateOf(
 ): VisitorStatus['answers'] {
   if (underway.length === 0) return 'arrived';
   if (activity === 'sending') return activity;
+  // Answers are lost if no round follows, if this browser's privacy budget is spent, or if none will be sent again.
   const areGivenUp = underway.every((entry) => rule.isFinished(ledger, entry));
   if (places === null || rule.isSpent || areGivenUp) return 'lost';
+  // `isFull` means that the current round takes nothing more from this visitor.
   if (activity === 'queued' && rule.isFull(ledger, places)) return 'nextRound';
   return activity;
 }
 
-/** Return the status of the model that follows the answers. `rounds` are those in which they have arrived. */
+/**
+ * Return whether the model that includes the answers is `here`, `waiting` for `missing` visitors, or `coming` because
+ * its round is full. `rounds` has the round in which each answer has arrived, or null.
+ */
 function nextModel(rounds: readonly (number | null)[], model: SharedModel, missing: number): VisitorStatus['model'] {
   if (rounds.every((round) => round !== null && round <= model.round)) return 'here';
   if (model.places === null) return null;
   return missing > 0 ? 'waiting' : 'coming';
 }
 
+/**
+ * Return why further answers cannot count: the run is over, or the privacy budget is spent. Return null if they can.
+ */
 function endOf(rule: Rule, model: SharedModel): VisitorStatus['end'] {
   if (!model.is_open) return 'over';
   return rule.isSpent ? 'spent' : null;
 }
 
+/** Return a stored example in its public form. `counted` is true if it has arrived. */
 function shown({ contents }: Kept, { id, label }: Entry, counted: boolean): KeptExample {
   const { example } = contents.get(id)!;
   return { id, label, counted, example: example instanceof ArrayBuffer ? pictureOf(example) : example };
 }
 
-/** Pictures are stored as bytes, because Safari's private windows store no Blob. */
+/**
+ * The Blob of each picture, so that the page gets the same object in every state. Pictures are stored as bytes, because
+ * Safari's private windows store no Blob.
+ */
 const pictures = new WeakMap<ArrayBuffer, Blob>();
 
 function pictureOf(bytes: ArrayBuffer): Blob {

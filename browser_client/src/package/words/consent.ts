@@ -3,7 +3,8 @@
  *
  * Two facts decide. With class sums, the device sends sums of its examples' features instead of a change of the
  * weights. With masks, the server can open only totals of several visitors, unless all helpers, who hold the keys,
- * collude with it.
+ * collude with it. `masks.helpers` lists only the helpers other than the operator's own, and `masks.epsilon` is the ε
+ * of differential privacy, or null if no noise is added.
  */
 import { DEFAULT_DELTA, LARGEST_USEFUL_EPSILON, VISITOR_ROUNDS } from '../../schemas/generated/constants';
 import type { ConsentFacts } from '../api';
@@ -22,11 +23,12 @@ export interface Consent {
   readonly keeps: string;
 }
 
-/** Return the consent. `owner` is the name by which visitors know who gets their answers. */
+/** Return the texts of the consent form. `owner` is the name of the website's owner, as visitors know it. */
 export function consentOf(facts: ConsentFacts, owner: string, wording: Wording<Key>): Consent {
   const values = { owner, ...valuesOf(facts, wording) };
   const text = (key: Key): string => {
-    // A translation can spell out the noun, and then needs no word for it.
+    // `{examples}` stands for a noun such as "photos". Look it up only where it occurs, because a translation that
+    // writes the noun into its sentences need not define it.
     return wording.text(key, values).replaceAll('{examples}', () => wording.text(facts.examples));
   };
   const sent: Key[] = [
@@ -51,6 +53,7 @@ function summaryOf({ hasClassSums, masks }: ConsentFacts): Key {
   return isHiddenFromOwner && masks.epsilon !== null ? 'consentNoise' : 'consentPlain';
 }
 
+/** Return the keys of the sentences about what remains unprotected. */
 function risksOf({ hasClassSums, masks }: ConsentFacts): Key[] {
   if (masks === null) return [hasClassSums ? 'riskSums' : 'riskChange', 'riskOthers'];
   // Class sums have no noise, and so no budget that would limit the rounds.
@@ -59,11 +62,15 @@ function risksOf({ hasClassSums, masks }: ConsentFacts): Key[] {
   return ['riskHelpers', riskOfTotals(masks.epsilon), 'riskTiming', ...limit];
 }
 
+/**
+ * Return the key of the sentence about what totals reveal. Without noise, a visitor may be alone in a class's total.
+ */
 function riskOfTotals(epsilon: number | null): Key {
   if (epsilon === null) return 'riskAlone';
   return epsilon <= LARGEST_USEFUL_EPSILON ? 'noise' : 'weakNoise';
 }
 
+/** Return the values for the sentences' placeholders. `uses` is the most updates that train on one example. */
 function valuesOf({ server, masks }: ConsentFacts, wording: Wording<Key>): Values {
   const common = { server, uses: VISITOR_ROUNDS };
   if (masks === null) return common;

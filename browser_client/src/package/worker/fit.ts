@@ -18,7 +18,7 @@ import { InputError } from './problems';
 /** 2 GiB for the results of the frozen layers, which `fit` computes once for all examples. */
 const MAX_FEATURE_BYTES = 2 ** 31;
 
-/** Examples with the inputs of the trained layers. */
+/** Encoded examples (`shard`) with their class indices or numeric labels (`truths`), and with their features. */
 interface Prepared extends Data {
   readonly features: Features;
 }
@@ -31,14 +31,17 @@ export async function fit(model: Loaded, request: FitRequest, call: Call): Promi
   const sets = [request.training, request.validation].filter(isLabelled);
   const count = sets.reduce((sum, { examples }) => sum + examples.length, 0);
   const most = Math.floor(MAX_FEATURE_BYTES / Float32Array.BYTES_PER_ELEMENT / sizeOf(manifest.step!.features));
+  // The manifest calls the graph of the frozen layers `prefix`.
   const hasFrozenLayers = Boolean(manifest.files.prefix);
   if (hasFrozenLayers && count > most) {
     throw new InputError('examples', `this model trains on at most ${most} examples at a time`, 'Give them in parts.');
   }
+  // Fail before the examples are converted if no engine can train the model, or if it does not fit into memory.
   await pool.choose({ ...job, batch: plan.batchSize });
   const data = [await dataOf(model, request.training, call)];
   if (isLabelled(request.validation)) data.push(await dataOf(model, request.validation, call).catch(aboutValidation));
   const training = new Training(model, plan, data, call);
+  // If an engine fails, the pool calls back again with the next one. `model.results` caches features between calls.
   await pool.use(job, model.results, (engine, layers) => training.continueWith(engine, layers));
   return training.results;
 }
@@ -49,12 +52,13 @@ function aboutValidation(error: unknown): never {
   throw new InputError(error.code, `in \`validation\`, ${error.message}`, error.hint);
 }
 
+/** The progress of one call of `fit`, which survives a change of the engine. */
 class Training {
   readonly results: EpochResult[] = [];
-  /** The mean loss of each complete epoch. The last one may lack its validation. */
+  /** The mean loss of each trained epoch. If an engine fails during validation, its epoch is thus not trained twice. */
   readonly #losses: number[] = [];
 
-  /** `data` are the training examples, and perhaps others for validation. */
+  /** `data` contains the training examples, followed by the validation examples if the page gave separate ones. */
   constructor(
     private readonly model: Loaded,
     private readonly plan: FitPlan,
@@ -67,6 +71,7 @@ class Training {
     const { model, plan, results } = this;
     await engine.begin(model.parameters, plan.learningRate);
     const [training, separate] = (await this.#prepare(engine, layers)) as [Prepared, Prepared?];
+    // Without separate examples, validate on the training examples that the plan holds out, if any.
     const validationData = separate ?? training;
     const validationIndices = separate ? [...separate.truths.keys()] : plan.heldOut;
     for (let epoch = results.length; epoch < plan.epochs; epoch++) {
@@ -102,37 +107,42 @@ class Training {
   async #trainEpoch(engine: Engine, data: Prepared, epoch: number): Promise<number> {
     const { model, plan, call } = this;
     const batches = plan.batches(epoch);
-    let sum = 0;
+    let lossSum = 0;
     const keepParameters = async (): Promise<void> => {
       const parameters = await engine.parameters();
-      if (!Number.isFinite(sum) || !parameters.every(Number.isFinite)) {
+      if (!Number.isFinite(lossSum) || !parameters.every(Number.isFinite)) {
         throw new InputError('diverged', `the loss became infinite in epoch ${epoch + 1}, whose steps were undone`);
       }
       model.parameters = parameters;
       model.trainedEpochs += 1;
     };
     for (const [step, indices] of batches.entries()) {
+      // `proceed` throws if the page has cancelled the call.
       await call.proceed().catch(async (interrupted: unknown) => {
         if (step > 0) await keepParameters();
         throw interrupted;
       });
       const loss = await this.#step(engine, data, indices);
-      sum += loss * indices.length;
+      lossSum += loss * indices.length;
+      // After this break, `keepParameters` throws, and the model keeps the parameters of the previous epoch.
       if (!Number.isFinite(loss)) break;
       call.emit('onStep', { step: epoch * batches.length + step + 1, steps: plan.epochs * batches.length, loss });
     }
     await keepParameters();
-    return sum / plan.trained.length;
+    return lossSum / plan.trained.length;
   }
 
+  /** Take one optimizer step on the examples at these indices, and return its loss. */
   #step(engine: Engine, { shard, truths, features }: Prepared, indices: readonly number[]): Promise<number> {
     const { scores, classes } = this.model;
     const inputs = features.ofExamples(indices);
+    // A regression model has an output for each of several values, and is trained towards a weight for each output.
     if (scores.quantity !== null) {
       const quantities = indices.map((index) => truths[index]!);
       return engine.trainTowards!(inputs, scores.targetsOf(quantities));
     }
     const targets = indices.flatMap((index) => {
+      // The page may have named its own classes, so a class's index can differ from that of its output.
       const output = classes.outputs[truths[index]!]!;
       // A model that continues texts has a target for each position.
       return shard.targets?.(index, output) ?? output;

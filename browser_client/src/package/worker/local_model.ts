@@ -26,14 +26,18 @@ const DEFAULT_TOP = 10;
 
 /** What the model tells its page beside the results of calls. */
 interface Page {
-  /** Receives the URLs from which the worker is going to load. */
+  /** Receives the URLs from which the worker is going to load, to report if the Content Security Policy blocks one. */
   watch(urls: readonly string[]): void;
+  /** Receives each new value of `Model.about`. */
   describe(about: About): void;
 }
 
 export type ConvertRequest = Labelled & { readonly source: RunSource; readonly cacheBytes: number | undefined };
 
-/** The page calls each method by its name, with one request. It calls `load` first, unless it converts. */
+/**
+ * The page calls each method by its name, with one request. It must call `load` first, except for the two methods that
+ * convert. Through `call`, a method reports progress and notices a cancellation.
+ */
 export class LocalModel {
   #model!: Loaded;
   #about!: About;
@@ -52,6 +56,10 @@ export class LocalModel {
     this.#describe();
   }
 
+  /**
+   * Send the model's description to the page. For a run's model, add its round and the number of visitors' examples
+   * (`answers`) in it. This is first called during `load`, before `#model` is set.
+   */
   #describe(about = this.#about): void {
     const shared = this.#model?.run?.shared;
     const answers = shared?.answers ?? null;
@@ -63,6 +71,7 @@ export class LocalModel {
   async update(shared: SharedModel): Promise<boolean> {
     const model = this.#model;
     const run = model.run!;
+    // The artifacts are the model's graphs and frozen weights, which stay the same in all rounds of a run.
     if (shared.artifacts.sha256 !== run.artifacts.sha256) {
       throw new InputError('weights', 'the run was started again with another model', 'Load the model again.');
     }
@@ -111,7 +120,10 @@ export class LocalModel {
     return exportModel(files, parameters, classes);
   }
 
-  /** Convert a visitor's examples for the model of a run at a gateway. */
+  /**
+   * Convert a visitor's examples for the model of a run at a gateway. In the result, `labels` are class indices.
+   * `names` are the labels for display: class names, or for a regression model the numbers as they were given.
+   */
   async convert(request: ConvertRequest, call: Call): Promise<Converted & { names: Labelled['labels'] }> {
     const { files, converter } = await this.#converterFor(request);
     const { manifest } = files;
@@ -122,7 +134,10 @@ export class LocalModel {
     return { noun: input === 'vectors' ? 'examples' : input, labels, names, shard };
   }
 
-  /** Return the converter of the loaded model, which is that of the run, or else open one. */
+  /**
+   * Return a converter for the run's model. `Client` reuses only a worker that has loaded this very model. In a new
+   * worker, build a converter from the run's files, without starting an engine.
+   */
   async #converterFor({ source, cacheBytes }: ConvertRequest): Promise<Pick<Loaded, 'files' | 'converter'>> {
     if (this.#model) return this.#model;
     this.page.watch([source.url]);
@@ -132,7 +147,10 @@ export class LocalModel {
     return { files, converter };
   }
 
-  /** Convert examples so that the browser can keep and delete each one. */
+  /**
+   * Convert each example into a shard of its own, so that the browser can store and delete it separately. Each also
+   * gets a small copy for display, and the shard's digest as its id.
+   */
   async convertEach(request: ConvertRequest, call: Call): Promise<{ noun: string; each: Keepable[] }> {
     if (request.examples.some((example) => typeof example === 'string' && example.trim() === '')) {
       throw new InputError('examples', 'a text is empty', 'Type some words first.');

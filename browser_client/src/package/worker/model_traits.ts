@@ -2,14 +2,18 @@
 import type { Manifest, QuantitySpec } from '../../schemas/generated/manifest';
 import type { About } from '../api';
 
+/** Return the type of a model's input. A spec gives the length of a vector as `values`, and of a text as `tokens`. */
 export function inputOf({ model }: Manifest): About['input'] {
   if ('values' in model) return 'vectors';
   if ('tokens' in model) return 'texts';
   return 'images';
 }
 
-/** Return the quantity that a model estimates, or null if it predicts classes or tokens. */
+/** Return the mean and deviation of the number that a regression model estimates, or null for any other model. */
 export const quantityOf = ({ model }: Manifest): QuantitySpec | null => ('values' in model ? model.quantity : null);
 
-/** Return whether a model predicts the next token. Its classes are then its vocabulary, so its spec names no other. */
+/**
+ * Return whether a model predicts the next token. Its classes are its tokens, so unlike a text classifier it has no
+ * separate field `vocabulary`.
+ */
 export const continuesTexts = ({ model }: Manifest): boolean => 'tokens' in model && !('vocabulary' in model);

@@ -1,8 +1,9 @@
 /**
  * Reads a model's outputs as predictions and scores, as agents/core/learning/task_types does.
  *
- * A model that estimates a quantity has the form of a classifier. Its classes are levels, which are ascending values of
- * the quantity, and each output is the negative squared distance of the estimate from one level.
+ * A regression model, which estimates a numeric quantity, has the form of a classifier. Its classes are levels:
+ * ascending values of the quantity, written as class names. The output for a level is -((estimate - level) /
+ * deviation)², with the quantity's standard deviation.
  */
 import type { QuantitySpec } from '../../schemas/generated/manifest';
 import { nearest } from '../../training/levels';
@@ -17,7 +18,10 @@ export class Scores {
     private readonly outputs: readonly number[] = [...classes.keys()],
   ) {}
 
-  /** Return the `top` most probable classes of an example. Outputs without a class do not count. */
+  /**
+   * Return the `top` most probable classes of an example, ignoring outputs that no class uses. For a quantity, return
+   * only the nearest level, with the exact estimate as its `value`.
+   */
   predictions(logits: Float32Array, top: number): Prediction[] {
     const { classes, quantity } = this;
     const guesses = bestGuesses(this.#ofClasses(logits), quantity === null ? top : 1);
@@ -30,6 +34,7 @@ export class Scores {
     const { quantity } = this;
     if (quantity !== null) {
       const error = (this.#estimate(logits, quantity) - label) / quantity.deviation;
+      // The accuracy is a placeholder, which `combine` replaces by R².
       return { loss: error ** 2, accuracy: 0 };
     }
     const logarithms = logSoftmax(this.#ofClasses(logits));
@@ -47,9 +52,11 @@ export class Scores {
   }
 
   /**
-   * Return the targets of a step towards these quantities: a weight for each level. A class would round a quantity to
-   * its level, and cut one beyond the last. With Lagrange's weights for three levels, the weighted mean of the levels is
-   * the quantity, and the weighted mean of the outputs is its negative squared error.
+   * Return the training targets for these true values: a row for each, with a weight for each level.
+   *
+   * A one-hot target would round the value to a level, and clip one outside their range. The outputs are a quadratic
+   * function of the level, so Lagrange interpolation through three levels is exact. With its weights, the weighted sum
+   * of the outputs is the negative squared error from the true value itself.
    */
   targetsOf(quantities: readonly number[]): Float32Array {
     const count = this.classes.length;
@@ -75,12 +82,14 @@ export class Scores {
     return Float32Array.from(this.outputs, (index) => logits[index]!);
   }
 
-  /** Return the estimate. Each output is its negative squared distance from a level, in standard deviations. */
+  /** Recover the estimate from its distances to the lowest and the highest level. */
   #estimate(outputs: Float32Array, { deviation }: QuantitySpec): number {
     const low = Number(this.classes[0]);
     const high = Number(this.classes.at(-1));
     const fromLow = deviation * Math.sqrt(-outputs[0]!);
     const fromHigh = deviation * Math.sqrt(-outputs.at(-1)!);
+    // `fromLow` leaves open on which side the estimate lies. Only below `low` is `fromHigh` the longest of the three
+    // distances.
     const isBelowLow = fromHigh > Math.max(fromLow, high - low);
     return isBelowLow ? low - fromLow : low + fromLow;
   }

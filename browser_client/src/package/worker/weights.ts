@@ -9,14 +9,18 @@ import { InputError } from './problems';
 
 /** What a manifest says about the module. `tensors` maps the names in Hugging Face's files to those of the manifest. */
 export interface Origin {
-  /** Present if the user has written the module. */
+  /** Present if the user has written the module. Only its presence matters here. */
   readonly own?: unknown;
   readonly tensors?: Readonly<Record<string, unknown>> | null;
 }
 
-/** Start of the names in an adapter of `peft`. */
+/** The prefix that Hugging Face's library `peft` puts before the tensor names in an adapter file, such as for LoRA. */
 const ADAPTER = 'base_model.model.';
 
+/**
+ * Converts between files and the flat vector of trained parameters. A page can give a model's outputs its own class
+ * names, so `classes` lists the names in use, and the output of each.
+ */
 export class WeightFiles {
   constructor(
     private readonly manifest: Manifest,
@@ -38,13 +42,16 @@ export class WeightFiles {
 
   /** Read a safetensors file, or raw float32 as in the `parameters.f32` of `fedbus model export`. Throws InputError. */
   read(file: Uint8Array<ArrayBuffer>): Float32Array<ArrayBuffer> {
-    // With its header, a safetensors file of these tensors is always larger.
+    // The size identifies raw float32, because a safetensors file of the same tensors also has a header.
     const isRaw = file.length === 4 * this.manifest.trainable_count;
     const parameters = isRaw ? new Float32Array(file.slice().buffer) : this.#readNamed(file);
     if (parameters.every(Number.isFinite)) return parameters;
     throw new InputError('weights', 'the weights have a NaN or an infinity');
   }
 
+  /**
+   * Read a safetensors file. Its tensors may be named as in the manifest, the module, `peft` or Hugging Face's files.
+   */
   #readNamed(file: Uint8Array<ArrayBuffer>): Float32Array<ArrayBuffer> {
     // The header is JSON, and follows its length: 8 bytes, of which the last and highest is 0.
     const isSafetensors = file[7] === 0 && file[8] === '{'.charCodeAt(0);
@@ -62,12 +69,16 @@ export class WeightFiles {
       this.#checkClasses(readMetadata(file).outputs);
       return readWeights(file, this.manifest.trainable, otherNames);
     } catch (error) {
+      // Report a malformed file as the page's mistake. An InputError already has its code and hint.
       if (error instanceof InputError || !(error instanceof CheckError)) throw error;
       throw new InputError('weights', error.message);
     }
   }
 
-  /** Refuse weights that were saved with the classes in another order. They would silently swap the answers. */
+  /**
+   * Refuse weights that were saved with the classes in another order, which would silently swap the predictions. `json`
+   * is the metadata from `write`: an object that maps class names to outputs.
+   */
   #checkClasses(json = '{}'): void {
     const saved = new Map(
       Object.entries(parseJson(json, named(integer(0), this.manifest.model.classes.length), 'weights')),
@@ -81,7 +92,8 @@ export class WeightFiles {
 
   /** Return the name of a tensor in the user's module. */
   #inModule(name: string): string {
-    // The build puts a text classifier of Hugging Face into another module, as its attribute `model`.
+    // `fedbus artifacts build` wraps a text classifier of Hugging Face in another module, so its names in the manifest
+    // begin with `model.`. Only text classifiers have a `vocabulary`.
     const isWrapped = 'vocabulary' in this.manifest.model && !this.origin.own;
     return isWrapped ? name.replace(/^model\./, '') : name;
   }

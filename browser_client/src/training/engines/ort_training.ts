@@ -1,4 +1,9 @@
-/** The engine `ort-training`: training sessions of onnxruntime-web 1.19, in WebAssembly on the CPU. */
+/**
+ * The engine `ort-training`: training sessions of onnxruntime-web 1.19, in WebAssembly on the CPU.
+ *
+ * For each task, the caller sets the parameters with `begin`, and passes the examples through the frozen layers with
+ * `features`. It then predicts and trains on those features, and reads the result with `parameters`.
+ */
 import type * as Ort from 'onnxruntime-web-training/training';
 import { ORT_TRAINING } from '../../schemas/generated/constants';
 import type { Manifest } from '../../schemas/generated/manifest';
@@ -7,8 +12,15 @@ import { withLearningRate } from '../learning_rate';
 import { inputShape } from '../manifest';
 import { onCpu } from '../ort_binary';
 
+/** The positions of the training model's outputs. */
+const LOSS_OUTPUT = 0;
+const LOGITS_OUTPUT = 1;
+/** Makes a session's methods for parameters leave out the frozen ones. */
+const TRAINABLE_ONLY = true;
+
 export const ENGINE: EngineMaker = {
   opens: ORT_TRAINING,
+  // This is the lowest preference, so any other engine that can train the model is chosen first.
   preference: 0,
   ...onCpu(
     () => import('onnxruntime-web-training/training'),
@@ -44,7 +56,10 @@ class OrtTraining implements Engine {
     this.#learningRate = learningRate;
     this.#hasOptimizerState = false;
     this.#isFinite = true;
-    await this.#session.loadParametersBuffer(new Uint8Array(base.buffer, base.byteOffset, base.byteLength), true);
+    await this.#session.loadParametersBuffer(
+      new Uint8Array(base.buffer, base.byteOffset, base.byteLength),
+      TRAINABLE_ONLY,
+    );
   }
 
   async features(inputs: Float32Array<ArrayBuffer>, count: number): Promise<Float32Array<ArrayBuffer>> {
@@ -60,9 +75,10 @@ class OrtTraining implements Engine {
   async predict(features: Float32Array<ArrayBuffer>, count: number): Promise<Float32Array> {
     const session = this.#currentSession();
     return runInParts(this.manifest, features, count, [this.manifest.model.classes.length], async (part, examples) => {
-      // The results have the output names of the training model. All outputs must be requested.
+      // The evaluation model also computes a loss, so it gets zeros as dummy labels. All its outputs must be requested,
+      // and they come under the output names of the training model.
       const results = await session.runEvalStep(this.#feeds(part, new BigInt64Array(examples)));
-      return results[session.trainingOutputNames[1]!]!.data as Float32Array;
+      return results[session.trainingOutputNames[LOGITS_OUTPUT]!]!.data as Float32Array;
     });
   }
 
@@ -73,11 +89,11 @@ class OrtTraining implements Engine {
     const results = await session.runTrainStep(this.#feeds(features, BigInt64Array.from(targets, BigInt)));
     await session.runOptimizerStep();
     await session.lazyResetGrad();
-    return (results[session.trainingOutputNames[0]!]!.data as Float32Array)[0]!;
+    return (results[session.trainingOutputNames[LOSS_OUTPUT]!]!.data as Float32Array)[0]!;
   }
 
   async parameters(): Promise<Float32Array<ArrayBuffer>> {
-    const value = (await this.#currentSession().getContiguousParameters(true)) as Ort.Tensor;
+    const value = (await this.#currentSession().getContiguousParameters(TRAINABLE_ONLY)) as Ort.Tensor;
     const parameters = Float32Array.from(value.data as Float32Array);
     this.#isFinite = parameters.every(Number.isFinite);
     return parameters;
@@ -93,16 +109,19 @@ class OrtTraining implements Engine {
     return this.#session;
   }
 
+  /** Return a session's inputs. With separate frozen layers, it takes their output in place of the raw examples. */
   #feeds(features: Float32Array, labels: BigInt64Array): Record<string, Ort.Tensor> {
     const { manifest, ort } = this;
     const split = this.prefix === null ? null : manifest.prefix;
     const shape = split === null ? inputShape(manifest.model) : split.shape;
+    const [examplesName, labelsName] = manifest.inputs;
     return {
-      [split?.output ?? manifest.inputs[0]!]: new ort.Tensor('float32', features, [labels.length, ...shape]),
-      [manifest.inputs[1]!]: new ort.Tensor('int64', labels, [labels.length]),
+      [split?.output ?? examplesName!]: new ort.Tensor('float32', features, [labels.length, ...shape]),
+      [labelsName!]: new ort.Tensor('int64', labels, [labels.length]),
     };
   }
 
+  /** Create a session. The learning rate is written into the optimizer's graph, because the API cannot set it. */
   async #open(learningRate: number): Promise<Ort.TrainingSession> {
     const { manifest, files } = this;
     // If the frozen layers are a separate model, the `suffix_` files contain only the layers after them.
@@ -117,7 +136,7 @@ class OrtTraining implements Engine {
       // onnxruntime-web throws bare numbers for artifacts that it cannot open.
       throw new EngineError(`onnxruntime-web cannot open the artifacts: ${String(error)}`);
     });
-    const count = await session.getParametersSize(true);
+    const count = await session.getParametersSize(TRAINABLE_ONLY);
     if (count !== manifest.trainable_count) {
       await session.release();
       throw new EngineError(

@@ -1,4 +1,7 @@
-/** The engine `vit-wasm`: own kernels for the frozen layers of a Vision Transformer, and `ort-wasm` for its head. */
+/**
+ * The training engine `vit-wasm`. It computes the frozen layers of a Vision Transformer (its "prefix") with fedbus's
+ * own WebAssembly kernels, and trains the head with onnxruntime-web, as the engine `ort-wasm` does.
+ */
 import { STEP_VIT, VIT_PREFIX } from '../../schemas/generated/constants';
 import { type EngineMaker, fileOf } from '../engine';
 import { openStepEngine } from '../step_engine';
@@ -7,16 +10,22 @@ import { openVit } from '../vit/threads';
 import { ENGINE as ORT_WASM, withOrtWasm } from './ort_wasm';
 
 export const ENGINE: EngineMaker = {
+  // A model's manifest lists the files for this engine under this name.
   opens: STEP_VIT,
+  // The usable engine with the largest number is chosen. This one ranks between `ort-wasm` (1) and `ort-webgpu` (2).
   preference: 1.5,
+  // Few models have such files, so the explanation of the chosen engine does not mention this one for other models.
   isSpecialised: true,
+  // `withOrtWasm` supplies the methods that load and measure onnxruntime-web, and calls this function to open a model.
   ...withOrtWasm(async (ort, manifest, files, { threads }) => {
+    // Threads share memory, which browsers allow only in a cross-origin isolated page.
     const vit = await openVit(manifest, fileOf(files, VIT_PREFIX), globalThis.crossOriginIsolated ? threads : 1);
     return openStepEngine(ort, 'wasm', manifest, files, vit).catch(async (error: unknown) => {
       await vit.release();
       throw error;
     });
   }),
+  /** Return why the engine cannot run in this browser, or null if it can. */
   async whyNot() {
     const obstacle = await ORT_WASM.whyNot();
     if (obstacle !== null) return obstacle;

@@ -6,6 +6,12 @@ import { argmax, predictBatchSize } from '../logits';
 import { plainBatches } from '../selection';
 import { readTokens } from '../shards';
 
+/**
+ * Return the task type for a model, which decodes a shard (the file with a user's examples) and reads predictions.
+ *
+ * Each text has `tokens` ids, which are below `vocabulary`. A shard fills up shorter texts with `PADDING` (-1), which
+ * `inputs` replaces by the model's own id `padding`.
+ */
 export const openKind: OpenKind = (model) => {
   if (!('vocabulary' in model)) throw new CheckError('manifest.model: not a model that classifies texts');
   const { tokens, vocabulary, padding, classes } = model;
@@ -19,14 +25,17 @@ export const openKind: OpenKind = (model) => {
       }
       return {
         count,
+        /** The examples as the page shows them. */
         get exhibit(): Exhibit {
           const texts = Array.from({ length: count }, (_, index) =>
             [...data.subarray(index * tokens, (index + 1) * tokens)].filter((id) => id !== PADDING),
           );
+          // With a vocabulary of 256, the ids are UTF-8 bytes. Any other ids need the run's tokenizer to be decoded.
           if (vocabulary !== BYTES) return { type: 'texts', tokens: texts };
           const decoder = new TextDecoder();
           return {
             type: 'texts',
+            // A text may be cut off inside its last character, which then decodes as U+FFFD.
             texts: texts.map((ids) => decoder.decode(Uint8Array.from(ids)).replace(/\ufffd$/, '')),
           };
         },

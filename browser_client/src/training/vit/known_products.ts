@@ -1,6 +1,8 @@
 /**
  * Finds the variants of the WebAssembly kernels for matrix products that this browser computes correctly. It compares
- * the product of one tile of rows and one panel of columns with the same product in JavaScript.
+ * the product of one tile (`TILE` rows) and one panel (`PANEL` columns of weights) with the same product in JavaScript.
+ * "Inputs" are the dimension that the product sums over. Each row here is one block: `BLOCK` values that share a scale
+ * when they are quantized.
  *
  * The baseline compiler of V8 11.3 to 11.8 gives wrong sums for the variants that add in 32 bits.
  * A kernel's first call is the one to check, because it is not optimized yet.
@@ -16,9 +18,12 @@ import {
   type Variants,
 } from './kernels';
 
-/** Where the check keeps its values. All lie within `TIMER_BYTES`, and are zero again afterwards. */
+/**
+ * The byte addresses of the check's matrices. They borrow the start of the memory, where `ProductTimer` needs
+ * `TIMER_BYTES` of zeros, so the check clears them afterwards.
+ */
 const AT = { rows: 0, quantized: 2_048, panel: 4_096, out: 8_192, end: 12_288 } as const;
-/** Inputs of the product of floats. So many rows of a panel fill the room of `AT.rows` once. */
+/** Inputs of the product of floats. With this many, its panel has the size of the rows, and can reuse their values. */
 const FLOAT_INPUTS = (TILE * BLOCK) / PANEL;
 /** Integer weights are stored plus this number. */
 const WEIGHT_OFFSET = 64;
@@ -27,10 +32,13 @@ const GROUP = 4;
 /** Largest error that the rounding of a row's scale explains. A wrong sum is off by whole products. */
 const TOLERANCE = 1e-5;
 
-/** Return a small whole number without a short pattern. It stays within the lengths that the kernels allow. */
+/**
+ * Return a test value from -11 to 11, without a short pattern that could hide a wrong index. The values are small
+ * enough that the kernels' 16-bit sums cannot overflow.
+ */
 const sample = (index: number): number => ((index * index + 3 * index) % 23) - 11;
 
-/** Return the variants that give one known product. */
+/** Return the variants that compute the test product correctly. Throws if none does, for integers or for floats. */
 export function correctVariants(kernels: Kernels, memory: WebAssembly.Memory): Variants {
   const floats = (address: number, count: number): Float32Array => new Float32Array(memory.buffer, address, count);
   const rows = floats(AT.rows, TILE * BLOCK);
@@ -47,13 +55,16 @@ export function correctVariants(kernels: Kernels, memory: WebAssembly.Memory): V
     return rows[row * BLOCK + input]! * rows[input * PANEL + column]!;
   });
   const integerProduct = prepareIntegers(kernels, memory);
-  const outStride = 4 * PANEL;
+  const rowStride = Float32Array.BYTES_PER_ELEMENT * BLOCK;
+  const outStride = Float32Array.BYTES_PER_ELEMENT * PANEL;
+  const tiles = 1;
+  const blocks = 1;
   const variants = {
     integers: INTEGER_PRODUCTS.filter((name) =>
-      gives(integerProduct, () => kernels[name](AT.quantized, 1, 1, AT.panel, AT.out, outStride)),
+      gives(integerProduct, () => kernels[name](AT.quantized, tiles, blocks, AT.panel, AT.out, outStride)),
     ),
     floats: FLOAT_PRODUCTS.filter((name) =>
-      gives(floatProduct, () => kernels[name](AT.rows, 4 * BLOCK, 1, FLOAT_INPUTS, AT.rows, AT.out, outStride)),
+      gives(floatProduct, () => kernels[name](AT.rows, rowStride, tiles, FLOAT_INPUTS, AT.rows, AT.out, outStride)),
     ),
   };
   new Uint8Array(memory.buffer, 0, AT.end).fill(0);
@@ -67,6 +78,7 @@ export function correctVariants(kernels: Kernels, memory: WebAssembly.Memory): V
 function prepareIntegers(kernels: Kernels, memory: WebAssembly.Memory): number[] {
   kernels.quantize(AT.rows, TILE, AT.quantized, ROW_BLOCK);
   const bytes = new Int8Array(memory.buffer, 0, AT.end);
+  // The shift by 7 gives each column different weights.
   const weightOf = (input: number, column: number): number => sample(input + 7 * column);
   for (let input = 0; input < BLOCK; input++) {
     const group = AT.panel + Math.floor(input / GROUP) * GROUP * PANEL;
@@ -74,7 +86,9 @@ function prepareIntegers(kernels: Kernels, memory: WebAssembly.Memory): number[]
       bytes[group + column * GROUP + (input % GROUP)] = weightOf(input, column) + WEIGHT_OFFSET;
     }
   }
+  // A panel's weights are followed by a float32 scale for each column.
   new Float32Array(memory.buffer, AT.panel + BLOCK * PANEL, PANEL).fill(1);
+  // A quantized row takes `ROW_BLOCK` bytes, and begins with its int8 values and their float32 scale.
   const startOf = (row: number): number => AT.quantized + row * ROW_BLOCK;
   const scaleOf = (row: number): number => new Float32Array(memory.buffer, startOf(row) + BLOCK, 1)[0]!;
   const sums = product(BLOCK, (row, input, column) => bytes[startOf(row) + input]! * weightOf(input, column));
