@@ -11,7 +11,8 @@ export const percent = (fraction: number | null, digits = 0): string =>
 /** Round halves to the even digit as Python does, so that dashboard and terminal show the same numbers. */
 function rounded(value: number, digits: number): string {
   const scaled = value * 10 ** digits;
-  // With at most one decimal, only a multiple of a quarter can be exactly halfway in binary.
+  // The scaling can round a value to a half that was none. This check assumes that `digits` is 0 or 1. The only true
+  // halves that a float can then represent, such as 2.5 or 0.75, are multiples of a quarter.
   const isHalf = Number.isInteger(4 * value) && Math.abs(scaled % 1) === 0.5;
   if (!isHalf) return value.toFixed(digits);
   const even = 2 * Math.round(scaled / 2);
@@ -89,16 +90,23 @@ export const modelName = (round: number): string => (round === 0 ? roundName(0) 
 export const roundRange = ({ first, last }: Pick<Pool, 'first' | 'last'>): string =>
   first === last ? `round ${last}` : `rounds ${first} to ${last}`;
 
-/** Say what a score of visitors rests on: "60 new examples in rounds 3 to 4". */
+/**
+ * Describe what an accuracy that a website's visitors have reported rests on: "60 new examples in rounds 3 to 4". A
+ * pool adds up the reports of consecutive rounds. Masked updates hide their numbers of examples (`has.user_figures` is
+ * false), so the pool then counts updates.
+ */
 export function poolText({ has }: RunView, pool: Pool): string {
   const masked = `the examples of ${quantity(pool.count, 'masked updates')}`;
   return `${has.user_figures ? quantity(pool.count, 'new examples') : masked} in ${roundRange(pool)}`;
 }
 
-/** Name a user for people. In events, the updates of visitors have names such as "place-2-r16". */
+/**
+ * Return a user's name for display. In a run with visitors, a round has numbered tasks that anybody may take. Events
+ * name those in place of users, and "place-2-r16" is shown as "Update 2".
+ */
 export const userName = (user: string): string => user.replace(/^place-(\d+)-r\d+$/, 'Update $1');
 
-/** Put the name of artifacts into words. It ends with the layers that they train: "fashion-vit lora:8". */
+/** Put the name in a model's manifest into words. Its last word says which layers train: "fashion-vit lora:8". */
 export function modelText(name: string): string {
   return name
     .replace(/^suggested /, 'A new model for this data ')

@@ -18,10 +18,11 @@ const FAILURES_AT_END = 2;
 /** The status with which the server ends a long poll while it is still running. */
 const NO_CONTENT = 204;
 
-const mark = (): HTMLMetaElement | null => document.querySelector('meta[name="fedbus-sweep"]');
+/** Return the element that a sweep's server adds to the page. Its content is the sweep's folder. */
+const sweepMeta = (): HTMLMetaElement | null => document.querySelector('meta[name="fedbus-sweep"]');
 
-/** True if this page comes from the folder of a sweep. Its server adds the element. */
-export const hasSweep = (): boolean => mark() !== null;
+/** Return whether the server of a sweep has served this page. */
+export const hasSweep = (): boolean => sweepMeta() !== null;
 
 /** Follows the state of the sweep until its server ends. */
 export class ServedSweep {
@@ -31,8 +32,8 @@ export class ServedSweep {
   problem = '';
   /** True if the server has ended. Recordings that are not open can no longer be loaded. */
   hasEnded = false;
-  /** Folder of the sweep, as a word for a shell. */
-  readonly folder = mark()?.content ?? '';
+  /** The sweep's folder, quoted so that it can be pasted into a shell command. */
+  readonly folder = sweepMeta()?.content ?? '';
 
   constructor(private readonly onChange: () => void) {}
 
@@ -41,18 +42,19 @@ export class ServedSweep {
     void this.#awaitEnd();
   }
 
+  /** Poll the state until the sweep simulates no more (`is_over`), or its server has ended. */
   async #refresh(): Promise<void> {
     while (!this.hasEnded && !this.state?.is_over) {
       try {
         const response = await fetch('sweep.json');
         if (!response.ok) throw new CheckError('the sweep has not begun');
         const state = parseJson(await response.text(), SweepState, 'sweep');
-        // The last state may have arrived in the meantime.
+        // `#awaitEnd` may have received the final state in the meantime, which this older one must not replace.
         if (this.hasEnded) return;
         this.state = state;
         this.problem = '';
       } catch (error) {
-        // `#awaitEnd` notices the end of the server.
+        // Ignore network errors, because `#awaitEnd` decides whether the server has ended.
         if (error instanceof CheckError) this.problem = error.message;
       }
       this.onChange();

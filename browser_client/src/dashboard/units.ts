@@ -1,4 +1,9 @@
-/** Show vectors as the rows of the table that they were made from: numbers, dates and words in the original columns. */
+/**
+ * Shows a model's input vectors as the table rows that they were made from, with numbers, dates and words.
+ *
+ * This undoes two steps. The schema has turned each column into one or more values (its width), and the scaling has
+ * standardised each value with a mean and a standard deviation.
+ */
 import type { Scaling, TableSchema } from '../schemas/generated/tables';
 import { type Column, widthOf } from '../tables/encode';
 import { MS_PER_DAY, timeOf } from '../tables/dates';
@@ -33,15 +38,17 @@ const MAX_DECIMALS = 20;
  * for another number of values is ignored.
  */
 export function shownColumns(size: number, { schema, scaling }: TableOrigin): readonly ShownColumn[] {
-  const units = scaling?.mean.length === size ? scaling : null;
+  const usableScaling = scaling?.mean.length === size ? scaling : null;
   const original = (values: Float32Array, index: number): Original => {
-    if (units !== null) return originalValue(values[index]!, units.mean[index]!, units.deviation[index]!);
+    if (usableScaling !== null) {
+      return originalValue(values[index]!, usableScaling.mean[index]!, usableScaling.deviation[index]!);
+    }
     return { value: Number(values[index]!.toPrecision(UNSCALED_DIGITS)), decimals: UNSCALED_DIGITS };
   };
   const widths = schema?.columns.map(widthOf) ?? [];
   if (schema === null || widths.reduce((sum, width) => sum + width, 0) !== size) {
     return Array.from({ length: size }, (_, index) => ({
-      name: units?.columns[index] ?? `value ${index + 1}`,
+      name: usableScaling?.columns[index] ?? `value ${index + 1}`,
       format: (values) => String(original(values, index).value),
     }));
   }
@@ -66,6 +73,7 @@ interface Original {
   readonly decimals: number;
 }
 
+/** Undo the standardisation, and round off float32's error. Each factor of ten in the deviation costs one decimal. */
 function originalValue(value: number, mean: number, deviation: number): Original {
   const decimals = Math.max(0, Math.min(MAX_DECIMALS, EXACT_DIGITS - Math.floor(Math.log10(deviation))));
   return { value: Number((value * deviation + mean).toFixed(decimals)), decimals };
@@ -75,15 +83,16 @@ function formatCell(column: Column, values: readonly Original[]): string {
   const [{ value, decimals }] = values as [Original];
   switch (column.type) {
     case 'category': {
-      // A category is one-hot encoded.
+      // A category is one-hot encoded, with an extra last value for all other words. A missing cell has only zeros.
       const chosen = values.findIndex((indicator) => indicator.value > 0.5);
       return chosen < 0 ? NONE : (column.categories[chosen] ?? 'other');
     }
     case 'yes-no':
-      // A value between the two replaces a missing word.
+      // A missing cell was filled with a value between 0 and 1.
       if (value === 1) return 'yes';
       return value === 0 ? 'no' : NONE;
     case 'date':
+      // The value counts the days since the date `column.first`.
       return formatDate(timeOf(column.first) + value * MS_PER_DAY, decimals >= TIME_DECIMALS);
     case 'number': {
       const numbers = values.slice(0, MAX_NUMBERS).map((original) => original.value);

@@ -13,8 +13,8 @@ import {
 import { ROLES } from '../schemas/generated/constants';
 
 /**
- * The role of the token, and the only run that it opens, if any. `steers` is true if administrators may start and end
- * runs through this gateway.
+ * What the gateway reports about the caller's token: its role, and the run to which it is limited, if any. `steers` is
+ * true if administrators may start and end runs through this gateway.
  */
 export const Me = record({ role: literal(...ROLES), run: optional(text()), steers: flag });
 export type Me = Checked<typeof Me>;
@@ -34,7 +34,7 @@ export class GatewayError extends Error {
   }
 }
 
-/** Send a request, and return the checked JSON of its response. Throws GatewayError. */
+/** Send a request, and return the checked JSON of its response, which `path` names in errors. Throws GatewayError. */
 export async function readAnswer<T>(request: () => Promise<Response>, check: Check<T>, path: string): Promise<T> {
   let response: Response;
   let body: string;

@@ -10,13 +10,18 @@ import { anything, CheckError, parseJson } from '../schemas/checks';
 const NO_SUCH_RUN = [404, 400, 403];
 
 /**
- * Largest number of open feeds. Browsers allow six HTTP/1.1 connections to a host, and other requests need some of them.
+ * Largest number of open feeds. Browsers allow six HTTP/1.1 connections to a host, and other requests need some of
+ * them.
  */
 const MAX_FEEDS = 4;
 /** Milliseconds for which a feed stays open if other runs are waiting for one. */
 const TURN_MS = 1_000;
 
-/** Return the feeds that may be open. If there are too many, they take turns: each continues where it stopped. */
+/**
+ * Return those of the wanted feeds that may be open now. If there are too many, they take turns. A turn lasts until the
+ * feed has caught up, and at least `TURN_MS`. After that, the feed stays open only if no closed one needs its
+ * connection.
+ */
 export function feedsInTurn<T extends Pick<RunFeed, 'isOpen' | 'isCaughtUp' | 'openedAt'>>(
   wanted: readonly T[],
   now: number,
@@ -25,7 +30,7 @@ export function feedsInTurn<T extends Pick<RunFeed, 'isOpen' | 'isCaughtUp' | 'o
     if (!isOpen) return false;
     return !isCaughtUp || now < openedAt + TURN_MS;
   };
-  // The feed that has been closed for longest comes first.
+  // The feed whose last turn began longest ago comes first.
   const others = wanted.filter((feed) => !isInTurn(feed));
   others.sort((first, second) => first.openedAt - second.openedAt);
   const closed = others.filter(({ isOpen }) => !isOpen);
@@ -63,7 +68,7 @@ export class RunFeed {
     this.openedAt = performance.now();
     const url = new URL(`runs/${this.playback.run}/events`, this.gateway);
     url.searchParams.set('since', String(this.playback.lastSequence));
-    // Request a 404 for a run that does not exist, so that the page can report it.
+    // By default, the gateway waits for a run that does not exist. Request a 404 instead, which the page can report.
     url.searchParams.set('wait', '0');
     const source = new EventSource(url, { fetch: this.fetchFrom });
     source.onopen = () => {

@@ -16,9 +16,9 @@ const FEATURE_STORE = 'results';
 const BY_NAME = 'name';
 /** Holds the total size of all features in bytes, under this name as its only key. */
 const TOTAL_STORE = 'total';
-/** Largest share of the limit for downloaded objects (`byteLimit`) that the features may take in addition. */
+/** The features may take this share of the size limit for cached downloads (`byteLimit`), on top of the downloads. */
 const SHARE_OF_LIMIT = 0.5;
-/** Bytes in the memory of a tab whose browser stores nothing: the activations of 20,000 images for a ViT-base's head. */
+/** The limit for features in memory. It is enough for the 768 outputs of a ViT-base for each of 20,000 images. */
 const MEMORY_BYTES = 2 ** 26;
 
 interface NamedFeatures {
@@ -81,9 +81,11 @@ class StoredFeatures implements FeatureCache {
     try {
       const maxBytes = await this.limit(await this.#total());
       // Transactions that write take turns, also those of different tabs. So the total is always correct.
-      const change = this.database.transaction([FEATURE_STORE, TOTAL_STORE], 'readwrite', { durability: 'relaxed' });
-      const isComplete = completion(change);
-      await Promise.all([isComplete, this.#change(change, features, maxBytes)]);
+      const transaction = this.database.transaction([FEATURE_STORE, TOTAL_STORE], 'readwrite', {
+        durability: 'relaxed',
+      });
+      const isComplete = completion(transaction);
+      await Promise.all([isComplete, this.#addAndEvict(transaction, features, maxBytes)]);
     } catch {
       // The disk is full, or the user has deleted the website's data.
     }
@@ -94,14 +96,15 @@ class StoredFeatures implements FeatureCache {
     return (await resultOf<number | undefined>(total)) ?? 0;
   }
 
-  async #change(change: IDBTransaction, features: readonly NamedFeatures[], maxBytes: number): Promise<void> {
-    const stored = change.objectStore(FEATURE_STORE);
-    const total = change.objectStore(TOTAL_STORE);
+  /** Add the features that are new, remove the oldest ones beyond `maxBytes`, and update the total size. */
+  async #addAndEvict(transaction: IDBTransaction, features: readonly NamedFeatures[], maxBytes: number): Promise<void> {
+    const stored = transaction.objectStore(FEATURE_STORE);
+    const total = transaction.objectStore(TOTAL_STORE);
     let bytes = (await resultOf<number | undefined>(total.get(TOTAL_STORE))) ?? 0;
     for (const { name, values } of features) {
       // Another tab may have computed the same features.
       if ((await resultOf(stored.index(BY_NAME).getKey(name))) !== undefined) continue;
-      // A copy of its own, because a view would store the whole buffer behind it.
+      // Store a copy, because IndexedDB would store the whole buffer behind a view.
       stored.add({ name, values: values.slice() } satisfies NamedFeatures);
       bytes += values.byteLength;
     }
@@ -110,7 +113,7 @@ class StoredFeatures implements FeatureCache {
   }
 }
 
-/** Remove the oldest features with at least this many bytes, or all features. Return the removed bytes. */
+/** Remove the oldest features until this many bytes are free or none is left. Return the removed bytes. */
 async function removeOldest(stored: IDBObjectStore, bytes: number): Promise<number> {
   const request = stored.openCursor();
   let removed = 0;
@@ -125,7 +128,7 @@ async function removeOldest(stored: IDBObjectStore, bytes: number): Promise<numb
 }
 
 /**
- * Return the device's features, or features in memory if the browser blocks storage. The database is created on first use.
+ * Return the device's cache, or one in memory if the browser blocks storage. The database is created on first use.
  */
 export function deviceFeatures(
   estimate = async (): Promise<StorageEstimate> => (await navigator.storage?.estimate()) ?? {},

@@ -1,8 +1,16 @@
-/** The public types of fedbus-client. The module imports nothing, so that the package's declarations are complete. */
+/**
+ * The public types of fedbus-client. The module imports nothing, so that the package's declarations are complete.
+ *
+ * A page can train a model by itself, or join a run at a fedbus server, the gateway. The run's current model is its
+ * shared model. A run with visitors learns from answers, which are examples that the people on a website have labelled.
+ * In a protected run, updates are masked, so that only their sum can be read. A quantity is a numeric label.
+ */
 
 /** Settings for everything that loads later. */
 export interface Env {
-  /** The folder with the package's files. By default, they are beside `client.js`, or where the bundler has put them. */
+  /**
+   * The folder with the package's files. By default, they are beside `client.js`, or where the bundler has put them.
+   */
   files?: string | URL;
   /** Threads for training on the CPU. More than one needs a cross-origin isolated page. */
   threads?: number;
@@ -10,7 +18,9 @@ export interface Env {
   cacheBytes?: number;
 }
 
-/** An image file, `<img>`, `<canvas>`, the current frame of a `<video>`, or `ImageData`. It is resized for the model. */
+/**
+ * An image file, `<img>`, `<canvas>`, the current frame of a `<video>`, or `ImageData`. It is resized for the model.
+ */
 export type Example = ImageBitmapSource | ArrayLike<number> | string | Row;
 /** The cells of a row by the names of their columns, for a run on a table. */
 export type Row = Readonly<Record<string, string | number | boolean | null>>;
@@ -61,7 +71,7 @@ export interface LoadOptions {
   device?: Device;
   /** The classes to use. One that the model knows keeps its output, and new ones take the first free outputs. */
   classes?: readonly string[];
-  /** Receives the bytes of the model's files. */
+  /** Receives how many bytes of the model's files have arrived. */
   onProgress?: (bytes: Progress) => void;
   signal?: AbortSignal;
 }
@@ -69,9 +79,9 @@ export interface LoadOptions {
 export interface SharedOptions extends Omit<LoadOptions, 'classes'>, Pick<ClientOptions, 'token'> {}
 
 export interface CallOptions {
-  /** Receives the number of examples that have passed through the model, or before training through its frozen layers. */
+  /** Receives how many examples have passed through the model. Before training, they pass its frozen layers. */
   onProgress?: (examples: Progress) => void;
-  /** Ends the call after the current step. It then rejects with the signal's reason. The weights keep what was learned. */
+  /** Ends the call after the current step, and rejects with the signal's reason. The weights keep what was learned. */
   signal?: AbortSignal;
 }
 
@@ -91,7 +101,7 @@ export interface FitOptions extends CallOptions {
   validation?: number | readonly [Examples, Labels];
   /** Each epoch takes the examples in a new order, unless this is false. */
   shuffle?: boolean;
-  /** Determines the orders and the examples that are held out. The same calls give the same model also without it. */
+  /** Determines the orders and the examples that are held out. Training is reproducible without a seed, too. */
   seed?: number;
   onEpoch?: (result: EpochResult) => void;
   onStep?: (result: StepResult) => void;
@@ -140,12 +150,13 @@ export interface KeptExample {
 export interface VisitorStatus {
   /**
    * `arrived` means that the gateway has accepted all of them, and `lost` that some will never be sent. The others
-   * say what an answer is waiting for: this device, a place in the round, the next round, or the connection.
+   * say what an answer is waiting for: this device (`sending`), a free task in the round (`queued`), the next round,
+   * or the connection.
    */
   readonly answers: 'sending' | 'queued' | 'nextRound' | 'offline' | 'arrived' | 'lost' | null;
   /** The number of kept answers that have arrived. */
   readonly arrived: number;
-  /** The model that follows these answers. It is `waiting` for `missing` visitors. */
+  /** The state of the model that will include these answers. While `waiting`, it needs `missing` more visitors. */
   readonly model: 'waiting' | 'coming' | 'here' | null;
   readonly missing: number;
   /** Why further answers cannot count: the run is over, or its protection allows this browser no more. */
@@ -192,15 +203,17 @@ export interface ConsentFacts {
   readonly examples: 'texts' | 'photos' | 'entries';
   /** The gateway's host and port. */
   readonly server: string;
+  /** True if the page sends the sum of its examples' features for each class, instead of a change of the weights. */
   readonly hasClassSums: boolean;
   /** Null unless the run is protected. */
   readonly masks: {
-    /** Who holds keys apart from the operator. */
+    /** The parties, apart from the server's operator, without whose keys the masks cannot be removed. */
     readonly helpers: readonly string[];
-    /** The fewest visitors in a sum, and the most rounds of one browser. */
+    /** The fewest visitors whose sum may be unmasked. */
     readonly visitors: number;
+    /** The most rounds in which one browser takes part. */
     readonly rounds: number;
-    /** Null without noise. */
+    /** The ε of differential privacy, or null if the run adds no noise. */
     readonly epsilon: number | null;
   } | null;
 }
@@ -234,7 +247,7 @@ export interface ClientOptions {
 export type Phase =
   'idle' | 'asking' | 'declined' | 'connecting' | 'waiting' | 'training' | 'paused' | 'finished' | 'failed';
 
-/** The state of a client. `Problem` is FedbusError. */
+/** The state of a client. `Problem` is always FedbusError, which this module cannot import. */
 export interface StateWith<Problem> {
   readonly phase: Phase;
   /** The run and round of the latest task. */

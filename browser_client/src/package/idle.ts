@@ -1,4 +1,4 @@
-/** The state of a client that has not started. The element has it too, before it has a client. */
+/** The state of a `Client` that has not started. `<fedbus-client>` also reports it before it has created a client. */
 import type { ClientState } from './run_client';
 
 export const IDLE: ClientState = Object.freeze({

@@ -10,11 +10,13 @@ function listOf<T>(values: Iterable<T> | ArrayLike<T>, what: 'examples' | 'label
   throw new FedbusError(what, `the ${what} are not a list`, 'Put a single one into an array, too.');
 }
 
+/** Copy a vector or a table's row, or take a bitmap of an element. Throws FedbusError if the element has no image. */
 async function copyOf(example: Example, index: number): Promise<SentExample> {
   // A copy also replaces the proxies of Vue and others, which a worker cannot receive.
   if (Array.isArray(example) || ArrayBuffer.isView(example)) return (example as number[]).slice();
   if (Object.prototype.toString.call(example) === '[object Object]') return { ...(example as Row) };
-  // Only elements and canvases need a snapshot. The worker checks everything else.
+  // Elements and offscreen canvases are event targets, and need a snapshot. Anything else, such as a text or a file,
+  // is posted as it is, and the worker validates it.
   if (!(example instanceof EventTarget)) return example as SentExample;
   try {
     if (example instanceof HTMLImageElement && !example.complete) await example.decode();

@@ -1,14 +1,16 @@
 /**
- * Converts an update to integers and masks them. The bytes are identical to those of agents/core/privacy/masks.py, which
- * describes the format. A 64-bit integer is two 32-bit words here, the low one first, because BigInt is slow.
+ * Converts an update to fixed-point integers and adds pseudorandom masks, which are removed only from a round's sum.
+ * The bytes are identical to those of agents/core/privacy/masks.py: little-endian 64-bit integers. Each is two 32-bit
+ * words here, the low one first, because BigInt is slow.
  *
  * A report of three values follows the update: whether it needed no clipping, the accuracy, and the loss.
  */
 
 export type Integers = Uint32Array<ArrayBuffer>;
 
-/** The integer that stands for 1 in an update, and in the report that follows it. */
+/** The integer that stands for 1 in an update. */
 const UPDATE_SCALE = 2 ** 32;
+/** The report has a quarter of that scale, so that it adds little to the norm that the privacy noise has to cover. */
 const REPORT_SCALE = 2 ** 30;
 /**
  * Adding this number to a float64 rounds it to an integer, ties to even. The bits of the sum are then those of this
@@ -24,8 +26,8 @@ const WORDS_PER_AES_BLOCK = 4;
  * Clip an update of n values, and return it with its report as n + 3 integers. `accuracy` and `loss` are limited to the
  * range from 0 to 1.
  *
- * An update with a NaN or an infinity becomes zeros. A failed task would be public, and an operator could choose a model
- * that diverges only on certain examples.
+ * An update with a NaN or an infinity becomes zeros, and does not fail. The server would see a failure, so its operator
+ * could detect certain examples by sending a model that diverges only on them.
  */
 export function toIntegers(delta: Float32Array, clipNorm: number, accuracy: number, loss: number): Integers {
   let squares = 0;
@@ -33,6 +35,7 @@ export function toIntegers(delta: Float32Array, clipNorm: number, accuracy: numb
   const norm = Math.sqrt(squares);
   const values = new Float64Array(delta.length + 3);
   if (Number.isFinite(norm)) {
+    // The factor is rounded down, so that rounding errors cannot leave the norm above the limit.
     const factor = norm <= clipNorm ? 1 : float32Below(clipNorm / norm);
     for (let index = 0; index < delta.length; index++) {
       values[index] = Math.fround(delta[index]! * factor) * UPDATE_SCALE;
@@ -40,9 +43,12 @@ export function toIntegers(delta: Float32Array, clipNorm: number, accuracy: numb
   }
   const unclipped = norm <= clipNorm ? 1 : 0;
   const reportedLoss = Number.isFinite(norm) ? loss : 1;
+  // This also turns NaN into 0.
   const limited = (share: number): number => (share > 0 ? Math.min(share, 1) : 0);
+  // Centred on 0, each value of the report is at most an eighth of the clip norm, on the scale of the update.
   const report = [unclipped, accuracy, reportedLoss].map((share) => (limited(share) - 0.5) * clipNorm * REPORT_SCALE);
   values.set(report, delta.length);
+  // Convert each float64 into a 64-bit integer in place: add `ROUNDER`, and subtract its bits again.
   const words = new Uint32Array(values.buffer);
   for (let index = 0; index < values.length; index++) {
     values[index]! += ROUNDER;

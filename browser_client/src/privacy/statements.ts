@@ -1,6 +1,9 @@
 /**
  * Verifies the terms of a protected run before a client trains for it, as agents/core/privacy/client_rules.py does.
- * Each helper, a party that holds keys of the masks, has signed a statement of the terms under which it unmasks a sum.
+ *
+ * In a protected run, updates are masked. Each helper, a party that holds keys of the masks, has signed a statement of
+ * the terms under which it unmasks a sum, such as the noise and the fewest users. The server only relays these
+ * statements, and the client does not trust it.
  */
 import { ed25519 } from '@noble/curves/ed25519.js';
 import { fromBase64Url } from '../schemas/bytes';
@@ -9,11 +12,13 @@ import type { SignedStatement, Statement, Task, TaskProtection, TaskSpec } from 
 import { readStatement, termsOf } from './offer';
 import { RefusalError, type Terms } from './policy';
 
+/** Precedes the signed text, so that a signature for another purpose cannot pass as that of a statement. */
 const SIGNED_PREFIX = 'fedbus helper 1\n';
 
 /** Verify that `key` has signed the statement, and only then parse it. Throws RefusalError. */
 export function verified({ key, statement, signature }: SignedStatement): Statement {
   const message = new TextEncoder().encode(SIGNED_PREFIX + statement);
+  // Without `zip215`, the stricter rules of RFC 8032 apply.
   if (!ed25519.verify(fromBase64Url(signature), message, fromBase64Url(key), { zip215: false })) {
     throw new RefusalError("the signature of a helper's statement is wrong");
   }
@@ -30,10 +35,12 @@ export function termsOfTask(
   { config, clip_norm, helpers }: TaskProtection,
 ): Terms {
   const terms = verifiedTerms(task.run, helpers);
+  // `config` is the digest of the run's settings.
   if (terms.config !== config) throw new RefusalError("the helpers' statements are for another run");
   if (spec.run !== task.run || spec.round !== task.round) {
     throw new RefusalError("the task's settings are those of another round");
   }
+  // SCAFFOLD's control variates, personal layers and Ditto all make the client upload a state of its user.
   const asksForState = spec.has_control || spec.personal.length > 0 || spec.ditto > 0;
   if (asksForState) {
     throw new RefusalError("the run asks for the user's state, which no mask would hide");

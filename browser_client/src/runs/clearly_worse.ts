@@ -1,24 +1,31 @@
 /**
  * Decides whether a model is worse than another one by more than chance explains.
  *
- * A model is clearly worse if it is outside the one-sided 95% confidence interval of the other one's score.
- * `ModelChoice` then keeps it from web pages. A merit is a criterion's value, negated if less is better. Mirrors
- * agents/core/rounds/clearly_worse.py.
+ * A model is clearly worse if it is outside the one-sided 95% confidence interval of the other one's score, which is
+ * `STANDARD_ERRORS` wide. `ModelChoice` then withholds it from the web pages that embed the run's model. A merit is a
+ * criterion's value, negated if less is better. Mirrors agents/core/rounds/clearly_worse.py.
  */
 import { STANDARD_ERRORS } from '../schemas/generated/results';
 import { isMoreBetter } from './criterion';
 import type { DataOf } from './entry';
 
-/** Return the run's criterion. For a quantity, return the loss, because R² is not a share of the examples. */
+/**
+ * Return the criterion by which models are compared, normally the run's `best_by`. A model that estimates a number has
+ * a mean absolute error, and is compared by its loss. Its R² is no share of the examples, as Wilson's interval
+ * requires.
+ */
 export function decidingCriterion({ base, best_by }: DataOf<'fedbus.model.evaluated'>): string {
   return base.mean_absolute_error === null ? best_by : 'loss';
 }
 
-/** Return the lowest merit that is not clearly worse than `best`. */
+/** Return the lowest merit that is not clearly worse than `best`, which was measured on so many examples. */
 export function lowestMerit(best: number, criterion: string, examples: number): number {
+  // The merit is -Infinity if the score lacks the criterion. No model is worse than that.
   if (best === -Infinity) return best;
+  // A criterion of which more is better, such as the accuracy, is treated as a share of the examples.
   if (isMoreBetter(criterion)) return wilsonLowerBound(best, examples);
-  // This is the relative standard error of a mean of squared normal errors. The merit of a loss is negative.
+  // Treat a loss as a mean of squared normal errors, which has this relative standard error. Its merit is negative, so
+  // the factor above 1 lowers it.
   const relativeError = Math.sqrt(2 / examples);
   return best * (1 + STANDARD_ERRORS * relativeError);
 }

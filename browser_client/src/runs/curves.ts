@@ -18,14 +18,16 @@ export function modelCurve(view: RunView, axis: XAxis, criterion: string): [numb
   );
 }
 
-/** Return such a curve of the accuracy on the users' own examples. */
+/** Return a curve like that of `modelCurve`, but of the accuracy on the examples that the users train on. */
 export function ownCurve(view: RunView, axis: XAxis): [number, number][] {
   const accuracy = ownAccuracyByRound(view);
   return curveOf(view, axis, (round) => accuracy.get(round) ?? null);
 }
 
+/** Return the [x, value] points of all rounds that have both. Round 0 is the base model. */
 function curveOf(view: RunView, axis: XAxis, valueOf: (round: number) => number | null): [number, number][] {
   const rounds = [...view.rounds.values()].sort((a, b) => a.round - b.round);
+  // If round 1 had to wait for the examples to be labelled, the clock starts after that.
   const start = rounds[0]?.labelled_at ?? rounds[0]?.started_at ?? null;
   const models = rounds.map(({ round, published_at }) => [round, secondsBetween(start, published_at)] as const);
   return [[0, 0] as const, ...models].flatMap(([round, seconds]) => {
@@ -42,8 +44,9 @@ export interface LossCurve {
 }
 
 /**
- * Return the loss by step. Of long trainings, clients report only `MAX_LOSSES` evenly spread steps, and older clients
- * the first and the last step. Their x values are percentages, because the number of steps is unknown.
+ * Return the loss by step of one task. Of a long training, `losses` has only `MAX_LOSSES` evenly spread steps. Older
+ * clients leave it empty, and report only the `first` and `last` loss. In both cases, the number of steps is unknown,
+ * so the x values are percentages.
  */
 export function lossCurve(losses: ReportedMetrics['losses'], first: number | null, last: number | null): LossCurve {
   const isComplete = losses.length > 0 && losses.length < MAX_LOSSES;

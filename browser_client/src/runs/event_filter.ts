@@ -20,5 +20,6 @@ export function search(text: string): (entry: Entry) => boolean {
  */
 function valuePattern(word: string): RegExp {
   const escaped = word.replace(/[.*+?^${}()|[\]\\]/g, '\\$&');
+  // The lookahead rejects a match in a word that ends with `":`, as a field name does.
   return new RegExp(`${escaped}(?!\\w*":)`, 'i');
 }

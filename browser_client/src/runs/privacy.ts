@@ -4,6 +4,9 @@
  * In such a run, clients mask their updates, and helpers, which are separate services, unmask only their sum. Each
  * helper signs a statement of the run's terms, such as its noise and its planned ε of differential privacy. Mirrors
  * agents/core/views/privacy.py, but takes noise and planned ε from these statements instead of computing them.
+ *
+ * A run without protection is called plain. `OWN_HELPER` is the helper that the server's operator runs, so only the
+ * other, outside helpers protect users from the operator.
  */
 import { epsilonOf } from '../privacy/epsilon';
 import { CheckError, parseJson } from '../schemas/checks';
@@ -16,6 +19,7 @@ import type { RunView } from './run_view';
 export interface Protection {
   /** The public key of each helper, by name. It is null until the helper has joined. */
   readonly helpers: Map<string, string | null>;
+  /** The fewest users whose sum the helpers unmask. */
   readonly min_users: number;
   /** The statement of the first helper that has joined. The gateway has checked that all have the run's terms. */
   terms: Statement | null;
@@ -35,6 +39,7 @@ export function beginPrivacy(view: RunView, { config, forked_from }: DataOf<'fed
 
 /** Note the key and the statement of a helper that the run waits for. */
 export function joinHelper({ protection }: RunView, { helper, signed }: DataOf<'fedbus.helper.joined'>): void {
+  // Only null means that the helper is awaited. An unknown one gives undefined, and one that has joined has a key.
   if (protection?.helpers.get(helper) !== null) return;
   protection.helpers.set(helper, signed.key);
   try {
@@ -46,10 +51,11 @@ export function joinHelper({ protection }: RunView, { helper, signed }: DataOf<'
 }
 
 /**
- * Return the ε of the rounds with a model. It is null in a plain run, without noise, and before a helper has joined.
+ * Return the ε spent up to the latest model. It is null in a plain run, without noise, and before a helper has joined.
  */
 export function epsilonSoFar({ protection, rounds }: RunView): number | null {
   if ((protection?.terms?.epsilon ?? null) === null) return null;
+  // Each round's ε includes the earlier rounds, so the largest one is the total.
   return [...rounds.values()].reduce((most, { privacy }) => Math.max(most, privacy?.epsilon ?? 0), 0);
 }
 
@@ -76,17 +82,24 @@ export function privacyNotes(view: RunView): readonly string[] {
   const isLive = view.simulated === null;
   const outside = [...helpers.keys()].filter((name) => name !== OWN_HELPER);
   const notes: string[] = [];
+
+  // First say who can read single updates.
   if (!isLive) notes.push(NOTES.simulated);
   else if (outside.length === 0) notes.push(NOTES.own);
   else {
     notes.push(NOTES.sums.replace('{helpers}', outside.join(' and ')).replace('{users}', String(min_users)));
     notes.push(NOTES.assumed);
-    if (view.router !== null) notes.push(NOTES.asynchronous);
+    const isAsynchronous = view.router !== null;
+    if (isAsynchronous) notes.push(NOTES.asynchronous);
   }
+  // If the server has the labels, the examples come from its own dataset, which masks cannot hide from it.
   if (isLive && view.has.labels) notes.push(NOTES.dataset);
+
+  // Then say what the noise promises.
   if (terms === null) return notes;
   if (terms.epsilon === null) return [...notes, NOTES.no_noise];
-  // With places, ε compares an update with any other one instead of an empty one. Those can be twice as far apart.
+  // ε normally compares a user's update with an empty one. If any visitor of a website may take a task (`has.places`),
+  // it compares the update with another visitor's. Those two can be twice the clip norm apart.
   const sensitivity = view.has.places ? 2 : 1;
   if (epsilonOf(terms, sensitivity) > LARGEST_USEFUL_EPSILON) notes.push(NOTES.weak);
   else if (isLive && outside.length === 0) notes.push(NOTES.own_epsilon);
@@ -96,10 +109,13 @@ export function privacyNotes(view: RunView): readonly string[] {
   return notes;
 }
 
-/** Return the rounds of an ended run that a helper has summed, but that the ε of no model includes. */
+/**
+ * Return the rounds of an ended run that have spent privacy which no reported ε includes. A helper has released its sum
+ * of masks for them (`summed_at`), but the run ended before another model.
+ */
 function uncountedRounds(view: RunView): number[] {
   if (view.finished_at === null) return [];
-  // The ε of a later model includes a dropped round.
+  // A model's ε includes all failed rounds before it. `cost.rounds` lists the rounds with a model, in order.
   const lastWithModel = [...view.cost.rounds.keys()].at(-1) ?? 0;
   const summed = [...view.rounds.values()].filter(({ summed_at }) => summed_at.size > 0);
   return summed.map(({ round }) => round).filter((round) => round > lastWithModel);

@@ -1,4 +1,10 @@
-/** Explains in sentences why a round took as long as it did, for the page of that round. */
+/**
+ * Explains in sentences why a round took as long as it did, for the page of that round.
+ *
+ * The sentences depend on flags in `round.has`. With `labels`, the users are simulated, and any free client trains
+ * their tasks. Otherwise each site or website visitor trains its own examples. With `places`, any visitor may take a
+ * task, so only the client's name tells who did. Without `user_figures`, updates are masked and report no times.
+ */
 import type { RunContents } from './contents';
 import { formatSeconds } from './durations';
 import { isCounted, type RoundView, type TaskView } from './round_view';
@@ -39,6 +45,7 @@ export function explainRound(round: RoundView, others: readonly RoundView[]): re
       : `${took}, ${compared(seconds, usual)} (median of the other rounds: ${formatSeconds(usual)}).`,
   ];
   const isSlow = usual !== null && seconds > usual;
+  // For a slow round, find the stage that exceeds its usual time the most. Otherwise find the longest stage.
   const stage = longestStage(round, isSlow ? others : []);
   if (stage !== null) {
     sentences.push(`Most of the ${isSlow ? 'extra time' : 'time'} was spent ${activityIn(stage, round.has)}.`);
@@ -49,7 +56,7 @@ export function explainRound(round: RoundView, others: readonly RoundView[]): re
   }
   const last = lastCountedTask(round);
   if (last !== null && !round.has.labels) {
-    // Users who keep their examples share no clients, so there is nothing to say about those.
+    // Sites and visitors never wait for a free client, so the sentences about clients below do not apply.
     const sender = round.has.places ? last.client : last.user;
     return [...sentences, `The last update came from ${sender}.`];
   }
@@ -69,13 +76,13 @@ function activityIn(stage: Stage, has: RunContents): string {
   return ACTIVITIES[stage];
 }
 
-/** Return the task with the last update that counts. */
+/** Return the task whose update arrived last among those that go into the round's model. */
 function lastCountedTask(round: RoundView): TaskView | null {
   let last: TaskView | null = null;
   let latest = -Infinity;
   for (const task of round.tasks.values()) {
     if (!isCounted(task)) continue;
-    // Sequences have the same order as times and are faster to compare.
+    // The updates' sequence numbers in the event stream have the same order as their times, and are faster to compare.
     const sequence = round.sequences.get(task.user) ?? 0;
     if (sequence > latest) {
       last = task;
@@ -92,16 +99,18 @@ function aboutLastUpdate(task: TaskView, hasTimes: boolean): readonly string[] {
     const computed = formatSeconds(task.predict_s + task.train_s);
     sentence += ` The task waited ${waited} for a free client, then ${task.client} computed for ${computed}.`;
   }
+  // A task keeps the code of its latest rejection, even after a later update was accepted.
   if (task.code === null) return [sentence];
   return [sentence, `An earlier update for ${task.user} was rejected (${task.code}).`];
 }
 
-/** Return the stage that exceeds its median in `others` the most. The first and last are not in `roundSeconds`. */
+/** Return the stage that exceeds its median in `others` the most. Without others, that is the longest stage. */
 function longestStage(round: RoundView, others: readonly RoundView[]): Stage | null {
   const ofRound = secondsByStage(round);
   const ofOthers = others.map(secondsByStage);
   let longest: Stage | null = null;
   let most = 0;
+  // Skip the first and last stage, labelling and evaluation, because a round's duration does not include them.
   for (const stage of STAGES.slice(1, -1)) {
     const durations = ofOthers.flatMap((seconds) => seconds[stage] ?? []);
     const usual = median(durations) ?? 0;

@@ -1,4 +1,13 @@
-/** Flattens a run's settings into the rows of a table, for the page of its settings and for comparisons of runs. */
+/**
+ * Flattens a run's settings into the rows of a table, for the page of its settings and for comparisons of runs.
+ *
+ * Some settings are present only in certain runs, and so tell the kind of run:
+ * - `sites`: institutions train on data that they keep.
+ * - `visitors.places`: the visitors of a website train. A place is a task of a round that any of them may take.
+ * - `fit`: a regression is solved from sums, without the settings of federated averaging.
+ * - `code_digest`: the users train with their own code.
+ * - `protection.enabled`: updates are masked.
+ */
 import { NO_LAST_ROUND, type Simulated } from '../schemas/generated/events';
 import type { Ref } from '../schemas/generated/protocol';
 import { OF_AVERAGING } from '../schemas/generated/results';
@@ -28,15 +37,17 @@ export function flatten(config: unknown, prefix = ''): Map<string, string> {
 }
 
 const helpTexts = new Map<string, string>(Object.entries(SETTING_HELP));
+/** For some settings, the only sources of labels (`labelling.provider`) that use them. */
 const labellersOf = new Map<string, readonly string[]>(Object.entries(LABELLERS_OF));
 const keys = new Map<string, string>(Object.entries(SETTING_KEYS));
+/** The help texts of settings that mean something else in a run with visitors. */
 const FOR_VISITORS = new Map([
   ['seed', "Random seed of the visitors' tasks."],
   ['images_per_user', 'Most examples of a visitor in one update.'],
   ['quorum.fraction', "Fraction of a round's places whose updates close it."],
 ]);
 
-/** Return the documented key of a setting. Events keep earlier names. */
+/** Return a setting's key in a run file. Some settings were renamed there, while events keep the earlier name. */
 export const keyOf = (path: string): string => keys.get(path) ?? path;
 
 /** Return what a setting with this value means, or an empty text for a row that users cannot set. */
@@ -52,6 +63,7 @@ export function meaningOf(name: string, value: string, settings: Flat = new Map(
 
 /** The parts of a `run.started` event that determine how the run proceeds. */
 export interface RunStart {
+  /** Warnings from the checks of the data. */
   readonly findings?: readonly string[];
   readonly config: unknown;
   readonly partition?: string;
@@ -103,6 +115,7 @@ function hasEffect(name: string, settings: Flat): boolean {
   if (settings.has('sites') && NOT_AT_SITES.test(name)) return false;
   if (settings.has('visitors.places') && NOT_WITH_VISITORS.test(name)) return false;
   if (settings.has('fit') && NOT_IN_FITS.has(name.split('.')[0]!)) return false;
+  // With class sums, clients only add up the features of their examples, and take no training steps.
   if (settings.get('strategy') === 'class-sums' && name.startsWith('training.')) return false;
   if (settings.has('code_digest') && NOT_IN_CODE.test(name)) return false;
   if (!isForImages(settings) && name.startsWith('training.augmentation')) return false;
@@ -112,7 +125,8 @@ function hasEffect(name: string, settings: Flat): boolean {
 }
 
 /**
- * Return whether the run trains on images, the only examples that are augmented. Its config then names no task type.
+ * Return whether the run trains on images, the only examples that are augmented. Image classification is the default
+ * task type, so the config then omits `kind`.
  */
 export const isForImages = (settings: Flat): boolean => !settings.has('kind');
 

@@ -5,6 +5,8 @@
  * (`held-back`). Otherwise the accuracies of the classes on the server's held-out examples are weighted by the user's
  * labels (`classes`).
  *
+ * Users have personal models if some layers stay their own (`training.personal`), or with the method Ditto.
+ *
  * Mirrors agents/core/views/user_results.py. Both must produce the results in tests/vectors/user_results.json.
  */
 import type { Check } from '../schemas/checks';
@@ -35,10 +37,11 @@ export interface UserResults extends Omit<UserSummary, 'users' | 'better' | 'wor
 /** The labels of all honest users, sorted by their names. */
 interface Labelled {
   readonly labels: ReadonlyMap<string, Labels>;
+  /** The number of simulated attackers, who are left out. */
   readonly hostile: number;
 }
 
-/** A user with the number of examples that were measured, and the sum of their results with both models. */
+/** A user with the number of measured examples, and how many of them each model gets right, or is expected to. */
 interface Sums {
   readonly user: string;
   readonly measured: number;
@@ -56,14 +59,15 @@ interface Predicted {
 /** Parses all data of an event, and lets the browser draw now and then. */
 type Parse = <T>(entry: Entry, check: Check<T>) => Promise<T>;
 
-/** Return whether each user has a personal model whose accuracy the events of the run do not have. */
+/** Return whether users have personal classifiers whose accuracy is not in the events, but has to be measured apart. */
 export function needsMeasurement(entries: readonly Entry[]): boolean {
   const start = entries.find(({ type }) => type === 'run.started')?.event;
   if (start?.type !== 'fedbus.run.started') return false;
   const { kind, training, held_back } = start.data.config;
   if (!traitsOf(kind).classes) return false;
-  // With Ditto, clients predict with the shared model.
+  // With Ditto, clients report the predictions of the shared model, and never those of the personal one.
   if (training.ditto > 0) return true;
+  // Personal layers take part in the predictions, but only held-back examples give a fair accuracy.
   return training.personal.length > 0 && held_back === 0;
 }
 
@@ -77,17 +81,19 @@ export async function userResults(
   pause: () => Promise<void>,
 ): Promise<UserResults | null> {
   const [data] = dataOf(entries, 'fedbus.run.started');
+  // Both methods need a classifier, and users whose labels the server has.
   if (data === undefined || !contentsOf(data).classes || !contentsOf(data).labels) return null;
   const labelled = honestLabels(entries, new Set(data.attackers));
   const personal = data.config.training.personal.length > 0;
   const ditto = data.config.training.ditto > 0;
-  // With Ditto, clients predict with the shared model.
+  // Ditto's reported predictions are those of the shared model, so they say nothing about the personal ones.
   if (data.config.held_back && !ditto) {
     const { provider, error_rate } = data.config.labelling;
     const results = await onHeldBack(entries, data.base_model.sha256, labelled, pause);
+    // The provider `truth` uses the dataset's labels, and makes the share `error_rate` of them wrong on purpose.
     if (results !== null) return { ...results, personal, wrong_labels: provider === 'truth' ? error_rate : 0 };
   }
-  // The events do not have the accuracy of personal models.
+  // The accuracies by class are those of the shared model, so they do not apply to personal models.
   if (personal || ditto) return null;
   const round = Math.max(0, ...dataOf(entries, 'fedbus.model.evaluated').map((evaluated) => evaluated.round));
   return details === null || round === 0 ? null : byClass(labelled, details, round);
@@ -145,17 +151,17 @@ async function onHeldBack(
     return fullData(entry, check);
   };
   const { rounds, heldBack, updates } = await collectPredictions(entries, base, labels, parse);
-  const first = lastByUser(updates.filter(({ user, model }) => model === base && heldBack.get(user)?.length));
+  const withBase = lastByUser(updates.filter(({ user, model }) => model === base && heldBack.get(user)?.length));
 
-  // Find the newest model that at least half of the users have measured, too.
+  // Find the newest model for which at least half of all users have predictions, as well as for the base model.
   const counts = new Map<string, number>();
   for (const { user, model } of updates) {
-    if (model !== base && first.has(user)) counts.set(model, (counts.get(model) ?? 0) + 1);
+    if (model !== base && withBase.has(user)) counts.set(model, (counts.get(model) ?? 0) + 1);
   }
   const often = [...counts].filter(([, count]) => 2 * count >= labels.size);
   const round = Math.max(0, ...often.map(([model]) => rounds.get(model) ?? 0));
   if (round === 0) return null;
-  const last = lastByUser(updates.filter(({ model }) => rounds.get(model) === round));
+  const withNewest = lastByUser(updates.filter(({ model }) => rounds.get(model) === round));
 
   const correct = async ({ user, entry }: Predicted): Promise<number> => {
     const { predictions } = (await parse(entry, UpdateSubmitted)).metrics;
@@ -163,9 +169,9 @@ async function onHeldBack(
   };
   const sums: Sums[] = [];
   for (const user of labels.keys()) {
-    if (first.has(user) && last.has(user)) {
-      const before = await correct(first.get(user)!);
-      const after = await correct(last.get(user)!);
+    if (withBase.has(user) && withNewest.has(user)) {
+      const before = await correct(withBase.get(user)!);
+      const after = await correct(withNewest.get(user)!);
       sums.push({ user, measured: heldBack.get(user)!.length, before, after });
     } else {
       sums.push({ user, measured: 0, before: 0, after: 0 });
@@ -199,12 +205,14 @@ async function collectPredictions(entries: readonly Entry[], base: string, label
       heldBack.set(user, indices);
     } else if (event?.type === 'fedbus.update.submitted') {
       const { user, base_model: model, metrics } = event.data;
+      // The parsed event keeps only the number of predictions. The list itself is parsed later, where it is needed.
       if (labels.has(user) && metrics.predictions > 0) updates.push({ user, model, entry });
     }
   }
   return { rounds, heldBack, updates };
 }
 
+/** Turn the sums into accuracies. Users without a measured example are only counted. Return null if none has one. */
 function resultsOf(
   measured_on: UserResults['measured_on'],
   round: number,

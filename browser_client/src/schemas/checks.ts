@@ -16,7 +16,10 @@ function fail(where: string, expected: string): never {
   throw new CheckError(`${where}: expected ${expected}`);
 }
 
-/** Return whether a text has at most `maximum` characters, as Python counts them. `length` counts an emoji as two. */
+/**
+ * Return whether a text has at most `maximum` code points, which is how the Python side counts. `length` counts some
+ * code points twice, so the slow exact count is needed only between the maximum and its double.
+ */
 const hasAtMost = (value: string, maximum: number): boolean =>
   value.length <= maximum || (value.length <= 2 * maximum && [...value].length <= maximum);
 

@@ -37,7 +37,7 @@ const thisPage = (): PageHost => ({
 export class PageVersion {
   constructor(private readonly host = thisPage()) {}
 
-  /** Reload the page, or return a message for the person if it cannot reload by itself. */
+  /** Reload the page and return an empty text. If it cannot reload by itself, return a message for the person. */
   reload(): string {
     const { version, session, mayLeave, reload } = this.host;
     const reloaded = session.getItem(RELOADED_VERSIONS_KEY)?.split(' ') ?? [];
@@ -48,10 +48,11 @@ export class PageVersion {
     return '';
   }
 
-  /** Reload the page if the gateway serves another version: files of this version that are not loaded yet are gone. */
+  /** Reload the page if the gateway serves another version, because this one could no longer load its other scripts. */
   async reloadIfReplaced(): Promise<void> {
     const { version, fetchPage } = this.host;
-    // Keep the page while the gateway is unreachable: a reload would only lose it.
+    // The served HTML names its first script. An unreachable gateway counts as serving this version, because a reload
+    // would only replace the page with an error.
     const served = await fetchPage().catch(() => version);
     if (!served.includes(version)) this.reload();
   }

@@ -26,10 +26,13 @@ export interface TabOptions
     Omit<EngineSettings, 'threads'>,
     Pick<ConnectionOptions, 'helloFields' | 'isVisitor'> {
   readonly keepsScreenOn: boolean;
-  /** Start a worker that runs `serve`. */
+  /**
+   * Start a worker that runs training/serve.ts. Under the name `ticker`, it only posts a message four times a second.
+   * It replaces the page's own timers, which browsers slow down in a hidden tab.
+   */
   readonly makeWorker: (name: 'trainer' | 'ticker') => WorkerLike;
   readonly onChange: () => void;
-  /** Called when a task of a protected run begins. */
+  /** Called when a task of a run with masked updates begins, with the verified privacy settings of that run. */
   readonly onTerms?: (terms: Terms) => void;
   readonly mayUpload?: MayUpload | undefined;
 }
@@ -53,6 +56,7 @@ export class TabClient {
   constructor({ keepsScreenOn, makeWorker, onChange, onTerms, mayUpload, ...settings }: TabOptions) {
     const { gateway, threads } = settings;
     this.#keepsScreenOn = keepsScreenOn;
+    // `threads` lists the thread counts to try. The trainer begins with the first, and keeps the fastest.
     this.trainer = new TunedTrainer(() => new WorkerTrainer(() => makeWorker('trainer')), threads);
     const connect: OpenConnection = (handlers) =>
       new Connection({
@@ -63,6 +67,7 @@ export class TabClient {
       });
     this.#client = new Client(this.trainer, connect, onChange, onTerms, mayUpload);
     this.#isVisitor = settings.isVisitor ?? false;
+    // A visitor takes no task until it has examples, or asks for a place.
     if (this.#isVisitor) this.#client.limitTasks(0);
     this.screen = new ScreenLock(onChange);
     this.#ticker = new RestartingWorker(
@@ -75,6 +80,7 @@ export class TabClient {
     this.trainer.post({ type: 'settings', settings: { ...settings, objectsFolder, threads: threads[0]! } });
   }
 
+  /** The client's state. `current` is the task in training, and `stuck` means that an error has stopped the client. */
   get view(): ClientView {
     return this.#client.view;
   }
@@ -93,7 +99,7 @@ export class TabClient {
     this.trainer.post({ type: 'open', artifacts });
   }
 
-  /** Start as a visitor who calls `trainOn` only when the place is assigned. */
+  /** Connect as a visitor and ask for one task. The caller supplies the examples with `trainOn` once it is assigned. */
   askForPlace(): void {
     this.#client.limitTasks(1);
     this.start();
@@ -123,25 +129,31 @@ export class TabClient {
     this.#client.end();
   }
 
-  /** From now on refuse the runs that do not meet this policy. */
+  /** From now on, refuse the runs that protect updates less than this policy demands. */
   follow(policy: Policy): void {
     this.trainer.post({ type: 'policy', policy });
   }
 
   /** Train on the person's own examples once a round. Null ends this, and a visitor then returns its place. */
   trainOn(own: OwnExamples | null): void {
+    // Clear the reason why the previous examples were not used.
     this.view.ownProblem = '';
     this.trainer.post({ type: 'own', examples: own });
     if (this.#isVisitor) this.#client.limitTasks(own === null ? 0 : 1);
   }
 
-  /** Return the message that the client gets in place of one from the gateway. */
+  /**
+   * Let a subclass observe or replace each message from the gateway. It is called before the state machine handles the
+   * message, and returns the one to handle.
+   */
   protected inspect(message: GatewayMessage): GatewayMessage {
     return message;
   }
 
+  /** Announce that the page is closing, so that the gateway reassigns its tasks at once. */
   readonly #leave = (): void => this.#client.leave();
 
+  /** Check the client's timeouts, and keep the screen on during a task and for `SCREEN_ON_MS` after it. */
   #tick(): void {
     this.#client.tick();
     const { current, running, stuck } = this.view;

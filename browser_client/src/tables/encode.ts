@@ -1,6 +1,7 @@
 /**
  * Converts the cells of a table's row into the vector that a model takes, as data/tables/encode.py does. A category
- * becomes one-hot values, with a last one for unknown words. A "gap" is a missing value, which `column.gap` replaces.
+ * becomes one-hot values, with a last one for unknown words. A "gap" is a missing value. It becomes all zeros in a
+ * category, and the number `column.gap` in other columns. A `Notation` says how a table writes decimals and dates.
  */
 import { GAPS, NO, NO_VALUE, type Scaling, type TableSchema, YES } from '../schemas/generated/tables';
 import type { Rows } from '../training/shards';
@@ -19,8 +20,8 @@ export function widthOf(column: Column): number {
 export const isRequired = (column: Column): boolean => column.type !== 'category' && column.gap === null;
 
 /**
- * Return a text without blanks at its ends, in the usual form of each character. Japanese and Chinese keyboards write
- * wide forms of ASCII characters.
+ * Trim a text, remove zero-width spaces, and normalise its characters. Japanese and Chinese keyboards write wide forms
+ * of ASCII characters, whose codes are higher by 0xfee0.
  */
 export const plain = (text: string): string =>
   text
@@ -38,13 +39,13 @@ export function isGap(column: Column, cell: string, notation: Notation = PLAIN):
   }
   const word = plain(cell).toLowerCase();
   if (GAPS.includes(word)) return true;
-  // These words could also be the names of categories.
+  // `GAPS` mark a missing value in any column, but a word in `NO_VALUE` can be the name of a real category.
   return column.type !== 'category' && NO_VALUE.includes(word);
 }
 
 /**
- * Return the values that a cell becomes, before they are standardised. The value is NaN if the cell is missing, or if it
- * is not of the column's type.
+ * Return the values that a cell becomes, before they are standardised. Except in a category, the value is NaN if the
+ * cell is missing, or if it is not of the column's type.
  */
 export function encodeCell(column: Column, cell: string, notation: Notation = PLAIN): readonly number[] {
   const text = plain(cell);
@@ -59,7 +60,10 @@ export function encodeCell(column: Column, cell: string, notation: Notation = PL
 /** Return a word in lower case, without a full stop at its end. */
 const categoryKey = (word: string): string => word.replace(/([^.])\.$/, '$1').toLowerCase();
 
-/** Return the index of a word's category, or the number of categories if it is none of them. */
+/**
+ * Return the index of a word's category. Without an exact match, case and a final full stop are ignored. An unknown
+ * word gets `categories.length`, the index of the extra one-hot value.
+ */
 export function categoryOf(categories: readonly string[], word: string): number {
   const exact = categories.indexOf(word);
   if (exact >= 0) return exact;
@@ -67,6 +71,7 @@ export function categoryOf(categories: readonly string[], word: string): number 
   return similar >= 0 ? similar : categories.length;
 }
 
+/** Parse a cell, or return null if it is not of the column's type. A date becomes the days since `column.first`. */
 function valueOf(column: Exclude<Column, { type: 'category' }>, text: string, notation: Notation): number | null {
   if (column.type === 'number') return numberOf(withoutUnit(text, column.unit), notation.decimal);
   if (column.type === 'yes-no') {
@@ -80,8 +85,8 @@ function valueOf(column: Exclude<Column, { type: 'category' }>, text: string, no
 }
 
 /**
- * Return rows of cells as standardised examples. Missing values are replaced as the schema says. They are NaN if it does
- * not say how.
+ * Return rows of cells as standardised examples. Missing values are replaced as the schema says. They are NaN if it
+ * does not say how.
  */
 export function encodeRows(
   { columns }: Pick<TableSchema, 'columns'>,
@@ -98,7 +103,7 @@ export function encodeRows(
       const replacement = column.gap ?? NaN;
       return encoded.map((value) => (Number.isNaN(value) ? replacement : value));
     });
-    // Datasets store the values as float32, and are standardised afterwards.
+    // Round to float32 before the standardisation, as Python's datasets do, so that both get the same values.
     data.set(values.map(Math.fround), index * size);
   }
   if (scaling !== null) {

@@ -11,7 +11,7 @@ const tokenizer = record({
   model: record({ type: optional(text()), vocab: named(integer(0), MAX_TOKENS) }),
 });
 
-/** Read a tokenizer. Throws CheckError if it is damaged, or has another kind of vocabulary than tokens with ids. */
+/** Read a tokenizer. Throws CheckError if it is damaged, or if its vocabulary is not a map from tokens to ids. */
 export function parseTokenizer(body: string): ToText {
   const { added_tokens, decoder, model } = parseJson(body, tokenizer, 'tokenizer');
   const specialTokens = (added_tokens ?? []).filter((token) => token.special);
@@ -33,11 +33,13 @@ const joinWords = (tokens: readonly string[]): string => tokens.join(' ').replac
 const joinSentencePieces = (tokens: readonly string[]): string => tokens.join('').replaceAll('▁', ' ');
 
 /**
- * Join tokens whose characters stand for bytes, as GPT-2 has them. A byte that is a visible Latin-1 character stands for
- * itself. The others are written as the characters from U+0100 on.
+ * Join tokens whose characters stand for bytes, as GPT-2 has them. A byte that is a visible Latin-1 character stands
+ * for itself. The others are written as the characters from U+0100 on.
  */
 function joinBytes(tokens: readonly string[]): string {
+  // An unknown character becomes 0xff, which is invalid in UTF-8, and so decodes as the replacement character U+FFFD.
   const bytes = [...tokens.join('')].map((character) => BYTE_OF.get(character) ?? 0xff);
+  // The tokens can begin or end in the middle of a character. Drop the replacement characters that this causes.
   return new TextDecoder().decode(Uint8Array.from(bytes)).replace(/^\ufffd+|\ufffd+$/g, '');
 }
 

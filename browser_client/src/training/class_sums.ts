@@ -2,6 +2,9 @@
  * Does a task of a run with class sums. Instead of training, the client adds up the features of its examples for each
  * class, and the server solves for a linear head from all sums. agents/core/heads has the method, and docs/protocol.md
  * the order of the values.
+ *
+ * An example's features are the output of the model's frozen layers, which is the input of the head. A shard is the
+ * examples of one user. The fields with `images` count examples of any type.
  */
 import { CheckError } from '../schemas/checks';
 import type { Engine } from './engine';
@@ -10,15 +13,17 @@ import type { TaskType } from './kind';
 import { selectExamples } from './selection';
 import type { OnProgress, TaskInputs, TaskResult } from './task';
 
-/** Sums over examples. An example's direction is its input of the head, scaled to length 1. */
+/** Sums over examples. An example's direction is its feature vector, scaled to length 1. */
 export class ClassSums {
   /** The update. The other arrays are its parts, in this order. */
   readonly values: Float64Array;
+  /** The number of examples of each class. */
   readonly #counts: Float64Array;
+  /** For each class, the sum of its examples' directions, with `width` values. */
   readonly #directions: Float64Array;
   /** One value: the sum of the inputs' lengths before the scaling. */
   readonly #length: Float64Array;
-  /** The upper triangle of the directions' Gram matrix, row by row. Empty if the update has no room for it. */
+  /** The upper triangle of the directions' Gram matrix, row by row. The server asks for it by a larger `size`. */
   readonly #gram: Float64Array;
 
   /** Throws CheckError unless an update of `size` values fits a head with so many classes and inputs. */
@@ -56,6 +61,7 @@ export class ClassSums {
     if (this.hasGram) this.#addProducts(direction);
   }
 
+  /** Add the outer product of a direction with itself to the Gram matrix. */
   #addProducts(direction: Float64Array): void {
     const gram = this.#gram;
     let offset = 0;
@@ -78,6 +84,7 @@ export async function sumClasses(
     throw new CheckError(`task: ${task.labels.length} labels for ${shard.count} examples`);
   }
   const started = performance.now();
+  // This loads the round's parameters. The learning rate is required, but no step is taken.
   await engine.begin(inputs.base, spec.learning_rate);
   const atOnce = Math.min(taskType.predictBatchSize, inputs.atOnce ?? Infinity);
   const encoder = new Features(engine, inputs.layers ?? null, shard, atOnce, async () => undefined);
@@ -90,6 +97,7 @@ export async function sumClasses(
     const features = await encoder.compute(start, end);
     const outputs = await engine.predict(features, labels.length);
     const width = features.length / labels.length;
+    // Only the first batch reveals the numbers of classes and features.
     sums ??= emptySums(inputs, outputs.length / labels.length, width);
     for (const [index, label] of labels.entries()) {
       if (label === null) continue;
@@ -116,9 +124,13 @@ export async function sumClasses(
   };
 }
 
+/**
+ * Return sums of the size that the round asks for (`spec.sums`). Throws CheckError if this client must not send them.
+ */
 function emptySums({ task, spec }: TaskInputs, classes: number, width: number): ClassSums {
   const sums = new ClassSums(spec.sums, classes, width);
-  // The Gram matrix of a few examples would let the server take a masked sum apart.
+  // A task without a shard on the server is for a website's visitor, who brings a few private examples. From the Gram
+  // matrix of so few, the server could recover single examples, even if it sees only the sum of a round's updates.
   if (sums.hasGram && task.shard === null) throw new CheckError('spec: a visitor sends no Gram matrix');
   return sums;
 }

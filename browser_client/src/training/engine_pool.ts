@@ -1,6 +1,9 @@
 /**
  * Keeps a working engine open for the model that a worker trains. An engine is a program that computes the steps, such
  * as onnxruntime on the GPU. If one fails, the next in the order of preference takes over.
+ *
+ * An `EngineMaker` describes an engine and opens it. A model's manifest offers named sets of files, and `maker.opens`
+ * names the set that the engine needs.
  */
 import type { FeatureCache } from '../objects/feature_cache';
 import type { ObjectStore } from '../objects/store';
@@ -32,7 +35,10 @@ export interface Job {
   readonly batch: number;
 }
 
-/** The engine of the latest job. `layers` is the name of the frozen layers whose results are kept, or null. */
+/**
+ * The engine of the latest job. `layers` is the key under which the outputs of the model's frozen layers are cached, or
+ * null if it has none that are worth caching.
+ */
 interface OpenEngine {
   readonly name: string;
   readonly artifacts: string;
@@ -70,7 +76,7 @@ export class EnginePool {
    */
   async measure(): Promise<void> {
     const { wanted, engines } = this.options;
-    // If another engine was measured before, there is no time left to compare thread counts.
+    // A tab should join quickly. So it compares thread counts only if no time was lost on an engine that was ruled out.
     let isFirst = true;
     while (!this.options.skipsMeasuring) {
       const choice = await choose(wanted, null, this.#withFailures(engines)).catch(() => null);
@@ -85,17 +91,19 @@ export class EnginePool {
         isFirst = false;
         continue;
       }
+      // The requested engine has failed, so its speed stays unknown.
       if (typeof result === 'string') break;
       await this.#reportEngine(choice);
       const { speed, cpuSpeed } = result;
+      // `threaded` asks the page to try other thread counts. That only helps on the CPU, where `cpuSpeed` is null.
       return this.emit({ type: 'measured', speed, threaded: isFirst && cpuSpeed === null, reason: formatSpeed(speed) });
     }
     this.emit({ type: 'measured', speed: null, threaded: false, reason: 'not measured' });
   }
 
   /**
-   * Run `work` with the chosen engine, and with its frozen layers, which reuse the `results`. If it fails, all of it is
-   * repeated with the next usable engine.
+   * Run `work` with the chosen engine, and with frozen layers that cache their outputs in `results`. If the engine
+   * fails, all of `work` is repeated with the next one. Throws EngineChoiceError when no engine is left.
    */
   async use<T>(
     job: Job,
@@ -108,6 +116,7 @@ export class EnginePool {
       try {
         return await work(engine, layers === null ? null : new FrozenLayers(engine, layers, results));
       } catch (error) {
+        // A cancelled task or invalid data are not the engine's fault.
         if (error instanceof Interrupted || error instanceof CheckError) throw error;
         this.#failed.set(opened.name, `it failed: ${messageOf(error)}`);
         this.#opened = null;
@@ -127,6 +136,7 @@ export class EnginePool {
     for (;;) {
       const choice = await this.choose(job);
       const files = [...filesOf(manifest, choice.maker.opens)];
+      // Keep these files from being evicted from the browser's cache.
       this.objects.need(
         'engine',
         files.map(([, ref]) => ref),
@@ -134,7 +144,8 @@ export class EnginePool {
       const bytes = await Promise.all(files.map(async ([role, ref]) => [role, await this.objects.get(ref)] as const));
       try {
         const engine = await choice.maker.open(manifest, new Map(bytes), this.options);
-        // The number of threads does not change the results.
+        // Engines round differently, so the cache key includes the engine's label. The number of threads does not
+        // change the results, so it is fixed to keep the key the same.
         const label = await choice.maker.label({ ...this.options, threads: 1 });
         const layers = await nameLayers(manifest, new Map(files), label);
         this.#opened = { name: choice.name, artifacts, engine, layers };
@@ -156,6 +167,7 @@ export class EnginePool {
     const requested = this.#failed.has(wanted) ? '' : wanted;
     const choice = await choose(requested, Object.keys(offered(manifest)), this.#withFailures(engines)).catch(
       (error: unknown) => {
+        // No engine is left. This job fails, but the next one may try all engines again.
         this.#failed.clear();
         throw error;
       },

@@ -21,9 +21,11 @@ export function targetOf(manifest: Manifest, { image_size, channels }: ImageSpec
 }
 
 /**
- * Convert images as `fedbus data prepare` does (data/images/decoding.py). A model is less accurate on images that were
- * resized in another way. With `onBlack`, images with a light edge are inverted. Throws CheckError for an unreadable one.
- * `beforeDrawing` can throw to end the conversion.
+ * Convert images as `fedbus data prepare` does, because a model is less accurate on images that were resized in another
+ * way. Throws CheckError for an unreadable one.
+ *
+ * `onBlack` is for models that expect a dark background: images with a light edge are inverted. `beforeDrawing` is
+ * awaited before each image that has to be drawn, and can throw to end the conversion.
  */
 export async function toImages(
   files: readonly ImageBitmapSource[],
@@ -75,8 +77,9 @@ function invert(image: Uint8Array): void {
 /** Return whether an image already has the model's size and no transparency. Drawing takes most of the time. */
 function needsNoDrawing(image: ImageBitmapSource, target: Target): image is ImageData {
   if (!(image instanceof ImageData) || image.height !== target.height || image.width !== target.width) return false;
-  const [high, wide] = resizedSides(image, target);
-  if (high !== image.height || wide !== image.width) return false;
+  // Even an image of the right size may have to be enlarged and cropped.
+  const [resizedHeight, resizedWidth] = resizedSides(image, target);
+  if (resizedHeight !== image.height || resizedWidth !== image.width) return false;
   // Every fourth value is an opacity.
   return image.data.every((value, offset) => offset % 4 < 3 || value === 255);
 }
@@ -91,8 +94,11 @@ function decode(image: ImageBitmapSource, index: number): Promise<ImageBitmap> {
 /** Resize and crop a bitmap, and close it. */
 function draw(bitmap: ImageBitmap, target: Target, context: OffscreenCanvasRenderingContext2D): ImageData {
   const { height, width } = target;
-  const [high, wide] = resizedSides(bitmap, target);
-  const area = [Math.ceil((width - wide) / 2), Math.ceil((height - high) / 2), wide, high] as const;
+  const [resizedHeight, resizedWidth] = resizedSides(bitmap, target);
+  // Centre the resized image on the canvas, which crops whatever lies outside.
+  const left = Math.ceil((width - resizedWidth) / 2);
+  const top = Math.ceil((height - resizedHeight) / 2);
+  const area = [left, top, resizedWidth, resizedHeight] as const;
   // Cropping adds black if the resized image is smaller than the model's.
   context.fillStyle = '#000';
   context.fillRect(0, 0, width, height);
@@ -103,7 +109,10 @@ function draw(bitmap: ImageBitmap, target: Target, context: OffscreenCanvasRende
   return context.getImageData(0, 0, width, height);
 }
 
-/** Return the height and width to which an image is resized before its centre is cropped to the size of `target`. */
+/**
+ * Return the height and width to which an image is resized before its centre is cropped to the target's size. With
+ * `shortest_edge`, the image keeps its aspect ratio. Otherwise it is stretched to the size `whole`, or to the target's.
+ */
 export function resizedSides(
   image: { readonly height: number; readonly width: number },
   { height, width, resizing: { shortest_edge: shortestEdge, whole } }: Target,

@@ -17,7 +17,7 @@ export interface Pull {
   readonly anchor: Float32Array;
 }
 
-/** Return whether the normal training of a task needs corrected steps. */
+/** Return whether the training of the shared model needs corrected steps. `has_control` stands for SCAFFOLD. */
 export function correctsSteps(spec: TaskSpec): boolean {
   return spec.momentum > 0 || spec.weight_decay > 0 || spec.proximal > 0 || spec.has_control;
 }
@@ -46,10 +46,13 @@ export class CorrectedSteps {
     this.#velocity = spec.momentum > 0 ? new Float32Array(start.length) : null;
   }
 
-  /** Take one corrected step, and return the loss before it. The engine must have the same parameters as this object. */
+  /**
+   * Take one corrected step, and return the loss before it. The engine must have the same parameters as this object.
+   */
   async trainStep(features: Float32Array<ArrayBuffer>, targets: readonly number[]): Promise<number> {
     const loss = await this.engine.trainStep(features, targets);
     this.correct(await this.engine.parameters());
+    // `begin` loads the corrected parameters into the engine.
     await this.engine.begin(this.parameters, this.spec.learning_rate);
     return loss;
   }
@@ -62,9 +65,11 @@ export class CorrectedSteps {
     const change = this.#change;
     const velocity = this.#velocity;
     const drift = this.drift;
+    // The running statistics of batch norms come last. Copy them, and correct only the `count` values before them.
     const count = parameters.length - this.spec.statistics;
     parameters.set(stepped.subarray(count), count);
-    // Storing a value in a Float32Array rounds it, too.
+    // The plain step is the learning rate times the gradient, so each further term is multiplied by the rate, too.
+    // Storing a value in a Float32Array rounds it, so the outermost operations need no `fround`.
     for (let index = 0; index < count; index++) change[index] = parameters[index]! - stepped[index]!;
     if (decay > 0) {
       const factor = fround(rate * decay);

@@ -10,6 +10,7 @@ interface OrtEnv {
   readonly wasm: { wasmPaths?: unknown; numThreads?: number; wasmBinary?: ArrayBufferLike | Uint8Array };
 }
 
+/** Return the URL of a runtime file. A website's bundler may have moved it out of the folder, and `renamed` it. */
 const urlOf = (file: string, { wasmFolder, renamed }: EngineOptions): string => renamed?.[file] ?? wasmFolder + file;
 
 /** Load one of the engines' files, and retry after failures. */
@@ -25,13 +26,14 @@ export function importFile<Module>(file: string, options: EngineOptions): Promis
 }
 
 /**
- * Load `binary` and retry after failures. onnxruntime-web itself would try only once, and after a failure every further
- * session would fail too.
+ * Load the files `binary`.mjs and `binary`.wasm, retry after failures, and hand them to onnxruntime-web through `env`.
+ * onnxruntime-web itself would try only once, and after a failure every further session would fail too.
  */
 export async function loadBinary(env: OrtEnv, binary: string, options: EngineOptions): Promise<void> {
   const wasm = urlOf(`${binary}.wasm`, options);
   env.wasm.wasmPaths = { mjs: urlOf(`${binary}.mjs`, options), wasm };
   env.wasm.numThreads = options.threads;
+  // onnxruntime-web imports this module later, and then finds it loaded.
   await importFile(`${binary}.mjs`, options);
   env.wasm.wasmBinary ??= await loadFile(`${binary}.wasm`, options, async (url) => {
     const response = await fetch(url);
@@ -43,6 +45,7 @@ export async function loadBinary(env: OrtEnv, binary: string, options: EngineOpt
   });
 }
 
+/** Opens a model's files with the loaded build of onnxruntime-web. */
 export type Opener<Ort> = (ort: Ort, manifest: Manifest, files: EngineFiles, options: EngineOptions) => Promise<Engine>;
 
 /**
@@ -67,6 +70,7 @@ export function onCpu<Ort extends Runtime & { readonly env: OrtEnv }>(
     },
     async measure(options) {
       const ort = await load(options);
+      // `cpuSpeed` is only for comparing a GPU engine with the CPU.
       return { speed: await measureGflops(ort, 'wasm'), cpuSpeed: null };
     },
     open: async (manifest, files, options) => open(await load(options), manifest, files, options),

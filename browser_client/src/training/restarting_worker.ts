@@ -46,6 +46,7 @@ export class RestartingWorker {
       this.onMessage(data);
     };
     worker.onerror = (error) => {
+      // A worker that has loaded is not restarted, because its state would be lost.
       if (this.#unconfirmed === null || this.#attempt >= MAX_RETRIES) {
         // The browser gives no message for a script that could not be fetched.
         this.onCrash(error.message || 'it did not load');

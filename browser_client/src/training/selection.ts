@@ -24,6 +24,7 @@ export function selectExamples(
  * smaller.
  */
 export function shuffledBatches(chosen: readonly number[], size: number, seed: number): number[][] {
+  // Sort by a hash of seed and index, which gives the same order as in Python.
   const key = mix(seed);
   const shuffled = [...chosen].sort((first, second) => randomBits(key, first) - randomBits(key, second));
   return inParts(shuffled, size);
@@ -36,8 +37,8 @@ export const inParts = (indices: readonly number[], size: number): number[][] =>
   );
 
 /**
- * Return steps on the chosen examples without augmentation. `targets` returns the targets of the example at an index,
- * by default its label.
+ * Yield the batches of one epoch on the chosen examples. They have no generated examples, which are augmented copies.
+ * `targets` returns the targets of the example at an index, by default its label.
  */
 export function* plainBatches(
   chosen: readonly number[],

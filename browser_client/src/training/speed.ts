@@ -71,7 +71,7 @@ async function measure(ort: Runtime, session: Session): Promise<number> {
   const filled = (value: number): object =>
     new ort.Tensor('float32', new Float32Array(SIZE * SIZE).fill(value), [SIZE, SIZE]);
   const feeds = { x: filled(1), w: filled(1 / SIZE) };
-  // Each value is the sum of 256 times 1/256, which is exactly 1 without rounding errors.
+  // The first run is not timed, and checks the result. Each value is the sum of 256 times 1/256, which is exactly 1.
   const { y } = await session.run(feeds);
   if (!(y!.data as Float32Array).every((value) => value === 1)) {
     throw new EngineError('it returns wrong matrix products');
@@ -84,5 +84,6 @@ async function measure(ort: Runtime, session: Session): Promise<number> {
     runs += 1;
     elapsed = performance.now() - started;
   }
+  // One GFLOP/s is 1e6 operations per millisecond.
   return (runs * FLOP) / (elapsed * 1e6);
 }

@@ -1,6 +1,10 @@
 /**
  * The protocol between a page and its training worker: the page posts commands, and the worker answers with events.
  * Both name a task by its lease, the token under which the gateway has assigned it.
+ *
+ * An engine is the runtime that computes, such as onnxruntime on the GPU. A shard is the bytes with a user's examples.
+ * "Own" examples are those that the person at this browser has added. In a protected run, updates are masked, and its
+ * terms are the privacy settings that its helpers, who hold the keys of the masks, have signed.
  */
 import type { Policy, Terms } from '../privacy/policy';
 import type { Ref, Task, TaskSpec, UpdateMetrics } from '../schemas/generated/protocol';
@@ -30,7 +34,7 @@ export interface TrainerSettings extends EngineSettings {
 
 export type TrainerCommand =
   | { readonly type: 'settings'; readonly settings: TrainerSettings }
-  /** Refuse the runs that do not meet this policy. */
+  /** Refuse the runs that protect updates less than this policy demands. */
   | { readonly type: 'policy'; readonly policy: Policy }
   /** Load the engine and measure its speed. */
   | { readonly type: 'measure' }
@@ -38,6 +42,7 @@ export type TrainerCommand =
   | { readonly type: 'open'; readonly artifacts: Ref }
   /** Download the data of a task, while another one may be training. */
   | { readonly type: 'prepare'; readonly lease: string; readonly task: Task }
+  /** Train a task. It ends with one of the events `done`, `dropped`, `refused` and `failed`. */
   | { readonly type: 'run'; readonly lease: string; readonly task: Task }
   /** Abandon the task if it is running. */
   | { readonly type: 'drop'; readonly lease: string }
@@ -50,15 +55,17 @@ export type TrainerCommand =
   | {
       readonly type: 'guess';
       readonly id: number;
+      /** The round's `TaskSpec`, which names the base model that the round starts from. */
       readonly spec: Ref;
       readonly shard: Uint8Array<ArrayBuffer> | null;
       readonly top?: number;
-      /** A model of the run that replaces the round's base model. A run's last model is the base of no round. */
+      /** Weights to use instead of that base model. They are needed for a run's last model, which starts no round. */
       readonly model?: Ref | undefined;
     };
 
 /** What the dashboard shows of a task whose data are loaded. */
 export interface TaskContents {
+  /** The examples in a form that can be displayed. */
   readonly exhibit: Exhibit;
   /** The model's `tokenizer.json`, if it has one. */
   readonly tokenizer: Ref | null;
@@ -94,7 +101,7 @@ export type TrainerEvent =
   | { readonly type: 'guessed'; readonly id: number; readonly guesses: readonly (readonly Guess[])[] }
   /** The person's examples are not used for their run any more. */
   | { readonly type: 'own.unused'; readonly reason: string }
-  /** All following events are based on the new policy. */
+  /** Confirms the command `policy`. All following events are based on the new policy. */
   | { readonly type: 'policy' }
   /** The classes could not be predicted. */
   | { readonly type: 'no.guess'; readonly reason: string }
@@ -110,13 +117,13 @@ export type TrainerEvent =
       readonly bytes: Uint8Array<ArrayBuffer>;
       readonly sha256: string;
       readonly metrics: UpdateMetrics;
-      /** Only in a protected run. */
+      /** In a protected run, the seed of each mask, encrypted for its helper. */
       readonly seals?: readonly string[];
     }
   | { readonly type: 'dropped'; readonly lease: string }
   /** The tab does not take part in the task's run. */
   | { readonly type: 'refused'; readonly lease: string; readonly reason: string }
-  /** If the task `isMasked`, the reason must stay on this device. */
+  /** In a protected run (`isMasked`), the reason must stay on this device, since it could reveal the examples. */
   | { readonly type: 'failed'; readonly lease: string; readonly reason: string; readonly isMasked?: boolean };
 
 /** Runs tasks one after another and reports their progress. */

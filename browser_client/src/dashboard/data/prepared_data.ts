@@ -26,16 +26,20 @@ export interface PreparedData {
   readonly prepare: (options: Options) => void;
 }
 
-/** Load the state of the data with this id, and load it again while the gateway is preparing them. */
+/**
+ * Load the state of the upload with this id, and poll it while the gateway is preparing the data. Nothing is loaded for
+ * an empty id, or while this tab is still sending the files.
+ */
 export function usePreparedData(id: string): PreparedData {
   const { api, dataUpload } = useModel();
   const [state, setState] = useState<DataState | null>(null);
   const [summary, setSummary] = useState<DataSummary | null>(null);
   const [problem, setProblem] = useState('');
-  /** Changes with each preparation, which starts the effect below again. */
-  const [attempt, setAttempt] = useState(0);
+  /** Increasing this number restarts the effect below, which polls the gateway. */
+  const [restarts, setRestarts] = useState(0);
+  /** An interrupted preparation is started again only once. */
   const wasResumed = useRef(false);
-  /** Number of calls of `prepare`. */
+  /** Counts the calls of `prepare`, so that a poll can tell whether the options have changed while it waited. */
   const preparations = useRef(0);
   const isSending = dataUpload.id === id && dataUpload.isSending;
 
@@ -47,12 +51,12 @@ export function usePreparedData(id: string): PreparedData {
     api!.post(`data/${id}/prepare`, { options }, dataState).then(
       (next) => {
         setState(next);
-        setAttempt((count) => count + 1);
+        setRestarts((count) => count + 1);
       },
       (error: unknown) => {
         setProblem(messageOf(error));
-        // Load the gateway's state as soon as it can be reached.
-        if (isLost(error)) setAttempt((count) => count + 1);
+        // After a lost connection, the request may or may not have arrived. Polling finds out the gateway's state.
+        if (isLost(error)) setRestarts((count) => count + 1);
       },
     );
   };
@@ -67,7 +71,7 @@ export function usePreparedData(id: string): PreparedData {
       const next = await api.get(`data/${id}`, dataState);
       const needsSummary = next.is_prepared && !isSummaryLoaded;
       const nextSummary = needsSummary ? await api.get(`data/${id}/summary`, DataSummary) : null;
-      // An answer with the options before the latest change would undo it.
+      // A response from before the latest call of `prepare` would bring the old options back.
       if (!isCurrent || preparationsBefore !== preparations.current) return;
       setState(next);
       setProblem('');
@@ -75,26 +79,26 @@ export function usePreparedData(id: string): PreparedData {
         setSummary(nextSummary);
         isSummaryLoaded = true;
       }
+      // A preparation ends with a model or with a problem, unless the gateway was restarted in the middle of it.
       const wasInterrupted = next.phase === 'over' && next.model === null && next.problem === null;
-      if (next.phase === 'waiting' || next.phase === 'preparing') timer = window.setTimeout(run, POLL_MS);
+      if (next.phase === 'waiting' || next.phase === 'preparing') timer = window.setTimeout(poll, POLL_MS);
       else if (wasInterrupted && !wasResumed.current) {
-        // The gateway was restarted during the preparation.
         wasResumed.current = true;
         prepare(next.options);
       }
     };
-    const run = (): void => {
+    const poll = (): void => {
       load().catch((error: unknown) => {
         if (!isCurrent) return;
         setProblem(messageOf(error));
-        if (isLost(error)) timer = window.setTimeout(run, RETRY_MS);
+        if (isLost(error)) timer = window.setTimeout(poll, RETRY_MS);
       });
     };
-    run();
+    poll();
     return () => {
       isCurrent = false;
       clearTimeout(timer);
     };
-  }, [id, attempt, isSending]);
+  }, [id, restarts, isSending]);
   return { state, summary, problem, prepare };
 }

@@ -6,13 +6,14 @@ import { useRef, useState } from 'preact/hooks';
 export function CopyBlock(props: { text: string; label: string; id?: string; isMain?: boolean }): JSX.Element {
   const { text, label, id, isMain } = props;
   const block = useRef<HTMLPreElement>(null);
+  // The button shows the outcome of the last click only as long as the text is still the same.
   const [last, setLast] = useState<{ text: string; outcome: string } | null>(null);
   const copy = async (): Promise<void> => {
     try {
       await navigator.clipboard.writeText(text);
       setLast({ text, outcome: 'Copied' });
     } catch {
-      // A page without https has no clipboard.
+      // A page without HTTPS has no clipboard. Select the text, so that the person can copy it by hand.
       getSelection()?.selectAllChildren(block.current!);
       setLast({ text, outcome: 'Selected' });
     }

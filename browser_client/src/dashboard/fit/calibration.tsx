@@ -1,4 +1,7 @@
-/** The calibration plot in the report of a fit: predicted against observed outcomes, in groups of held-out rows. */
+/**
+ * The calibration plot in the report of a regression model (a fit): predicted against observed outcomes, in groups of
+ * held-out rows.
+ */
 import type { JSX } from 'preact';
 import type { CalibrationGroup } from '../../schemas/generated/events';
 import type { FitResult } from '../../schemas/generated/results';
@@ -9,11 +12,12 @@ import { grouped } from './effects';
 import { AXIS_HEIGHT, BottomAxis, DASHES, GAP, INK, Label, LeftAxis, leftAxisWidth, LINE } from './marks';
 import { numberText } from './numbers';
 
-/** Ten points look lost in a wider panel. */
+/** The largest width in pixels. The ten points of a panel would look lost in a wider one. */
 const WIDEST_PANEL = 380;
 const CAPTION =
   'Each point is a group of held-out rows with similar predictions. On the dashed diagonal, predictions are right on average.';
 
+/** Draw a panel for each outcome, such as a class. Each `Strip` of the drawing is one row of panels. */
 export function Calibration(props: { result: FitResult; groups: readonly CalibrationGroup[] }): JSX.Element | null {
   const outcomes = grouped(props.groups, ({ outcome }) => outcome);
   if (outcomes.length === 0) return null;
@@ -26,7 +30,10 @@ export function Calibration(props: { result: FitResult; groups: readonly Calibra
   return <Drawing id="calibration" title="Calibration" caption={CAPTION} draw={draw} />;
 }
 
-/** Draw the square panel of one outcome, `width` pixels wide. */
+/**
+ * Draw the square panel of one outcome, `width` pixels wide. `predicts` names what the panel compares. A model of the
+ * family `quantity` predicts a number. The others predict probabilities, so their axes include 0.
+ */
 function panelOf({ family, classes, predicts }: FitResult, groups: readonly CalibrationGroup[], width: number): Strip {
   const values = groups.flatMap(({ predicted, observed }) => [predicted, observed]);
   const axis = linearAxis(rangeOf(family === 'quantity' ? values : [0, ...values]));

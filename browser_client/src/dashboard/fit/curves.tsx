@@ -1,6 +1,9 @@
 /**
  * Draws the effect of each numeric column in an additive model as a curve. A curve connects the estimates at its knots,
  * which are quantiles of the column. All panels share their vertical axis.
+ *
+ * Each knot is an `Effect`. Its `level` is the column's value there, as text. Its `estimate` is relative to the knot
+ * whose level is `reference`, and `low` and `high` limit its 95% interval.
  */
 import type { JSX } from 'preact';
 import type { Effect, FitResult } from '../../schemas/generated/results';
@@ -16,8 +19,10 @@ const BY_RANK = 'quantile scale';
 const axisOf = (knots: readonly Effect[]) => knotAxis(knots.map(({ level }) => Number(level)));
 
 export function EffectCurves({ result }: { result: FitResult }): JSX.Element | null {
+  // A block contains the knots of one outcome, by column. Only a model with more than two classes has several blocks.
   const blocks = blocksOf(result, ['knot']);
   if (blocks.length === 0) return null;
+  // `result.ratio` is a name such as "odds ratio", or empty if the effects are differences.
   const vertical = effectAxis(effectsIn(blocks), result.ratio !== '');
   const draw = (width: number): Strip[] => {
     const across = panelsAcross(width);
@@ -27,6 +32,7 @@ export function EffectCurves({ result }: { result: FitResult }): JSX.Element | n
       return inGroups(panels, across).map(sideBySide);
     });
   };
+  // All outcomes have the same columns and knots, so the first block is enough.
   const hasSkewed = blocks[0]!.columns.some((knots) => axisOf(knots).isByRank);
   const sentences = [
     `${capital(result.ratio || 'difference')} against the value at the dot, which is near the median,`,
@@ -47,16 +53,17 @@ interface Shared {
 /** Draw the panel of one column, with its confidence band. */
 function panelOf(knots: readonly Effect[], { outcome, vertical, name, width }: Shared): Strip {
   const { column, unit, reference } = knots[0]!;
-  const { axis, places, isByRank } = axisOf(knots);
+  // The positions on the axis are the knots' values, or their ranks if the column is so skewed that they would crowd.
+  const { axis, places: positions, isByRank } = axisOf(knots);
   const top = (outcome === '' ? LINE : 2 * LINE) + TICK_LENGTH;
   const box = { left: leftAxisWidth(vertical), right: width - 2 * GAP, top, bottom: top + PLOT_HEIGHT };
   const x = scaleOf(axis, box.left, box.right);
   const y = scaleOf(vertical, PLOT_HEIGHT, 0);
   const points = (key: 'estimate' | 'low' | 'high'): string[] =>
-    knots.map((knot, index) => `${x(places[index]!)},${y(knot[key])}`);
+    knots.map((knot, index) => `${x(positions[index]!)},${y(knot[key])}`);
   const band = [...points('low'), ...points('high').reverse()];
-  const strokes = places.map((place) => `M${x(place)} ${PLOT_HEIGHT}v${-TICK_LENGTH}`);
-  const origin = places[knots.findIndex(({ level }) => level === reference)];
+  const strokes = positions.map((position) => `M${x(position)} ${PLOT_HEIGHT}v${-TICK_LENGTH}`);
+  const referencePosition = positions[knots.findIndex(({ level }) => level === reference)];
   const room = box.right - box.left;
   const content = (
     <>
@@ -70,7 +77,7 @@ function panelOf(knots: readonly Effect[], { outcome, vertical, name, width }: S
         <path d={`M${box.left} ${y(0)}H${box.right}`} stroke={INK.soft} stroke-dasharray={DASHES} />
         <polyline points={points('estimate').join(' ')} fill="none" stroke={INK.accent} stroke-width={2} />
         <path d={strokes.join('')} stroke={INK.accent} />
-        {origin !== undefined && <circle cx={x(origin)} cy={y(0)} r={3} fill={INK.text} />}
+        {referencePosition !== undefined && <circle cx={x(referencePosition)} cy={y(0)} r={3} fill={INK.text} />}
       </svg>
     </>
   );

@@ -1,4 +1,10 @@
-/** The forest plot: each slope and category of a fit with its interval. */
+/**
+ * Draws the forest plot of a regression model (a fit), with a row for each effect and its 95% interval.
+ *
+ * An effect is the `slope` of a numeric column, or compares a `level` of a categorical column with its reference. If
+ * `result.ratio` has a name such as "odds ratio", effects are logarithms of that ratio. Otherwise they are differences.
+ * Either way, 0 means no effect. A `Block` contains the effects on one outcome.
+ */
 import type { JSX } from 'preact';
 import type { Effect, FitResult } from '../../schemas/generated/results';
 import { capital } from '../format';
@@ -13,14 +19,15 @@ const MOST_ROWS = 32;
 const ROW_HEIGHT = 22;
 /** Below this width, each name goes above its interval. */
 const NARROWEST_ROW = 620;
-/** Most share of the width for the columns' names, and the same for their comparisons. */
+/** The largest share of the width for the columns' names. Their comparisons ("male vs female") get as much again. */
 const NAME_SHARE = 0.24;
 const MARKER_SIZE = 7;
 
-/** The places that all rows share, in pixels. `left` and `right` are the ends of the axis. */
+/** The positions that all rows share, in pixels. `left` and `right` are the ends of the axis. */
 interface Layout {
   readonly axis: Axis;
   readonly isRatio: boolean;
+  /** True in a narrow plot, where the names are above their intervals instead of beside them. */
   readonly isStacked: boolean;
   readonly width: number;
   readonly nameWidth: number;
@@ -66,6 +73,7 @@ function layoutOf(effects: readonly Effect[], isRatio: boolean, width: number): 
 
 /** Draw each outcome, in parts of about equal length that each have their own axis. */
 function stripsOf(result: FitResult, blocks: readonly Block[], width: number): Strip[] {
+  // To make slopes comparable, `perUsualStep` scales each to a power of ten near its column's standard deviation.
   const layout = layoutOf(effectsIn(blocks).map(perUsualStep), result.ratio !== '', width);
   return blocks.flatMap(({ title, columns }) => {
     const effects = columns.flat().map(perUsualStep);
@@ -75,6 +83,7 @@ function stripsOf(result: FitResult, blocks: readonly Block[], width: number): S
   });
 }
 
+/** Draw one part of the plot: a heading, a row for each effect, and the axis below them. */
 function stripOf(result: FitResult, title: string, effects: readonly Effect[], layout: Layout): Strip {
   const { axis, width, left, right, isStacked } = layout;
   const rowHeight = isStacked ? ROW_HEIGHT + LINE : ROW_HEIGHT;

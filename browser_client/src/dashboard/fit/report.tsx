@@ -18,7 +18,7 @@ import { Scores } from './scores';
 
 interface ReportProps {
   readonly run: OpenRun;
-  /** The only site that gets a row and a column. Without it, all do. */
+  /** Limits the figures by site, in the tables that have them, to this site. By default, all sites are shown. */
   readonly site?: string;
   /** Warnings that the page does not show elsewhere. */
   readonly warnings?: ComponentChildren;
@@ -27,13 +27,15 @@ interface ReportProps {
 /** Show the report once the fit has converged, and until then only the warnings. */
 export function FitReport({ run, site, warnings }: ReportProps): JSX.Element {
   const { playback } = run;
+  // The reference to the stored result is null until the fit has converged.
   const ref = resultRef(playback);
   const loaded = useLoaded(ref?.sha256 ?? null, async () => {
     const bytes = await run.object(ref!);
     return bytes && parseJson(bytes, FitResult, 'the result of the fit');
   });
   const result = loaded.value;
-  // Keep thousands of cells out of the dashboard's drawings, of which there are several in a second.
+  // The dashboard renders several times a second, and the sections have thousands of cells. So they are rendered again
+  // only after a new event, which changes `sequence`.
   const sections = useMemo(
     () => result && <Sections paper={paperOf(playback, result, site)} view={playback.view} />,
     [result, playback, playback.view.sequence],
@@ -52,6 +54,7 @@ export function FitReport({ run, site, warnings }: ReportProps): JSX.Element {
   return <Banner>The result of the fit cannot be shown: {loaded.problem || 'the recording does not have it'}.</Banner>;
 }
 
+/** The tables and figures. With more than two classes, the calibration has several panels and takes the whole width. */
 function Sections({ paper, view }: { paper: Paper; view: RunView }): JSX.Element {
   const { result } = paper;
   return (
@@ -68,9 +71,11 @@ function Sections({ paper, view }: { paper: Paper; view: RunView }): JSX.Element
   );
 }
 
+/** The title and the method. The sums were masked if the run has a privacy budget (`has.budget`). */
 function Summary({ result, view }: { result: FitResult; view: RunView }): JSX.Element {
+  // `real_users` are sites, such as hospitals, which keep their rows. The rows of other users are on the server.
   const nouns = view.real_users.size > 0 ? 'sites' : 'users';
-  const owners = view.simulated === null ? nouns : `simulated ${nouns}`;
+  const participants = view.simulated === null ? nouns : `simulated ${nouns}`;
   const button = (
     <button type="button" class="mini" onClick={() => print()}>
       Print
@@ -80,7 +85,7 @@ function Summary({ result, view }: { result: FitResult; view: RunView }): JSX.El
     <Card title={result.title} id="fit" aside={button}>
       <p class="lead">
         From the {view.has.budget && 'masked '}sums of {quantity(result.description.rows, 'rows')}, in the run “
-        {view.run}” with {quantity(view.users, owners)}.
+        {view.run}” with {quantity(view.users, participants)}.
       </p>
       <p>
         <ExternalText>{result.method}</ExternalText>

@@ -1,10 +1,15 @@
-/** Examples that the person at this browser has added to train on. They are kept while switching views and runs. */
+/**
+ * Keeps the examples that the person at this browser has added to train on, across changes of view and run.
+ *
+ * Every edit replaces the array of a list's examples. The identity of that array therefore tells whether the tab is
+ * training on exactly these examples.
+ */
 
 export interface OwnExample<Item> {
   readonly item: Item;
   /** The name of the class that the person chose. If null, the model's most likely class is used. */
   readonly label: string | null;
-  /** True if the person has added the example to the card of its class. */
+  /** True if the person has added the example to the card that the page has for its class. It is then shown there. */
   readonly isInCard?: boolean;
 }
 
@@ -65,7 +70,10 @@ export class OwnList<Item> {
     this.onChange();
   }
 
-  /** Keep the labels that the person has accepted by training on them. Later models can predict other ones. */
+  /**
+   * Store the predicted classes as labels where the person has chosen none. The person accepts these predictions by
+   * starting to train, so they must not change when a later model predicts other classes.
+   */
   accept(classes: readonly string[], predictions: readonly (number | null)[]): void {
     const labels = this.labels(classes, predictions);
     this.#edit(
@@ -79,14 +87,15 @@ export class OwnList<Item> {
     return this.chosen.map(({ label }, position) => indices.get(label ?? '') ?? predictions[position] ?? null);
   }
 
+  /** Convert the current examples into `shard`, which is null in the meantime. */
   async #convert(): Promise<void> {
     this.#conversions += 1;
     const conversion = this.#conversions;
     this.shard = null;
     const items = this.chosen.map(({ item }) => item);
     const encoding = items.length === 0 || this.#encode === null ? null : this.#encode(items);
-    // Wait also if there is nothing to convert. Effects call this during a rendering, which `onChange` must not
-    // interrupt.
+    // Await even null, which defers `onChange`. Preact's effects call this method while the page is being rendered,
+    // and `onChange` must not interrupt that.
     const shard = await encoding;
     // The examples may have changed while images were being converted.
     if (conversion !== this.#conversions) return;
@@ -131,6 +140,7 @@ export class OwnData {
 
   set invertLight(inverts: boolean) {
     this.#invertLight = inverts;
+    // This changes the images that the model gets, so it ends a training on them as an edit does.
     this.#onEdit(this.images.chosen);
   }
 
@@ -155,7 +165,7 @@ export class OwnData {
     this.endTraining();
   }
 
-  /** Do not train on examples any longer that the person has removed or labelled differently. */
+  /** Stop the training if it uses the list that was just edited, because its copy of the examples is out of date. */
   readonly #onEdit = (before: readonly OwnExample<unknown>[]): void => {
     if (this.#training?.chosen !== before) return;
     this.wasEndedByEdit = true;

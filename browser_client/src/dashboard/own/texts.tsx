@@ -16,7 +16,7 @@ import { FileButton, Problem } from '../parts/elements';
 import type { OwnList } from './examples';
 import { MAX_LISTED_CLASSES, OwnTraining } from './training';
 
-/** Write a text, or add a file with a text in each line. */
+/** Let the person write a text, or add a file with a text in each line. `texts` describes the run's classifier. */
 export function OwnTexts({
   run,
   manifest,
@@ -30,13 +30,16 @@ export function OwnTexts({
   const input = useRef<HTMLTextAreaElement>(null);
   const tokenizer = manifest.files[TOKENIZER] ?? null;
   const { value: encoder, problem } = useLoaded(tokenizer?.sha256 ?? 'bytes', async () => {
+    // A model that reads the bytes of a text needs no tokenizer.
     if (texts.vocabulary === BYTES) return { encode: encodeBytes };
     if (tokenizer === null) throw new Error('the model has none');
+    // This is null if the run was opened from a file that lacks the tokenizer.
     const bytes = await run.object(tokenizer);
     return bytes && { encode: await encoderOf(new TextDecoder().decode(bytes)) };
   });
   useEffect(() => {
     if (encoder === null) return;
+    // The list converts its texts again whenever `format` changes. `texts.tokens` is the length of the model's input.
     const format = JSON.stringify([tokenizer?.sha256, texts.tokens]);
     void list.convertTo(format, (chosen) => writeTokens(encodeTexts(chosen, texts.tokens, encoder.encode)));
   }, [list, encoder]);

@@ -1,5 +1,8 @@
 /**
  * The page for browsing the events of a run. An opened event shows its cause, its effects, its objects and its JSON.
+ *
+ * A run's `Playback` holds its events as `entries`, and shows the first `position` of them. That number falls when the
+ * person goes back in a replay. An event's `sequence` is its number in the broker's stream, which all runs share.
  */
 import type { JSX } from 'preact';
 import { useEffect, useMemo, useRef, useState } from 'preact/hooks';
@@ -21,17 +24,19 @@ import { useSections } from '../sections';
 /** Height of an event in the lists, in pixels. */
 const ROW_HEIGHT = 30;
 
+/** `filter` and `sequence` come from the URL. `sequence` is that of the opened event, or null. */
 export function EventsPage(props: { run: OpenRun; filter: string; sequence: number | null }): JSX.Element {
   const { run, filter, sequence } = props;
   const { playback } = run;
   const name = useRunName();
   const [text, setText] = useState(filter);
-  const sections = useSections(3);
+  // This counts from 1 to 3 in successive frames, so that no single frame has to draw the whole page.
+  const drawnSections = useSections(3);
   const matching = useFiltered(playback, text);
   const opened = sequence === null ? null : playback.withSequence(sequence);
   const previous = useRef(sequence);
   useEffect(() => {
-    // After an event was closed, the keyboard goes on at its place in the list.
+    // After an event was closed, move the keyboard focus back to its link in the list.
     const closed = hrefOf({ view: 'events', run: name, filter: text, sequence: previous.current });
     if (sequence === null) document.querySelector<HTMLElement>(`.long [href="${closed}"]`)?.focus();
     previous.current = sequence;
@@ -64,11 +69,11 @@ export function EventsPage(props: { run: OpenRun; filter: string; sequence: numb
               onInput={(event) => change(event.currentTarget.value)}
             />
           </div>
-          {sections > 1 && <Types playback={playback} selected={text} onChoose={change} />}
-          {sections > 2 && matching.length === 0 && (
+          {drawnSections > 1 && <Types playback={playback} selected={text} onChoose={change} />}
+          {drawnSections > 2 && matching.length === 0 && (
             <p class="lead">{playback.entries.length === 0 ? 'Loading the run …' : 'No event matches the filter.'}</p>
           )}
-          {sections > 2 && matching.length > 0 && (
+          {drawnSections > 2 && matching.length > 0 && (
             <LongList
               label="Events"
               count={matching.length}
@@ -100,6 +105,7 @@ function useFiltered(playback: Playback, text: string): readonly Entry[] {
   return state.matching;
 }
 
+/** A button for each type of event in the run, which sets the filter to that type or clears it. */
 function Types(props: { playback: Playback; selected: string; onChoose: (type: string) => void }): JSX.Element {
   const { playback, selected, onChoose } = props;
   const types = useMemo(() => [...new Set(playback.entries.map(({ type }) => type))].sort(), [playback.entries.length]);
@@ -149,6 +155,7 @@ function EventDetails({ run, entry, filter }: { run: OpenRun; entry: Entry; filt
         Number {entry.sequence} in the event stream, {exactTime(entry.time)}, published by{' '}
         {entry.source || 'an unknown process'}.
       </p>
+      {/* Without `user_figures`, updates are masked and report no real metrics. */}
       {entry.type === 'update.submitted' && !playback.view.has.user_figures && (
         <p class="lead">The metrics in this event are placeholders. {BLANK_METRICS}</p>
       )}

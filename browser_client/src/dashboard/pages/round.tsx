@@ -1,4 +1,18 @@
-/** The page of one round, with what it has achieved and where its time went. */
+/**
+ * The page of one round, with what it has achieved and where its time went.
+ *
+ * The updates of a round come from simulated users, from sites that keep their data (`view.real_users`), or from the
+ * visitors of a website. The flags in `view.has` decide which parts apply:
+ * - `labels`, `held_out`: the server has the users' labels, and held-out examples of its own.
+ * - `places`, `shared_model`: any visitor may take a task, and web pages use the model, so rounds can be undone.
+ * - `user_figures`: updates report their counts and times, which masked ones do not.
+ * - `budget`, `helpers`: rounds spend a privacy budget, and need these parties to unmask the sum of their updates.
+ * - `training_steps`: clients take gradient steps, instead of sending sums from which the model is solved.
+ * - `interim_models`: each round's model is a result. In a regression, rounds are only the iterations of a solver.
+ * - `classes`, `quantity`: the model predicts a class, or a number.
+ *
+ * A round is "dropped" if it has failed but the run goes on.
+ */
 import type { JSX } from 'preact';
 import { useMemo } from 'preact/hooks';
 import { areComparable } from '../../runs/best';
@@ -58,16 +72,21 @@ export function RoundPage({ run, number }: { run: OpenRun; number: number }): JS
   const round = view.rounds.get(number) ?? newRoundView(number);
   const now = model.timeOf(run.playback);
   const commands = useCommands(run);
-  const sections = useSections(4);
+  // This counts from 1 to 4 in successive frames, so that no single frame has to draw the whole page.
+  const drawnSections = useSections(4);
   const cost = view.cost.rounds.get(number);
+  // A solver's number of rounds is only an upper limit, so the notice does not name it.
   if (!view.has.interim_models && number > view.rounds_planned) {
     return <Notice title={`Round ${number}`}>This run has no such round.</Notice>;
   }
+  // `rounds_planned` is 0 until the run's start has loaded. A run that has stopped early needs fewer rounds.
   if (view.rounds_planned > 0 && number > roundsNeeded(view)) {
     return <Notice title={`Round ${number}`}>This run has only {quantity(roundsNeeded(view), 'rounds')}.</Notice>;
   }
   const isUnscored = phaseOf(round) === 'published' && run.playback.latest('evaluation.failed', number) !== null;
   const hasScores = !isUnscored && !round.isDropped && hasEvaluations(view.has);
+  // Only an asynchronous run has a router. Its rounds can wait for earlier tasks without assigning any new ones.
+  const awaitsEarlierTasks = round.users > 0 && round.planned_at !== null && view.router !== null;
   return (
     <>
       <Heading title={`Round ${number}`}>
@@ -82,8 +101,8 @@ export function RoundPage({ run, number }: { run: OpenRun; number: number }): JS
         <FurtherFigures run={run} round={round} hasScores={hasScores} />
       </dl>
       <div class="columns even">
-        {sections > 1 && <Explanation run={run} round={round} />}
-        {sections > 2 && (
+        {drawnSections > 1 && <Explanation run={run} round={round} />}
+        {drawnSections > 2 && (
           <Card title="Updates">
             <RoundProgress run={run} round={round} />
             <UserGrid run={run} round={round} />
@@ -99,7 +118,7 @@ export function RoundPage({ run, number }: { run: OpenRun; number: number }): JS
           </Card>
         )}
       </div>
-      {sections > 3 && (
+      {drawnSections > 3 && (
         <>
           {round.has.helpers.length > 0 && <HelperSteps view={view} round={round} />}
           <RejectedUpdates round={round} />
@@ -107,7 +126,7 @@ export function RoundPage({ run, number }: { run: OpenRun; number: number }): JS
           <Card title={view.has.labels ? 'Users' : 'Timeline'} id="users">
             {round.tasks.size === 0 ? (
               <p class="lead">
-                {round.users > 0 && round.planned_at !== null && view.router !== null
+                {awaitsEarlierTasks
                   ? 'No update of an earlier task has arrived yet.'
                   : 'No tasks have been assigned yet.'}
               </p>
@@ -167,10 +186,14 @@ function Neighbours({ view, number }: { view: RunView; number: number }): JSX.El
 
 /** The scores of the round's model, each with its change against the model that the round started from. */
 function HeldOutScores({ view, round }: { view: RunView; round: RoundView }): JSX.Element[] {
+  // `went_back` lists the rounds that the operator has started from an earlier model. Round 0 is the base model.
   const previous = view.visitors?.went_back.get(round.round) ?? round.round - 1;
   const before = previous === 0 ? view.base : view.rounds.get(previous)?.score;
+  // Two scores are not comparable if different sites have measured them.
   const showsChange = view.has.interim_models && areComparable(view, round.round - 1, round.round);
   const examples = `held-out ${thingsOf(view.kind)}`;
+  // Beside the main criterion, show the metrics that the users' own code names. A further criterion, such as F1, comes
+  // first if the run selects its best model by it, or if the accuracy hides failing classes.
   const [main, ...others] = reportedCriteria(view);
   const criteria = [main, ...others.filter(isNamed)];
   const further = furtherCriterion(view, round.score ?? undefined);
@@ -189,6 +212,7 @@ function HeldOutScores({ view, round }: { view: RunView; round: RoundView }): JS
   });
 }
 
+/** The other figures at the top of the page. "Own" examples are those that the users train on. */
 function FurtherFigures(props: { run: OpenRun; round: RoundView; hasScores: boolean }): JSX.Element {
   const { run, round, hasScores } = props;
   const { view } = run.playback;

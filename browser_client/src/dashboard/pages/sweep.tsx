@@ -1,6 +1,9 @@
 /**
  * The live page of a sweep, which simulates each combination of some settings with several seeds. An entry is one such
  * combination, and has a run for each seed.
+ *
+ * `is_over` means that the sweep simulates no more. `hasEnded` means that its process has exited, so that the server of
+ * this page is gone.
  */
 import { Fragment, type JSX } from 'preact';
 import { useState } from 'preact/hooks';
@@ -98,17 +101,19 @@ function Failures({ runs }: { runs: readonly SweepRun[] }): JSX.Element {
   );
 }
 
+/** The table of entries. `dimensions` are the settings that vary, and an entry's `labels` are its values of them. */
 function Results({ sweep, hasEnded }: { sweep: SweepState; hasEnded: boolean }): JSX.Element {
   const { entries, dimensions } = sweep;
-  // Without settings that vary, only a column of its own can name the central baseline.
-  const hasTraining = dimensions.length === 0 && entries.some(({ is_central }) => is_central);
+  // The central baseline trains on all examples in one place. If no setting varies, the table needs an extra column to
+  // tell it from the federated entry.
+  const needsTrainingColumn = dimensions.length === 0 && entries.some(({ is_central }) => is_central);
   const head = [
-    ...(hasTraining ? ['training'] : dimensions).map((text) => ({ text: capital(text), class: 'names-rows' })),
+    ...(needsTrainingColumn ? ['training'] : dimensions).map((text) => ({ text: capital(text), class: 'names-rows' })),
     ...sweep.headings.map(capital),
     { text: 'Seeds', class: 'seeds' },
   ];
   const labelsOf = ({ labels, is_central }: SweepEntry): readonly string[] => {
-    if (!hasTraining) return labels;
+    if (!needsTrainingColumn) return labels;
     return [is_central ? 'central' : 'federated'];
   };
   const row = (entry: SweepEntry): JSX.Element => (
@@ -166,6 +171,7 @@ function Seed({ run, rounds, isOver }: { run: SweepRun; rounds: number; isOver: 
       </span>
     );
   }
+  // A run is named after the file of its recording, without folder and extension.
   const name = recording.replace(/^.*\//, '').replace(/\.jsonl\.gz$/, '');
   const open = async (): Promise<void> => {
     try {
@@ -192,8 +198,8 @@ export function shareDone({ entries }: SweepState): number {
   for (const { rounds, runs } of entries) {
     all += rounds * runs.length;
     for (const { state, round } of runs) {
-      const hasEnded = state === 'done' || state === 'failed';
-      done += hasEnded ? rounds : round;
+      const isFinished = state === 'done' || state === 'failed';
+      done += isFinished ? rounds : round;
     }
   }
   return done / all;

@@ -25,6 +25,8 @@ interface AccuracyRowProps {
 
 /** A row of a table with an accuracy before and after a run: a ring and a dot, and a line that connects them. */
 export function AccuracyRow({ before, after, title, examples = null, children }: AccuracyRowProps): JSX.Element {
+  // The change is in percentage points or in examples. `shownChange` subtracts the rounded percentages, so that the
+  // three numbers in the row agree.
   const change = Math.round(
     examples === null ? 100 * shownChange({ text: percent }, before, after) : examples * (after - before),
   );

@@ -26,23 +26,28 @@ const MAX_HALF_WIDTH = 14;
 export const widthFor = (classes: number): string => (classes > MAX_HALF_WIDTH ? 'whole' : '');
 
 /**
- * The change of each class's accuracy, or the measures of a chosen round. Those come first where accuracy says little.
+ * Show one of two tables: the change of each class's accuracy, or a chosen round's measures by class, such as recall.
  */
 export function Classes({ run, details }: { run: OpenRun; details: ClassResults }): JSX.Element {
   const { view } = run.playback;
   const [chosen, setChosen] = useState<'change' | 'measures' | null>(null);
   const [round, setRound] = useState<number | null>(null);
   const classes = measuredClasses(details, 'updated');
+  // Begin with the measures where accuracy says little: if the run selects its best model by such a measure
+  // (`best_by`), or if it has leading classes, which are rare or named in that criterion.
   const needsMeasures = measureOf(view.best_by) !== null || leadingClasses(classes, view).length > 0;
   const rounds = scoredRounds(view).map((scored) => scored.round);
+  // A change needs two scores, of which the base model's (round 0) is the first.
   const byDefault = needsMeasures || rounds.length < 2 ? 'measures' : 'change';
   const shown = chosen ?? byDefault;
+  // `keptRounds` leaves out the latest models if they were undone, or withheld from the web pages that use the run.
   const latestRound = keptRounds(view).at(-1)?.round ?? 0;
   const number = round !== null && rounds.includes(round) ? round : latestRound;
   const best = hasBestRound(view.has) ? bestRound(view) : null;
   const optionText = (option: number): string => {
     const name = option === 0 ? 'Base model' : `Round ${option}`;
     if (option !== best?.round) return name;
+    // Half of the held-out examples select the round. If another one outdoes it on all of them, "best" would be wrong.
     return isOutdone(view, best) ? `${name}, chosen` : `${name}, best`;
   };
   return (
@@ -80,7 +85,8 @@ export const hasFewExamples = (classes: readonly ClassChange[]): boolean =>
   classes.some(({ examples }) => examples < FEW_CLASS_EXAMPLES);
 
 /**
- * The accuracy of each class before and after. Of many classes, it shows the most frequent or the most changed ones.
+ * Show the accuracy of each class before and after. If classes have few examples, the table counts right predictions
+ * instead (`hasCounts`). Of too many classes, it then shows the most changed ones, and otherwise the most frequent.
  */
 function Changes({ details }: { details: ClassResults }): JSX.Element {
   const all = changes(details);

@@ -24,10 +24,13 @@ export function Doubts({ run, details }: { run: OpenRun; details: ClassResults |
 
 /** Return a sentence if the run has ended with a model that is no better than a guess. */
 function doubtsOfModel(view: RunView, details: ClassResults | null): string[] {
+  // This is the last evaluated model, apart from later ones that were undone or withheld from web pages.
   const last = keptRounds(view).at(-1);
+  // Without interim models, rounds are the iterations of a regression's solver, so an aborted run has no result.
   const hasResult = view.has.interim_models ? view.finished_at !== null : view.status === 'completed';
   if (!hasResult || last === undefined || last.round === 0) return [];
-  // Judge coefficients by their probabilities. That of a rare outcome is useful although it never exceeds one half.
+  // Judge a regression (`coefficients`) by its AUC first. For a rare outcome, its probabilities can be useful although
+  // they never exceed one half, so that its accuracy equals that of a guess.
   if (view.has.coefficients && (last.score.auc ?? 0) > GUESSED_AUC) return [];
   const guess = unbeatenGuess(last.score, details);
   return guess === '' ? [] : [`the model of round ${last.round} is no better than always guessing ${guess}`];
@@ -36,7 +39,7 @@ function doubtsOfModel(view: RunView, details: ClassResults | null): string[] {
 /** Describe the constant answer that does as well as the model. Returns an empty text if the model beats it. */
 export function unbeatenGuess(score: ScoredRound['score'], details: ClassResults | null): string {
   const estimatesQuantity = score.mean_absolute_error !== null;
-  // For a quantity, `accuracy` holds R².
+  // For a model that estimates a number, `accuracy` holds R², which is 0 for always guessing the mean.
   if (estimatesQuantity) return score.accuracy! > 0 ? '' : 'the mean of the held-out examples';
   const classes = details === null ? [] : measuredClasses(details, 'updated');
   if (classes.length < 2) return '';
@@ -45,9 +48,11 @@ export function unbeatenGuess(score: ScoredRound['score'], details: ClassResults
   const total = sum(sizes);
   const correct = sum(classes.map(({ index }) => details!.updated.confusion[index]![index] ?? 0));
   const correctByGuess = Math.max(...sizes);
+  // The model must beat the guess by more than chance: by one standard deviation of the guess's binomial count.
   const standardDeviation = Math.sqrt(correctByGuess * (1 - correctByGuess / total));
   if (correct > correctByGuess + standardDeviation) return '';
-  // The recalls of a constant answer add up to 1. A model with clearly more finds rare classes.
+  // The recalls of a constant answer add up to 1. A model with a clearly higher sum finds rare classes, which is useful
+  // whatever its accuracy is.
   const recalls = sum(classes.map(({ recall }) => recall!));
   if (recalls > BETTER_RECALL) return '';
 

@@ -1,5 +1,7 @@
 /**
  * Shows each event of a run as one line, with its time, its type and a summary. The line links to the event's details.
+ *
+ * An entry's `type` lacks the prefix `fedbus.`. Its `event` is null for types that the dashboard does not parse.
  */
 import type { JSX } from 'preact';
 import { contentsOf } from '../../runs/contents';
@@ -48,10 +50,12 @@ export function EventRow(props: {
   );
 }
 
-/** Return whether an event is coloured as good or as bad news. */
+/** Return the colour of an event: `gain` for good news, `loss` for bad news, or undefined for neither. */
 export function eventTone({ type, event }: Entry): 'loss' | 'gain' | undefined {
   if (event?.type === 'fedbus.run.finished') return event.data.status === 'completed' ? 'gain' : 'loss';
   if (event?.type === 'fedbus.user.joined') return event.data.problem === null ? undefined : 'loss';
+  // The next three are neutral in spite of their types: a single site's evaluation, the round going on without an
+  // absent site (which is excused), and an evaluation for which the sites have sent no scores.
   if (event?.type === 'fedbus.user.evaluated') return undefined;
   if (event?.type === 'fedbus.update.rejected' && event.data.attempt === EXCUSED) return undefined;
   if (event?.type === 'fedbus.evaluation.failed' && event.data.reason.startsWith('no scores')) return undefined;
@@ -81,9 +85,12 @@ export function summaryOf(entry: Entry): string {
       return `${where}: ${event.data.reason} [${event.data.code}]`;
     case 'fedbus.round.planned': {
       const { users, carried, quorum } = event.data;
+      // An asynchronous round can assign no new tasks, and only wait for those carried over from earlier rounds.
       const earlier = users === 0 ? `, ${carried} of earlier rounds` : '';
       return `${where}: ${quantity(users, 'tasks')}${earlier}, quorum ${quorum}`;
     }
+    // Helpers are the parties that unmask the sum of masked updates. Each update has a seal for each helper, with the
+    // encrypted seed of a mask. `bad` lists the users whom the helper leaves out.
     case 'fedbus.helper.joined':
       return event.data.helper;
     case 'fedbus.seals.checked': {

@@ -11,12 +11,13 @@ import { type Policy, type Terms, whyRefused, whyTooWeak } from '../../privacy/p
 import { useModel } from '../context';
 import { useLoaded } from '../loading';
 
+/** The offer of a plain run. It is open for training at once, because there are no statements to verify. */
 export const PLAIN_OFFER: Offer = { state: 'open', terms: null };
 
-/** The offer that the page for own examples shows. */
+/** Passes a run's offer to the parts of the page on which a person trains on their own examples. */
 export const RunOffer = createContext<Offer | null>(null);
 
-/** Return what a run offers, or null while its statements are being verified. */
+/** Return a run's offer, or null until the gateway has listed the run and its statements are verified. */
 export function useOffer(run: string): Offer | null {
   // This is undefined while the run is not listed, and null for a plain run.
   const helpers = useModel().runList?.find((line) => line.run === run)?.helpers;
@@ -32,8 +33,9 @@ export function useOffer(run: string): Offer | null {
 }
 
 /**
- * Return why the tab does not train on these terms, or null if it does. `policy` contains the person's demands. With
- * `isOwn`, the examples are the person's, so weak terms are an obstacle even without a demand.
+ * Return why the tab does not train on these terms, or null if it does. `policy` is the least protection that the
+ * person demands. With `isOwn`, the examples are the person's own. A protected run must then also have at least the
+ * default noise and number of users, because weaker ones are meant for simulations.
  */
 export function obstacleOf(terms: Terms | null, policy: Policy, isOwn: boolean): string | null {
   const refusal = whyRefused(terms, policy);

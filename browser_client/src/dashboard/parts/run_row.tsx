@@ -1,4 +1,9 @@
-/** One row in the list of runs. It is drawn from the gateway's summary of the run (`RunLine`), without its events. */
+/**
+ * One row in the list of runs. It is drawn from the gateway's summary of the run (`RunLine`), without its events.
+ *
+ * `line.rounds` is the planned number of rounds, and `line.models` the number that have made a model. A run without
+ * `interim_models` is a regression that iterates until it converges, so it has neither a known end nor a best round.
+ */
 import type { JSX } from 'preact';
 import { type ListedContents, listedContents, traitsOf } from '../../runs/contents';
 import { displayName } from '../../runs/details';
@@ -15,8 +20,9 @@ import { MaskedChip } from './privacy';
 export function RunRow(props: {
   line: RunLine;
   now: number;
-  /** Whether the run is ticked for a comparison, and whether that has no room for another run. */
+  /** Whether the run is ticked for a comparison. */
   chosen: boolean;
+  /** Whether the comparison has no room for another run. */
   full: boolean;
   onToggle: () => void;
 }): JSX.Element {
@@ -60,7 +66,8 @@ export function RunRow(props: {
 
 function RoundsCell({ line: { status, models, rounds }, has }: { line: RunLine; has: ListedContents }): JSX.Element {
   const isOpenEnded = !has.interim_models || rounds === NO_LAST_ROUND;
-  // A stop rule or a spent privacy budget completes a run early. With places, models lack because rounds were dropped.
+  // A stop rule or a spent privacy budget completes a run early. A run with website visitors (`has.places`) goes on
+  // after failed rounds, so it can have fewer models than rounds without having stopped early.
   const isEarly = status === 'completed' && models < rounds && !has.places;
   const ofPlanned = isEarly ? `${models}, stopped early` : `${models} / ${rounds}`;
   return (
@@ -83,7 +90,7 @@ function LatestScore({ line }: { line: RunLine }): JSX.Element {
       </>
     );
   }
-  // Other sites may have measured the base model.
+  // In a run at sites, the two models may have been scored by different sites, and so on different examples.
   const isComparable = !line.is_at_sites && line.models > 0;
   const gain = isComparable && accuracy !== null && base !== null ? accuracy - base : null;
   return (
@@ -99,7 +106,9 @@ function LatestScore({ line }: { line: RunLine }): JSX.Element {
   );
 }
 
-/** Name the best round unless it is the latest, and its criterion unless that is the one beside it. */
+/**
+ * Name the best round unless it is the latest. Also name the criterion that chose it, unless `LatestScore` shows it.
+ */
 function ChosenRound({ line }: { line: RunLine }): JSX.Element | null {
   const { best_round: best, best_by, further, kind } = line;
   if (best === null || best === line.models) return null;
@@ -119,6 +128,7 @@ export function subjectOf({ kind, classes, class_count }: Pick<RunLine, 'kind' |
 
 function Status({ line }: { line: RunLine }): JSX.Element {
   const { clients } = useModel();
+  // If the server has the labels, the users are simulated, and some connected device has to train for them.
   const needsDevice = line.status === 'running' && listedContents(line).labels;
   if (needsDevice && clients?.length === 0) return <Chip kind="awaited">waiting for a device</Chip>;
   return <Chip kind={line.status}>{line.status}</Chip>;

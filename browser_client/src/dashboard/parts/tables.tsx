@@ -3,7 +3,7 @@ import type { ComponentChildren, JSX } from 'preact';
 import { useState } from 'preact/hooks';
 import { counted } from '../format';
 
-/** The heading of a column: its text, or the content and attributes of its cell. A null text is no heading. */
+/** The heading of a column: its text, or the content and attributes of its cell. A null text leaves the cell empty. */
 export type ColumnHeading =
   string | { readonly text: ComponentChildren; readonly title?: string; readonly class?: string };
 
@@ -14,8 +14,9 @@ interface TableProps {
   readonly isHeadUnseen?: boolean;
   readonly class?: string;
   readonly style?: Readonly<Record<string, number>>;
-  /** With this name for screen readers, the table scrolls if it is too wide, and with `isTall` also if it is long. */
+  /** The table's name for screen readers. A table with a label is put into a box that scrolls if it is too wide. */
   readonly label?: string;
+  /** Whether that box also limits the height, and scrolls a long table. */
   readonly isTall?: boolean;
   /** The rows. */
   readonly children: ComponentChildren;

@@ -14,6 +14,7 @@ import { AccuracyRow, GotBetter } from './accuracy_change';
 import { Card, ExternalText, Link, ReservedCards } from './elements';
 import { Table } from './tables';
 
+/** Held-back examples are a user's own, which training does not see. Held-out examples are the server's test set. */
 const MEASURED_ON: Readonly<Record<UserSummary['measured_on'], string>> = {
   'held-back': 'the examples that the run held back from each user',
   classes: "the held-out examples, weighted by the classes of each user's labels",
@@ -41,17 +42,21 @@ interface Props {
  */
 function useSummary({ run, details, isLoading }: Props): Omit<Loadable<UserSummary>, 'problem'> {
   const { playback } = run;
+  // The report's summary is that of the run's end, so it does not apply while a replay shows an earlier moment.
   const measured = playback.isLive ? run.measured : undefined;
   const evaluated = details && measured === undefined ? playback.latest('model.evaluated') : null;
+  // A new key starts a new computation, and null starts none. The key moves on to the latest evaluation only when its
+  // `details` have loaded, because the summary would otherwise be computed from the previous ones.
   const key = useRef<string | null>(null);
   if (!isLoading) key.current = evaluated && String(evaluated.sequence);
+  const keepsPrevious = true;
   const computed = useLoaded(
     key.current,
     async () => {
       const results = await userResults(playback.entries.slice(0, playback.position), details, () => sleep(0));
       return results && summaryOf(results);
     },
-    true,
+    keepsPrevious,
   );
   return { value: measured ?? computed.value, isLoading: isLoading || computed.isLoading };
 }
@@ -61,6 +66,7 @@ export function UserResults(props: Props): JSX.Element | null {
   const { value: summary, isLoading } = useSummary(props);
   if (summary === null) {
     if (needsMeasurement(run.playback.entries)) return <NotMeasured />;
+    // Only a classifier will get a summary. Empty cards reserve its room, so that the page does not jump.
     return isLoading && run.playback.view.has.classes ? <ReservedCards /> : null;
   }
   return (
@@ -117,7 +123,7 @@ function Distributions({ summary }: { summary: UserSummary }): JSX.Element {
   );
 }
 
-/** The number of users in each range of accuracy. Each range has a bar for the base model and one for the newest. */
+/** The number of users in each of ten ranges of accuracy, with a bar for the base model and one for the newest. */
 function Histogram({ summary }: { summary: UserSummary }): JSX.Element {
   const before = summary.before.histogram;
   const after = summary.after.histogram;
@@ -180,6 +186,7 @@ function Lowest({ summary, view }: { summary: UserSummary; view: RunView }): JSX
 function UserRow({ result, view }: { result: UserAccuracy; view: RunView }): JSX.Element {
   const run = useRunName();
   const { user, examples, before, after } = result;
+  // The name links to the user's latest task, if there is one.
   const round = [...view.rounds.values()].reverse().find(({ tasks }) => tasks.has(user))?.round;
   return (
     <AccuracyRow before={before} after={after} title={quantity(examples, 'labelled examples')}>

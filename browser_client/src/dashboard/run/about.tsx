@@ -24,9 +24,11 @@ export function About({ run }: { run: OpenRun }): JSX.Element {
   const settings = settingsOf(runStartOf(run));
   const errorRate = Number(settings.get('labelling.error_rate') ?? 0);
   const hasRounds = cost.rounds.size > 0;
-  // Own code has no manifest. Its task type then says what the model is.
+  // The model's manifest can be missing if the users bring their own training code, or keep their examples (the server
+  // then has no `labels`). `has.subject`, the task type's description, takes its place.
   const mayLackManifest = !has.labels || view.kind === 'code';
-  // A fact without a text is left out.
+  // A fact without a text is left out. `view.visitors` exists only if the run learns from the visitors of a website,
+  // and its `totals` have an entry for each who sent an update. Such a run waits for people, so it has no `pace`.
   const facts = {
     Model: manifest ? modelText(manifest.name) : mayLackManifest && has.subject,
     Data: dataText(view, manifest),
@@ -55,6 +57,7 @@ export function About({ run }: { run: OpenRun }): JSX.Element {
   );
 }
 
+/** Say what the examples are and who has them. Name some classes, if their names matter, unlike those of tokens. */
 function dataText(view: RunView, manifest: Manifest | null): string {
   const data = `${capital(thingsOf(view.kind))} ${wordingOf(view.has).owners(view.users)}`;
   if (manifest === null || !view.has.named_classes) return data;
@@ -74,6 +77,7 @@ const ENGINE_BYTES = 4e6;
  * Estimate what a visitor downloads once, before its first prediction. That is far more than the cost of the rounds.
  */
 export function visitorBytes({ engines, files }: Manifest): number {
+  // The manifest lists files by role. Web pages need the roles under `step`, and the trained parameters (`trainable`).
   const filesOfEngine = engines['step'] ?? Object.keys(files);
   const roles = new Set([...filesOfEngine, 'trainable', TOKENIZER]);
   return [...roles].reduce((bytes, role) => bytes + (files[role]?.size ?? 0), ENGINE_BYTES);
@@ -86,6 +90,7 @@ function downloadText(visitors: number, manifest: Manifest): string {
   return `${perVisitor}, so ${byteSize(visitors * bytes)} for the ${quantity(visitors, 'visitors')} who answered`;
 }
 
+/** Give the total time of the rounds. In a simulation of certain `devices`, it is the time that those would take. */
 function timeText({ cost, simulated, has }: RunView): string {
   const virtual = simulated?.devices ? ` of virtual time (${simulated.devices})` : '';
   return `${formatSeconds(cost.total.seconds)}${virtual}, without ${has.labels ? 'labelling and ' : ''}evaluation`;

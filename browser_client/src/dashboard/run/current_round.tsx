@@ -1,4 +1,9 @@
-/** The progress of a round, or of the labelling before the first one. */
+/**
+ * The progress of a round, or of the labelling before the first one.
+ *
+ * `has.labels` means that the users are simulated, and that the server labels their examples before round 1. Otherwise
+ * the examples stay with the visitors of a website, or at sites such as hospitals (`view.real_users`).
+ */
 import type { JSX } from 'preact';
 import { about } from '../../runs/durations';
 import { timeLeft } from '../../runs/pace';
@@ -56,6 +61,7 @@ export function CurrentRound({ run, round }: { run: OpenRun; round: RoundView | 
 function beforeRounds(view: RunView): string {
   const { finished_at, rounds } = view;
   if (finished_at !== null) return 'The run ended before its first round.';
+  // `rounds` contains round 1 as soon as it is requested. Helpers are the parties that unmask a sum of masked updates.
   if (rounds.size > 0 && absentHelpers(view).length > 0) return 'Round 1 needs all helpers to join.';
   if (rounds.size > 0) return `Round 1 starts automatically${view.has.labels ? ' after that' : ''}.`;
   return 'An administrator has to start round 1.';
@@ -65,11 +71,15 @@ function beforeRounds(view: RunView): string {
 export function RoundProgress({ run, round }: { run: OpenRun; round: RoundView }): JSX.Element {
   const now = useModel().timeOf(run.playback);
   const received = countedUpdates(round);
+  // Nobody can tell when sites or visitors will answer, so only simulated users get an estimate.
   const isForeseeable = round.ended_at === null && round.has.labels;
   const left = isForeseeable ? timeLeft(run.playback.view, now).round : null;
-  // The pages of the run and of the round give the reason further up.
+  // A dropped round has failed, but the run goes on. Any other failure is explained further up on the page, so this
+  // line omits its reason.
   const hasFailed = round.failed && !round.isDropped;
   const rejected = rejectedTasks(round).length;
+  // In an asynchronous run, a closed round leaves its missing updates to the next one.
+  const hasOpenTasks = round.leavesLate && (round.missing ?? 0) > 0;
   return (
     <>
       <Bar
@@ -91,7 +101,7 @@ export function RoundProgress({ run, round }: { run: OpenRun; round: RoundView }
           <>
             {round.isDropped ? ' · dropped: ' : ' · closed: '}
             <ExternalText>{endText(round, received)}</ExternalText>
-            {round.leavesLate && (round.missing ?? 0) > 0 && `, ${quantity(round.missing!, 'tasks')} still open`}
+            {hasOpenTasks && `, ${quantity(round.missing!, 'tasks')} still open`}
           </>
         )}
       </p>
@@ -99,8 +109,10 @@ export function RoundProgress({ run, round }: { run: OpenRun; round: RoundView }
   );
 }
 
+/** Put the reason why the round has ended (`round.ended`) into words. */
 function endText(round: RoundView, received: number): string {
-  // A round of sites also closes for the reason `all` if it has excused the missing ones.
+  // The reason `all` normally reads "all updates arrived". But a round also closes with it after it has stopped waiting
+  // for absent sites.
   const lacksUpdates = round.ended === 'all' && !round.has.labels && received < round.users;
   return lacksUpdates ? 'no further update was awaited' : endReason(round.ended);
 }

@@ -32,11 +32,14 @@ const textColumn = (heading: ColumnHeading, textOf: (round: RoundView) => string
 /** Yield the columns that say how good a round's model is. */
 function* scoreColumns(view: RunView): Generator<RoundColumn> {
   const { has, kind, best_by } = view;
+  // Without held-out examples on the server, there are scores only once sites have scored the base model.
   const isScored = has.held_out || view.base !== null;
   const reported: readonly string[] = isScored ? reportedCriteria(view) : [];
   const decimalColumn = (heading: string, criterion: string): RoundColumn =>
     textColumn(heading, ({ score }) => toDecimals(valueIn(score, criterion, best_by), 3));
 
+  // A further criterion, such as F1, comes first if it selects the best round, or if the accuracy hides failing
+  // classes.
   const further = furtherCriterion(view, scoredRounds(view).at(-1)?.score);
   if (further !== null) {
     const metric = metricBy(further, kind);
@@ -44,6 +47,7 @@ function* scoreColumns(view: RunView): Generator<RoundColumn> {
   }
   if (reported.includes('accuracy')) yield accuracyColumn(view);
   if (measuresOwn(view)) yield ownAccuracyColumn(view);
+  // `quantity` means that the model estimates a number instead of a class.
   if (has.quantity && hasEvaluations(has)) {
     const title = 'Mean absolute error on held-out examples, in the unit of the label';
     yield textColumn({ text: 'Mean error', title }, ({ score }) => errorText(score?.mean_absolute_error));
@@ -53,7 +57,9 @@ function* scoreColumns(view: RunView): Generator<RoundColumn> {
     yield textColumn({ text: 'Backdoor', title }, ({ score }) => metricOf(kind).text(score?.backdoor ?? null));
   }
   if (reported.includes('loss')) yield decimalColumn('Loss', 'loss');
+  // Named criteria are metrics that the users' own code returns.
   for (const criterion of reported.filter(isNamed)) yield decimalColumn(metricBy(criterion, kind).name, criterion);
+  // `pooled` lists for each round the sites whose scores make up its score.
   if (view.pooled.size > 0) yield scoringSitesColumn(view);
 }
 
@@ -61,17 +67,21 @@ function* scoreColumns(view: RunView): Generator<RoundColumn> {
 function* workColumns(view: RunView, shown: readonly RoundView[]): Generator<RoundColumn> {
   const { has, visitors } = view;
   if (visitors !== null) {
-    // Every round has the same counts, so any one gives their labels.
+    // A website's visitors report counts, such as their corrections. All rounds have the same kinds of counts, so
+    // round 0 serves to get the labels.
     for (const [label] of visitors.counts(0)) {
       yield textColumn(capital(label), ({ round }) => counted(new Map(visitors.counts(round)).get(label)!));
     }
   }
   yield textColumn('Updates', (round) => (round.users === 0 ? NONE : `${countedUpdates(round)} / ${round.users}`));
   if (shown.some((round) => rejectedTasks(round).length > 0)) yield { heading: 'Rejected', cell: rejectedCell };
+  // Masked updates report no numbers of examples (`user_figures`). Runs with visitors (`places`) have the counts above
+  // instead, and a regression (`coefficients`) sums up rows without training on them.
   if (has.user_figures && !has.places && !has.coefficients) {
     const title = has.labels ? 'Examples that training processed, including augmented copies' : 'Examples of the sites';
     yield textColumn({ text: 'Trained on', title }, (round) => counted(round.trained_images));
   }
+  // ε is shown for runs with a privacy budget whose clients take gradient steps, and not for those that send sums.
   if (has.budget && has.training_steps) {
     yield textColumn('ε so far', ({ privacy }) => (privacy ? epsilonText(privacy.epsilon) : NONE));
   }
@@ -81,6 +91,7 @@ function* workColumns(view: RunView, shown: readonly RoundView[]): Generator<Rou
 function accuracyColumn(view: RunView): RoundColumn {
   const metric = metricOf(view.kind);
   const textOf = (round: RoundView): string => {
+    // A dropped round is a failed one after which the run went on. The head of its row says so already.
     if (round.failed && !round.isDropped) return 'failed';
     return metric.text(round.score?.accuracy ?? null);
   };

@@ -1,8 +1,11 @@
 /**
- * The controls with which an owner undoes rounds of a run that shares its model with web pages.
+ * The controls with which an operator undoes rounds of a run whose model is embedded in web pages.
  *
- * The owner can give pages any earlier model, or take the answers of a round or of a visitor out of the model.
- * `view.visitors.choice` (runs/model_choice.ts) records which model pages get, and which ones are held back.
+ * The run learns from answers, which are examples that the pages' visitors have labelled. The operator can give the
+ * pages any earlier model, or take the answers of a round or of a visitor out of the model.
+ *
+ * In `view.visitors.choice`, `round` is the round whose model pages get, and `newest` the one from which training
+ * continues. They differ while a model is held back from the pages, for one of the reasons in `WHY_HELD_BACK`.
  */
 import type { JSX } from 'preact';
 import { useEffect, useRef, useState } from 'preact/hooks';
@@ -14,7 +17,7 @@ import { modelName, roundName, shortList } from '../format';
 import { Chip, ExternalText } from '../parts/elements';
 import type { Commands } from './command';
 
-/** The gateway's answer to the last command. */
+/** The gateway's response to the operator's last command. */
 export function Answer({ commands: { answer } }: { commands: Commands }): JSX.Element {
   return (
     <div role="status">
@@ -50,6 +53,7 @@ export function RoundUndo(props: { view: RunView; round: RoundView; commands: Co
   const { view, commands } = props;
   const { round, model } = props.round;
   const { choice, removable } = view.visitors!;
+  // "Use this model" sets the model for both pages and training, so it has an effect unless both have it already.
   const isInUse = round === choice.round && round === choice.newest;
   return (
     <>
@@ -95,6 +99,7 @@ const WHY_HELD_BACK = {
   unevaluated: 'It has not been measured on the held-out examples yet.',
 };
 
+/** Return the reasons against giving pages the model of this round, as sentences. */
 function doubtsAbout(view: RunView, round: number): string[] {
   const heldBack = view.visitors!.choice.held_back.get(round);
   const doubts = heldBack ? [WHY_HELD_BACK[heldBack]] : [];

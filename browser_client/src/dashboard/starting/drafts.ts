@@ -2,7 +2,10 @@
 import { useLayoutEffect, useState } from 'preact/hooks';
 import { type Check, parseJson } from '../../schemas/checks';
 
-/** Like `useState`, but the tab keeps the value under `key`, which must not change. */
+/**
+ * Return a state as `useState` does, and keep it in the session storage under `key`, which must be the same in every
+ * rendering. `check` validates the stored value.
+ */
 export function useDraft<T>(key: string, check: Check<T>, initial: NoInfer<T>): readonly [T, (value: T) => void] {
   const storageKey = `fedbus.${key}`;
   const [value, setValue] = useState(() => {

@@ -21,6 +21,7 @@ import { CHECK_AFTER_MS, Field, Fold, hasAny, NameField } from './fields';
 const recommendation = record({ path: text(), value: text(), benefit: text() });
 const form = record({ fields: list(FormField), recommended: list(recommendation) });
 const notice = record({ text: text(), is_warning: flag });
+/** `problems` has a message by the name of its field. The name is empty for a problem of the settings as a whole. */
 const checkResult = record({ problems: named(text()), notices: list(notice), toml: text(), command: text() });
 const started = record({ run: text() });
 type Form = Checked<typeof form>;
@@ -48,15 +49,16 @@ export function knownSettings(fields: readonly { readonly name: string }[], valu
 }
 
 /**
- * Return a message for the field whose label and value it quotes, as in `“Stop at” 80`, without the label. Returns an
- * empty text for any other message.
+ * Return a general error message in the form for one field, or an empty text if it is not about that field. It is
+ * about the field if it quotes its label and value, as in `“Stop at” 80`. The label is removed, since the field shows
+ * it.
  */
 export const problemAt = (label: string, value: string, message: string): string =>
   value !== '' && message.includes(`“${label}” ${value}`) ? message.replaceAll(`“${label}” `, '') : '';
 
 /**
  * `like` is the name of the run whose settings, data and model are the defaults. `data` is the id of uploaded data. At
- * least one of them is empty.
+ * least one of them is empty. With `showsAll`, the section "All settings" is open from the start.
  */
 export function TryIt({ like, data, showsAll }: { like: string; data: string; showsAll: boolean }): JSX.Element {
   const model = useModel();
@@ -66,7 +68,7 @@ export function TryIt({ like, data, showsAll }: { like: string; data: string; sh
   const isPrepared = data === '' || (prepared.state?.is_prepared ?? false);
   const hasModel = data === '' || (prepared.state?.model ?? null) !== null;
   useEffect(() => {
-    // The data may change, and with them the fitting settings.
+    // Uploaded data can be prepared again with other options, and the gateway may then offer other fields.
     setLoaded(null);
     if (!isPrepared) return undefined;
     let query = '';
@@ -104,9 +106,9 @@ function useCheck(body: object, hasModel: boolean) {
       setResult(null);
       return undefined;
     }
-    let end = (): void => undefined;
+    let cancelRequest = (): void => undefined;
     const timer = setTimeout(() => {
-      end = startLoading(
+      cancelRequest = startLoading(
         () => model.callGateway((api) => api.post('runs/check', body, checkResult)),
         (checked) => {
           if (checked.value !== null) setResult(checked.value);
@@ -116,7 +118,7 @@ function useCheck(body: object, hasModel: boolean) {
     }, CHECK_AFTER_MS);
     return () => {
       clearTimeout(timer);
-      end();
+      cancelRequest();
     };
   }, [bodyText, hasModel]);
   return { result, problem, setProblem };
@@ -164,8 +166,9 @@ function Form(props: {
     setBusy(false);
   };
   const problems = result?.problems ?? {};
+  const generalProblem = problems[''] ?? problem;
   const problemOf = ({ name, label, value }: FormField): string =>
-    problems[name] ?? problemAt(label, values[name] ?? value, problems[''] ?? problem);
+    problems[name] ?? problemAt(label, values[name] ?? value, generalProblem);
   const row = (setting: FormField): JSX.Element => (
     <Field
       key={setting.name}
@@ -175,11 +178,13 @@ function Form(props: {
       onChange={(value) => setValues({ ...values, ...RESETS[setting.name], [setting.name]: value })}
     />
   );
+  // Set or remove all recommended values. Either can change the strategy, so its settings are emptied too.
   const recommend = (isWanted: boolean): void => {
     const chosen = Object.fromEntries(recommended.map(({ path, value }) => [path, value]));
     const others = Object.entries({ ...values, ...RESETS.strategy }).filter(([name]) => !(name in chosen));
     setValues({ ...Object.fromEntries(others), ...(isWanted ? chosen : {}) });
   };
+  // The gateway marks advanced settings with `more`.
   const common = fields.filter(({ name, more }) => !more && !MAIN_FIELDS.includes(name));
   const advanced = fields.filter(({ more }) => more);
   const hasProblem = (setting: FormField): boolean => problemOf(setting) !== '';

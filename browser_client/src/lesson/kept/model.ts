@@ -18,7 +18,10 @@ export interface KeptModel {
   guess(photo: Blob): Promise<readonly Guess[]>;
 }
 
-/** Return the embedded files by role: those of the engine, `manifest`, `trainable` and `runtime`. */
+/**
+ * Return the embedded files by role. Beside the model's files for the engine, they are its `manifest`, the trained
+ * parameters (`trainable`), and the gzipped WebAssembly of onnxruntime-web (`runtime`).
+ */
 function embeddedFiles(): EngineFiles {
   const elements = [...document.querySelectorAll<HTMLElement>('script[data-role]')];
   return new Map(elements.map((element) => [element.dataset.role!, fromBase64(element.textContent!)]));
@@ -29,19 +32,23 @@ export async function openKeptModel(): Promise<KeptModel> {
   const files = embeddedFiles();
   const manifest = parseManifest(fileOf(files, 'manifest'));
   const { model } = manifest;
+  // Only models for images have a mean with which pixels are normalised.
   if (!('mean' in model)) throw new EngineError('the model does not take images');
   const binary = new Blob([fileOf(files, 'runtime')]).stream().pipeThrough(new DecompressionStream('gzip'));
   ort.env.wasm.wasmBinary = await new Response(binary).arrayBuffer();
   // Further threads would load their script from a server.
   ort.env.wasm.numThreads = 1;
   const engine = await openStepEngine(ort, 'wasm', manifest, files);
+  // `begin` loads the parameters. It requires a learning rate, although this page never trains.
   await engine.begin(new Float32Array(fileOf(files, 'trainable').buffer), manifest.optimizer.learning_rate);
   const target = targetOf(manifest, model);
   const table = pixelTable(model.mean, model.std);
   return {
     things: model.classes,
     async guess(photo) {
-      const pixels = toPixelValues(await toImages([photo], target, false), table);
+      const invertsLightPhotos = false;
+      const pixels = toPixelValues(await toImages([photo], target, invertsLightPhotos), table);
+      // The batch of one photo passes through the frozen layers, and then through the trained ones.
       const features = await engine.features(pixels, 1);
       const logits = await engine.predict(features, 1);
       return bestGuesses(logits, model.classes.length);

@@ -2,10 +2,15 @@
  * The state of a pupil's phone in a lesson. screens.tsx draws it.
  *
  * In a lesson, the phones of a school class train one model on photos of a few *things*, which are its classes. The
- * teacher can let some pupils cheat: a *quiet* saboteur trains on wrong labels, and a *loud* one also scales its update.
+ * teacher can let some pupils cheat: a *quiet* saboteur trains on wrong labels, and a *loud* one also scales its
+ * update.
  *
  * A `PhoneView` is what the teacher's laptop says about the lesson, such as its step and its newest model. Whenever the
  * view or the photos change, the phone converts the photos, lets the model classify them, and reports the counts.
+ * `view.artifacts` identifies the model's architecture, and `view.model` its newest weights. The training client has a
+ * `view` of its own, with the state of its connection.
+ *
+ * The phone's *seat* is its membership in the lesson, with a token that all of its tabs share.
  */
 import type { GatewayError } from '../../gateway/answers';
 import { sleep } from '../../objects/requests';
@@ -28,21 +33,24 @@ export type PhoneClient = Pick<
   'view' | 'start' | 'pause' | 'reconnect' | 'disconnect' | 'trainOn' | 'shardOf' | 'guess'
 >;
 
-/** Photos as the model of `view` takes them. Without photos, the shard has a blank one, which loads the model. */
+/**
+ * Photos as a shard, the bytes that the training worker takes. Without photos, the shard has a blank image, so that
+ * predicting it already downloads the model.
+ */
 interface Converted {
   readonly view: PhoneView;
   readonly photos: readonly Photo[];
   readonly shard: Uint8Array<ArrayBuffer>;
 }
 
-/** What the model of `view` says to the photos. */
+/** For each photo, whether the model of `view` classifies it correctly. */
 interface Checked {
   readonly view: PhoneView;
   readonly photos: readonly Photo[];
   readonly right: readonly boolean[];
 }
 
-/** A photo that the model never trains on, and what the model of `view` says to it. */
+/** A photo that the model never trains on. `view` and `guesses` are set once a model has classified it. */
 interface Tried {
   readonly jpeg: Blob;
   readonly view?: PhoneView;
@@ -56,7 +64,7 @@ export class Phone {
   tried: Tried | null = null;
   /** Why a file was left out, and the thing that it was for. Null stands for a photo to try. */
   notice: { readonly thing: string | null; readonly text: string } | null = null;
-  /** The number of deleted photos, once the lesson is over. */
+  /** Null while the lesson goes on. Afterwards, the number of photos that were deleted at its end. */
   deleted: number | null = null;
   isOffline = false;
   /** The share of the model's weights that has arrived. */
@@ -81,27 +89,32 @@ export class Phone {
     this.photos = keptPhotos(seat);
   }
 
+  get #isOver(): boolean {
+    return this.deleted !== null;
+  }
+
   /** The number of photos of each thing. */
   get counts(): readonly number[] {
     return this.view?.things.map((thing) => this.#countOf(thing)) ?? [];
   }
 
-  /** Whether the pupil has scanned the code again, and left the photos in the first tab. */
+  /** Whether the pupil has scanned the QR code again, which opened this tab, while the photos are in the first one. */
   get hasOtherTab(): boolean {
-    return this.photos.length === 0 && keptSeat()?.hasPhotos === true && this.deleted === null;
+    return this.photos.length === 0 && keptSeat()?.hasPhotos === true && !this.#isOver;
   }
 
   /** How the phone cheats now: as the pupil wishes, within what the teacher allows or forces. */
   get cheats(): PhoneView['may_cheat'] {
     const allowed = this.view?.may_cheat ?? 'none';
     if (this.view?.is_forced) return allowed;
+    // The levels are none < quiet < loud, and the lower of wish and permission applies.
     const isWishAllowed = allowed === 'loud' || this.#wish === 'none';
     return isWishAllowed ? this.#wish : allowed;
   }
 
   /** Whether the page reaches the laptop, but its WebSocket does not. */
   get isBlocked(): boolean {
-    return this.#client?.view.problem.startsWith('proxy: ') === true && this.deleted === null;
+    return this.#client?.view.problem.startsWith('proxy: ') === true && !this.#isOver;
   }
 
   get score(): OwnScore | null {
@@ -118,7 +131,7 @@ export class Phone {
 
   /** Whether only a reload helps, for example because another tab has taken over the seat. */
   get isStuck(): boolean {
-    return this.#client?.view.stuck === true && this.deleted === null;
+    return this.#client?.view.stuck === true && !this.#isOver;
   }
 
   /** Whether the phone is connected, and has run the lesson's model on its present photos. */
@@ -130,7 +143,7 @@ export class Phone {
 
   /** Take over a new view of the lesson. */
   onView(view: PhoneView): void {
-    if (this.deleted !== null) return;
+    if (this.#isOver) return;
     const isFirstView = this.view === null;
     const cheatedBefore = this.cheats;
     const wasOffline = this.isOffline;
@@ -141,8 +154,10 @@ export class Phone {
       this.#client = this.makeClient(() => this.#onClientChange());
       if (!this.#isHidden) this.#client.start();
     } else if (wasOffline) this.#wake();
+    // The laptop may have missed the last report, or have another tab's. `doubt` makes the reporter send it again.
     if (wasOffline || view.state === 'away') this.reporter.doubt();
     this.#followThings(view.things);
+    // Reset the wish, so that a pupil who becomes a saboteur later starts as a quiet one.
     if (view.may_cheat === 'none') this.#wish = 'quiet';
     if (this.cheats !== cheatedBefore || isFirstView) this.#train();
     this.#changed();
@@ -150,9 +165,9 @@ export class Phone {
 
   /** Handle a failed request for the view. A refused token means that the lesson is over. */
   onError({ code, message }: GatewayError): void {
-    if (this.deleted !== null) return;
+    if (this.#isOver) return;
     if (code === 'token' || code === 'role') return this.end();
-    // The page asks no more after this code, so only a reload helps.
+    // The page stops polling after this error, so the pupil has to see it and reload.
     if (code === 'too_many_failures') this.#refusal = message;
     this.isOffline = true;
     this.#publish();
@@ -166,13 +181,14 @@ export class Phone {
     this.#changed();
   }
 
+  /** Shrink the files and add them as photos of a thing. If one is left out, `notice` says why. */
   async add(thing: string, files: readonly Blob[]): Promise<void> {
     this.notice = null;
-    const place = this.view!.things.indexOf(thing);
+    const thingIndex = this.view!.things.indexOf(thing);
     for (const file of files) {
       const jpeg = await shrunk(file);
-      const photo = jpeg && (await photoOf(thing, place, jpeg));
-      if (this.deleted !== null) return;
+      const photo = jpeg && (await photoOf(thing, thingIndex, jpeg));
+      if (this.#isOver) return;
       if (this.#countOf(thing) >= MAX_PHOTOS) {
         this.notice = { thing, text: `${MAX_PHOTOS} photos are enough. Remove one to add another.` };
         break;
@@ -197,6 +213,7 @@ export class Phone {
     this.#changed();
   }
 
+  /** Record how the pupil wants to cheat. */
   wish(cheating: PhoneView['may_cheat']): void {
     this.#wish = cheating;
     this.#train();
@@ -207,7 +224,9 @@ export class Phone {
     return this.photos.filter((photo) => photo.thing === thing).length;
   }
 
-  /** Rename the photos of things that the teacher has renamed, and drop those beyond the end of the list. */
+  /**
+   * Follow the teacher's edits of the things. A photo keeps its index `at` in that list, or is dropped if that is gone.
+   */
   #followThings(things: readonly string[]): void {
     if (this.photos.every((photo) => things[photo.at] === photo.thing)) return;
     const kept = this.photos.filter((photo) => photo.at in things);
@@ -225,8 +244,9 @@ export class Phone {
     keepPhotos(this.seat, photos);
   }
 
+  /** Resume the training with a new connection, after the page was hidden or offline. */
   #wake(): void {
-    if (this.#isHidden || this.deleted !== null) return;
+    if (this.#isHidden || this.#isOver) return;
     this.#client?.start();
     this.#client?.reconnect();
   }
@@ -235,7 +255,7 @@ export class Phone {
   end(): void {
     this.deleted = this.photos.length;
     this.photos = [];
-    // The phone keeps the last model that it has used, since the laptop has no other one any more.
+    // Remember the last model that the phone has loaded. The pupil can still try photos on it without the laptop.
     this.checked &&= { view: this.checked.view, photos: this.photos, right: [] };
     this.#converted = null;
     this.tried = null;
@@ -257,9 +277,11 @@ export class Phone {
     const shift = this.cheats === 'none' ? 0 : 1;
     const labels = photos.map(({ thing }) => (view.things.indexOf(thing) + shift) % view.things.length);
     const scale = this.cheats === 'loud' ? view.loudness : 1;
+    // The photos may serve any run of the lesson (`run`), and their updates are not masked (`terms`).
     this.#client!.trainOn(photos.length === 0 ? null : { run: null, terms: null, shard, labels, scale });
   }
 
+  /** Publish the new state, and start any conversion or prediction that it calls for. */
   #changed(): void {
     this.#publish();
     void this.#work();
@@ -267,7 +289,7 @@ export class Phone {
 
   /** Send the phone's report to the laptop, and have the page drawn. */
   #publish(): void {
-    if (this.view !== null && this.deleted === null) this.reporter.send(this.#report());
+    if (this.view !== null && !this.#isOver) this.reporter.send(this.#report());
     this.onChange();
   }
 
@@ -297,7 +319,7 @@ export class Phone {
     if (this.#isHidden) return null;
     // A photo to try comes first, because a pupil waits for it. It needs no network.
     if (checked && tried && tried.view !== checked.view) return this.#guess(tried, checked.view);
-    if (this.deleted !== null) return null;
+    if (this.#isOver) return null;
     if (converted?.photos !== photos || !takesSameExamples(converted.view, view)) return this.#convert(view, photos);
     const isChecked = checked?.view.round === view.round && checked.view.model.sha256 === view.model.sha256;
     return isChecked && checked.photos === photos ? null : this.#check(view, converted);
@@ -306,15 +328,17 @@ export class Phone {
   async #convert(view: PhoneView, photos: readonly Photo[]): Promise<void> {
     const jpegs = photos.length === 0 ? [new ImageData(1, 1)] : photos.map(({ jpeg }) => jpeg);
     const shard = await this.#client!.shardOf(view.artifacts, jpegs);
-    if (this.deleted !== null) return;
+    if (this.#isOver) return;
     this.#converted = { view, photos, shard };
     this.#train();
   }
 
+  /** Classify the pupil's photos with the model of `view`, and record whether each best guess is right. */
   async #check(view: PhoneView, { photos, shard }: Converted): Promise<void> {
+    // Null stands for the photos that `#train` has given to the client. Only the blank image has to be passed.
     const guesses = await this.#client!.guess(view.model, photos.length === 0 ? shard : null);
     const right = photos.map(({ thing }, index) => view.things[guesses[index]![0]!.index] === thing);
-    this.checked = this.deleted === null ? { view, photos, right } : { view, photos: [], right: [] };
+    this.checked = this.#isOver ? { view, photos: [], right: [] } : { view, photos, right };
   }
 
   async #guess(tried: Tried, view: PhoneView): Promise<void> {

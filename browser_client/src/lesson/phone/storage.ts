@@ -1,6 +1,7 @@
 /**
- * What a phone keeps across a reload: its seat for all tabs, and its photos until the tab closes. A phone may discard
- * the tab while the camera is open.
+ * Stores what a pupil's phone needs after a reload during a school lesson. Reloads are common, because a phone may
+ * discard the tab while the camera is open. The seat, its membership in the lesson, is kept for all tabs. The photos
+ * belong to one tab, and vanish when it closes.
  */
 import { fromBase64 } from '../../schemas/bytes';
 import { type Check, flag, integer, list, optional, parseJson, record, text } from '../../schemas/checks';
@@ -8,10 +9,10 @@ import { MOST_THINGS } from '../../schemas/generated/lesson';
 
 const SEAT = 'fedbus.lesson.seat';
 const PHOTOS = 'fedbus.lesson.photos';
-/** Characters of a stored photo. A shrunken one has about a fortieth of them. */
+/** The most base64 characters of a stored photo. Photos are shrunk first, and then need about a fortieth of this. */
 const MAX_CHARACTERS = 2 ** 20;
 
-/** A phone's place in a lesson: the code with which it joined, and the token that it got. */
+/** A phone's membership in a lesson: the code with which it joined, and the token that it got. */
 export interface KeptSeat {
   readonly code: string;
   readonly token: string;
@@ -27,15 +28,15 @@ const KeptPhotos = record({
 export interface Photo {
   /** The name of the class that the photo shows. */
   readonly thing: string;
-  /** The place of the thing in the lesson's list, which stays if the teacher corrects its name. */
+  /** The index of that class in the lesson's list. It stays the same if the teacher corrects the name. */
   readonly at: number;
   readonly jpeg: Blob;
   readonly base64: string;
 }
 
-export async function photoOf(thing: string, place: number, jpeg: Blob): Promise<Photo> {
+export async function photoOf(thing: string, classIndex: number, jpeg: Blob): Promise<Photo> {
   const characters = Array.from(new Uint8Array(await jpeg.arrayBuffer()), (byte) => String.fromCharCode(byte));
-  return { thing, at: place, jpeg, base64: btoa(characters.join('')) };
+  return { thing, at: classIndex, jpeg, base64: btoa(characters.join('')) };
 }
 
 export const keptSeat = (): KeptSeat | null => read(() => localStorage.getItem(SEAT), KeptSeat);
@@ -51,6 +52,7 @@ export function keptPhotos({ code }: KeptSeat): readonly Photo[] {
   return [];
 }
 
+/** Store this tab's photos. Also note in the seat whether there are any, unless another tab has replaced the seat. */
 export function keepPhotos({ code, token }: KeptSeat, all: readonly Photo[]): void {
   if (keptSeat()?.token === token) keepSeat({ code, token, hasPhotos: all.length > 0 });
   const photos = all.map(({ thing, at, base64 }) => ({ thing, at, base64 }));

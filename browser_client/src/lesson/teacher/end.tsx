@@ -1,4 +1,7 @@
-/** The teacher's screens at the end of a lesson. For the pupils, an update of the model is called a change. */
+/**
+ * The teacher's screens at the end of a lesson, in which the phones of a school class have trained a model together.
+ * For the pupils, an update is called a change, each phone has an animal name, and those who cheat are saboteurs.
+ */
 import type { JSX } from 'preact';
 import { useState } from 'preact/hooks';
 import { byteSize, counted, quantity } from '../../dashboard/format';
@@ -53,15 +56,18 @@ async function saveModel(api: Lesson['api']): Promise<void> {
   const response = await api
     .fetchFrom('lesson/model.html', { signal: AbortSignal.timeout(MODEL_TIMEOUT_MS) })
     .catch(lost);
-  // This throws the lesson's reason.
+  // For an error response, `readAnswer` throws a GatewayError with the server's message.
   if (!response.ok) await readAnswer(async () => response, anything, MODEL_FILE);
   const href = URL.createObjectURL(await response.blob().catch(lost));
   Object.assign(document.createElement('a'), { href, download: MODEL_FILE }).click();
-  // The browser may first ask where to put the file.
+  // Keep the URL valid for a while, because the browser may first ask where to put the file.
   setTimeout(() => URL.revokeObjectURL(href), MODEL_TIMEOUT_MS);
 }
 
-/** The buttons that keep the model, and that delete everything else. */
+/**
+ * The buttons that download the model, and that delete everything else. `attempt` and `send` return whether they have
+ * succeeded, and otherwise set `problem`. `since` is the first round in which the current saboteurs could cheat.
+ */
 export function EndButtons({
   view,
   since,

@@ -1,4 +1,4 @@
-/** What all screens of the teacher's page share. */
+/** The props and the frame of the teacher's screens in a lesson, in which pupils' phones train a model together. */
 import type { ComponentChildren, JSX } from 'preact';
 import { Problem } from '../../dashboard/parts/elements';
 import type { GatewayApi } from '../../gateway/api';
@@ -8,18 +8,21 @@ import type { Order, TeacherView } from '../../schemas/generated/lesson';
 export interface Lesson {
   /** The state of the lesson, as its server has last sent it. */
   readonly view: TeacherView;
-  /** The first round in which the phones that now cheat could take part. It is 0 after a reload. */
+  /**
+   * The first round in which the phones that the teacher has last picked to cheat could take part. Screens ignore any
+   * earlier cheating. Only this page knows the number, so it is 0 after a reload.
+   */
   readonly since: number;
   readonly api: GatewayApi;
-  /** The lost connection, or why the last attempt failed. */
+  /** A message that the connection is lost, or about why the last `attempt` failed. Empty if all is well. */
   readonly problem: string;
-  /** Return whether `work` succeeded. Its GatewayError becomes the problem. */
+  /** Run `work`, and return whether it succeeded. If it throws GatewayError, the message appears in `problem`. */
   readonly attempt: (work: () => Promise<unknown>) => Promise<boolean>;
   /** Send commands to the lesson's server, one after the other, as one attempt. */
   readonly send: (...orders: Order[]) => Promise<boolean>;
 }
 
-/** A screen before or after the six steps. */
+/** The frame of a screen that stands alone, before or after the lesson's six steps. `step` identifies the screen. */
 export function Screen(props: {
   step: string;
   title: string;

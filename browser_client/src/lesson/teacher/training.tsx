@@ -1,6 +1,9 @@
 /**
  * The teacher's screens while a school class trains its model. They also serve the step in which some phones cheat. For
  * the pupils, classes are called things, updates are changes, and the robust aggregation is the middle value.
+ *
+ * A quiet cheat trains on wrong labels, and a loud one also scales its update up. The defence is the robust
+ * aggregation. `view.rounds` has the result of each round at its number, beginning with the untrained model at 0.
  */
 import type { JSX } from 'preact';
 import { percent } from '../../dashboard/format';
@@ -12,6 +15,7 @@ import { marksOf, countedRounds } from './story';
 
 export function Training(lesson: Lesson): JSX.Element {
   const { view } = lesson;
+  // The latest round for which enough photos have been classified.
   const score = countedRounds(view.rounds).at(-1);
   const hasTest = view.test_photos.length > 0;
   const isCheating = view.step === 'cheat';
@@ -53,19 +57,20 @@ export function Training(lesson: Lesson): JSX.Element {
 
 const MARKS = { quiet: 'wrong names', loud: 'shouting', defended: 'middle value', undefended: 'average' };
 /**
- * The fewest rounds on the axis, and the most before the first mark, so that a long training leaves room for the
- * cheating.
+ * The fewest rounds on the axis. It is also the most rounds that are shown before the first mark, so that a long
+ * training leaves room for the cheating, and the number of scores that screen readers get.
  */
 const SPAN = 5;
 /** Columns per row in the grid of test photos. It is flatter when the bars of the changes take a part of the height. */
 const GRID_SHAPE = 1.25;
 const FLAT_GRID_SHAPE = 2.4;
 
-/** The share of right answers by round, with a mark where the cheating or the defence began. */
+/** The share of right answers by round. From round `since` on, marks show where cheating or defence began. */
 function Curve({ view, since }: Lesson): JSX.Element {
   const marks = marksOf(view.rounds, since);
   const first = Math.max(0, (marks[0]?.round ?? 0) - 1 - SPAN);
-  // The last third of the axis stays free of marks, for their labels.
+  // Extend the axis beyond each mark by half of the mark's distance from the start. That keeps about the last third
+  // free for the labels.
   const last = Math.max(
     first + SPAN,
     view.rounds.length - 1,
@@ -99,8 +104,9 @@ function Curve({ view, since }: Lesson): JSX.Element {
           <circle key="now" cx={`${x(round)}%`} cy={`${100 - 100 * share}%`} r="0.5em" />
         ))}
         {marks.map(({ kind, round }, row) => {
-          // A round leads from the model before it to its own.
+          // Put the mark at the model from which the round starts, since that is where the curve begins to react.
           const left = `${x(round - 1)}%`;
+          // The labels are stacked above the plot, one line for each.
           const top = `${row - marks.length - 0.3}em`;
           return (
             <g key={kind} data-mark={kind}>
@@ -141,7 +147,9 @@ function Guesses({ view: { test_photos, rounds, things, step } }: Lesson): JSX.E
   );
 }
 
-/** A bar for the size of each update in the last round. The sizes arrive in ascending order. */
+/**
+ * A bar for the size of each update in the last round, ascending. `ignored` indexes those that the defence left out.
+ */
 function Changes({ view }: Lesson): JSX.Element {
   const { changes = [], ignored = [] } = view.rounds.at(-1) ?? {};
   const middle = changes[Math.floor((changes.length - 1) / 2)] ?? 0;
@@ -175,6 +183,7 @@ export const DefenceSwitch = ({ view, send }: Lesson): JSX.Element => (
   />
 );
 
+/** Invite the pupils to try the model on an everyday thing that is none of its classes. */
 export const Try = ({ view: { things } }: Lesson): JSX.Element => (
   <section class="card question">
     <p>

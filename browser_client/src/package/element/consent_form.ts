@@ -1,6 +1,8 @@
 /**
  * The form in `<fedbus-client>` that asks a visitor for consent. It shows a few sentences, a link to the website's
  * privacy policy, and the details behind a click.
+ *
+ * `Host` gives access to the element's attributes and words. The second argument of `h` is a node's CSS part.
  */
 import type { ConsentFacts } from '../api';
 import { CONSENT_WORDS, consentOf } from '../words/consent';
@@ -11,7 +13,7 @@ import { wordingFor } from './word_hints';
 
 const paragraph = (text: string): Node => h('p', 'text', {}, text);
 
-/** Return a link to the attribute `policy`, or no node if that is not the address of a web page. */
+/** Return a link to the attribute `policy`, if it is set. For anything but a web address, only warn in the console. */
 export function policyLink({ attribute }: Host<never>, label: string): Node[] {
   const address = attribute('policy');
   if (address === undefined) return [];
@@ -27,8 +29,9 @@ export class ConsentForm {
 
   constructor(private readonly host: Host<never>) {}
 
-  /** Show the consent, and return whether the visitor agrees. */
+  /** Show the form, and return whether the visitor agrees. `facts` say what the page would send, and to whom. */
   ask(facts: ConsentFacts): Promise<boolean> {
+    // `CORRECTING` has the English words of the surrounding view, in which visitors correct predictions.
     const wording = wordingFor(this.host, { ...CORRECTING, ...CONSENT_WORDS });
     const { text } = wording;
     const consent = consentOf(facts, this.host.attribute('owner') ?? location.hostname, wording);
@@ -58,7 +61,7 @@ export class ConsentForm {
     return this.node.hasChildNodes();
   }
 
-  /** Close the consent, if it is open. */
+  /** Close the form, if it is open, and resolve the pending `ask` with this decision. */
   answer(agrees: boolean): void {
     this.node.replaceChildren();
     this.#resolve(agrees);

@@ -1,4 +1,9 @@
-/** The top of the view for visitors: title, question and the field for an example. It works before any download. */
+/**
+ * The top of `<fedbus-client>` for a website's visitors: a title, a question, and the field for an example to predict.
+ * It works before the model is downloaded.
+ *
+ * The second argument of `h` is a node's CSS part. `say` sets a node's text, and hides the node if that is empty.
+ */
 import type { Example } from '../api';
 import { button, form, h, photoChooser, say } from './dom';
 import type { Host } from './host';
@@ -11,7 +16,7 @@ export class Front {
   readonly #size = h('span', 'size', { hidden: true });
   readonly #question = h('p', 'text question', { hidden: true });
   readonly #notice = h('p', 'notice', { ariaLive: 'polite' });
-  /** Shows the children of the element. */
+  /** Shows the element's children, which the page's author provides for the case that the element does not work. */
   readonly #fallback = h('slot', '', { hidden: true });
 
   constructor(private readonly host: Host<never>) {
@@ -22,7 +27,10 @@ export class Front {
     host.box.replaceChildren(heading, this.input, this.#notice, this.#fallback);
   }
 
-  /** Show the field for what the model takes. The fields of a row are known only when the model has loaded. */
+  /**
+   * Show the field for the model's type of input. The columns of a table are known only when the model has loaded, so
+   * such a model gets just a button that starts the download.
+   */
   showField(input: Preview['input']): void {
     const { text } = this.host.wording;
     say(this.#question, text('question'));
@@ -32,13 +40,13 @@ export class Front {
     starter.append(' ', this.#size);
   }
 
-  /** Name the download on the button, or without `bytes` stop doing so. */
+  /** Show the size of the download on the button, or hide it if `bytes` is missing. */
   showSize(bytes?: number): void {
     const { wording } = this.host;
     say(this.#size, bytes ? wording.text('download', { size: wording.size(bytes) }) : '');
   }
 
-  /** Say why the element does not work now, and show the owner's fallback. Without a reason, take both away. */
+  /** Say why the element does not work now, and show the fallback. Without a reason, take both away. */
   showNotice(reason?: 'unavailable' | 'localNetwork' | 'reload'): void {
     this.#notice.textContent = reason ? this.host.wording.text(reason) : '';
     this.#fallback.hidden = !reason;
@@ -55,7 +63,7 @@ export class Front {
     const name = text('yourText');
     const field = h('textarea', 'field', { rows: 2, placeholder: name, ariaLabel: name, required: true });
     const submit = (): void => {
-      // The browser then asks for a text in the visitor's language, also if there were only spaces.
+      // Trimming empties a field with only spaces. The browser then asks for a text, in the visitor's language.
       field.value = field.value.trim();
       if (field.reportValidity()) this.onUse(field.value);
     };

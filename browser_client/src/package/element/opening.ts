@@ -1,7 +1,11 @@
 /**
- * Opens the view of `<fedbus-client>` that fits its attributes: `teaching` for a model of the page's own, `correcting`
- * for a run with visitors, and `joining` for any other run. The views are a second script. In a run with visitors, only
- * the small `Front` is shown at first, and that script loads when somebody uses it.
+ * Opens the view of `<fedbus-client>` that fits its attributes:
+ * - `teaching` trains a model that the page itself provides.
+ * - `correcting` lets the website's visitors try a run's model and correct it. Their labelled examples are "answers".
+ * - `joining` lets the device train for any other run.
+ *
+ * The views are a second script. For `correcting`, only the small `Front` with the input field is shown at first, and
+ * that script loads when somebody uses it. `Host` is the element, whose `report` sends a state to the page.
  */
 import { gatewayBase } from '../../gateway/address';
 import { isFullAddress, reachableUrl } from '../address';
@@ -40,10 +44,11 @@ async function loadViews(host: AnyHost): Promise<typeof import('./views')> {
   return views;
 }
 
+/** Ask the gateway for the token's run, and open its view. Only a run that learns from visitors has a preview. */
 async function openRun(host: AnyHost): Promise<void> {
   const { box, attribute } = host;
   const front = new Front(host);
-  // The title depends on the run.
+  // Stay hidden until the run is known, because the title depends on it.
   box.hidden = true;
   host.report({ ...IDLE, phase: 'asking' });
   const gateway = usableGateway(host.gateway);
@@ -54,6 +59,7 @@ async function openRun(host: AnyHost): Promise<void> {
   (await loadViews(host)).joining(host, () => open(host, false));
 }
 
+/** Show the input field, wait for its first use, and hand the entered example to the full view. */
 async function openForVisitors(host: AnyHost, front: Front, gateway: string, preview: Preview): Promise<void> {
   let example: Example | null = null;
   const used = new Promise<void>((resolve) => {
@@ -65,19 +71,19 @@ async function openForVisitors(host: AnyHost, front: Front, gateway: string, pre
   front.showField(preview.input);
   host.box.hidden = false;
   host.report(IDLE);
-  // A visitor who returns may have answers to send or to delete, and their browser has the model.
-  const isEarly = preview.hasAnswers || host.attribute('loading') === 'eager';
-  if (!isEarly) {
+  // Do not wait for a returning visitor, who may have answers to send or delete, and has the model in the cache.
+  const loadsAtOnce = preview.hasAnswers || host.attribute('loading') === 'eager';
+  if (!loadsAtOnce) {
     front.showSize(preview.bytes);
     await used;
-    // A browser may never repeat an import that has failed, so the server must be up first.
+    // A browser may never retry a failed import. So wait until the gateway, which can also serve the script, is up.
     await askPatiently(host, front, gateway, isAccepted);
   }
   const views = await loadViews(host);
   views.correcting(host, front, preview, example);
 }
 
-/** Ask the gateway until it answers, with a notice meanwhile. Return null if the page's policy forbids the request. */
+/** Ask the gateway until it responds, with a notice meanwhile. Return null if a Content-Security-Policy blocks it. */
 async function askPatiently<T>(
   host: AnyHost,
   front: Front,

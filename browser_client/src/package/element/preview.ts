@@ -1,6 +1,9 @@
 /**
- * Finds out what the element shows before anybody uses it, with three small requests. It only tells an outage from other
- * failures. A `Client` explains those, but needs more code than an unused page may load.
+ * Finds out what `<fedbus-client>` shows before anybody uses it, with three small requests: whether its run learns from
+ * the website's visitors, which input the model takes, and how large the download is.
+ *
+ * An outage throws, so that the caller can try again. Any other failure gives null, and is left to the full `Client`
+ * to explain, whose code is too large to load on every page view.
  */
 import { inStore, resultOf } from '../../objects/database';
 import { authorizedFetch } from '../../objects/requests';
@@ -11,13 +14,14 @@ import { onlyOf } from '../only_run';
 import type { Ledger } from '../visitor/kept';
 
 const TIMEOUT_MS = 15_000;
-/** Where visitor/kept.ts keeps its ledgers. */
+/** Where visitor/kept.ts stores a ledger for each run, which lists the examples that the visitor has labelled. */
 const DATABASE = 'fedbus-visitor';
 const STORE = 'kept';
 
 /** The response to `GET /runs/RUN/preview`. */
 interface RunPreview {
   readonly input: About['input'];
+  /** The size of the download for a device without a GPU, and for one with a GPU. */
   readonly bytes: number;
   readonly gpu_bytes: number;
 }
@@ -26,7 +30,7 @@ interface RunPreview {
 export interface Preview {
   readonly input: About['input'] | undefined;
   readonly bytes: number | undefined;
-  /** True if this browser keeps answers for the run. */
+  /** True if this browser has stored answers for the run, which are examples that the visitor has labelled. */
   readonly hasAnswers: boolean;
 }
 
@@ -54,9 +58,10 @@ export async function isAccepted(gateway: string): Promise<boolean> {
 
 /** Return null unless the token opens a run with visitors. Throws FedbusError if the gateway does not answer. */
 export async function previewOf(gateway: string, token?: string, device?: string): Promise<Preview | null> {
-  // Whatever answers at a wrong address does not get the token.
+  // Check the address without the token first, so that a wrong server never receives it.
   if (!(await isAccepted(gateway))) return null;
   const lines = await read<RunLine[]>(`${gateway}runs`, token);
+  // The token must lead to a single run, or to a single unfinished one.
   const line = onlyOf(lines ?? []);
   if (!line?.has_visitors) return null;
   const [preview, hasAnswers, usesGpu] = await Promise.all([
@@ -77,5 +82,6 @@ async function keepsAnswers(gateway: string, { run, started_at }: RunLine): Prom
   const databases = await indexedDB.databases();
   if (!databases.some(({ name }) => name === DATABASE)) return false;
   const ledger = await inStore(DATABASE, STORE, (store) => resultOf<Ledger | undefined>(store.get(gateway + run)));
+  // A ledger with another start time belongs to an earlier run of the same name.
   return ledger?.runStart === started_at && ledger.entries.length > 0;
 }

@@ -1,4 +1,4 @@
-/** Declares what `<fedbus-client model="…">` tells the page. */
+/** The state that `<fedbus-client model="…">` reports to its page, while a visitor trains that model on the device. */
 import type { FedbusError, Prediction } from '../client';
 
 export interface ModelState {
@@ -9,7 +9,7 @@ export interface ModelState {
   /** The completed part of the download or training, from 0 to 1, and the mean loss of the latest epoch. */
   readonly share: number;
   readonly loss: number | null;
-  /** The result of the latest test, the most probable class first. */
+  /** The predictions for the example on which the visitor has last tried the model, the most probable class first. */
   readonly predictions: readonly Prediction[];
   readonly error: FedbusError | null;
 }

@@ -1,17 +1,22 @@
-/** Tells the owner of a page about words that visitors would read in a broken or English form. */
+/**
+ * Checks the texts with which a page's author replaces the English ones of `<fedbus-client>`. These are the `own`
+ * words. `tellOwner` warns in the console about any that visitors would see broken or untranslated.
+ */
 import type { Phrase, Words } from '../api';
 import { CONSENT_WORDS } from '../words/consent';
 import * as ENGLISH from '../words/english';
 import { PLACEHOLDER, Wording } from '../words/wording';
 import { type Host, tellOwner } from './host';
 
-/** Every sentence of a consent can use these. */
+/** Every sentence of the consent form can use these, even if its English version does not. */
 const CONSENT_PLACEHOLDERS = ['{owner}', '{examples}', '{server}'];
 
+/** Return the placeholders in a phrase. Searching its JSON covers all of its plural forms. */
 const placeholdersOf = (phrase: Words[string] = ''): string[] => JSON.stringify(phrase).match(PLACEHOLDER) ?? [];
 
-/** Name each placeholder that nothing fills. */
+/** Warn about each phrase with a placeholder that the English phrase lacks, because the element would not fill it. */
 export function checkPlaceholders(own: Words): void {
+  // Each export of the English module is a group of phrases.
   const english: Record<string, Phrase> = Object.assign({}, ...Object.values(ENGLISH));
   for (const [key, phrase] of Object.entries(english)) {
     const filled = placeholdersOf(phrase);
@@ -21,16 +26,16 @@ export function checkPlaceholders(own: Words): void {
   }
 }
 
-/** Return the wording of a view. On a page in another language, it names each key that is shown in English. */
+/** Return the wording of a view. Unless the page is in English, it warns once for each key that is not translated. */
 export function wordingFor<Key extends string>(
   { wording }: Host<never>,
   english: Readonly<Record<Key, Phrase>>,
 ): Wording<Key> {
   const isEnglish = new Intl.Locale(wording.language).language === 'en';
-  const named = new Set<string>();
+  const warnedKeys = new Set<string>();
   return new Wording(english, wording.own, wording.language, (key) => {
-    if (isEnglish || named.has(key)) return;
-    named.add(key);
+    if (isEnglish || warnedKeys.has(key)) return;
+    warnedKeys.add(key);
     tellOwner(`"${key}" is not translated: ${JSON.stringify(english[key as Key])}`);
   });
 }

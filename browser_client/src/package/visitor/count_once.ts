@@ -1,12 +1,16 @@
 /**
- * The `Rule` of runs with class sums: each answer of a visitor is sent at once, and counts once.
+ * Decides when a website visitor's answers (labelled examples) are sent in a run with class sums: at once, and so that
+ * each counts only once.
  *
  * In such a run, an update contains the sum of the examples' features for each class, so an answer that counted twice
- * would weigh double for ever. A round's receipt lists the updates that it has counted. An update is "unsettled" until
- * the browser has seen that receipt. The ledger is the browser's stored record of its answers (kept.ts).
+ * would weigh double for ever. A round's receipt lists the digests of the counted updates by place, the name of the
+ * task that each has filled. An update is "unsettled" until the browser has seen that receipt.
  *
- * Within a round, an update has all open answers and replaces the visitor's earlier one. So sending again is always safe.
- * An answer goes into another round only after the first one's receipt shows that it has not counted there. For that,
+ * The ledger is the browser's stored record, with an entry for each example. `entry.index` is its current class, and
+ * `entry.inModel` maps a class to the round that has counted the example with it. So a new label makes a new answer.
+ *
+ * Within a round, an update has all open answers and replaces the visitor's earlier one, so sending again is safe. An
+ * answer goes into another round only after the first one's receipt shows that it has not counted there. For that,
  * each update is in the ledger before it leaves. agents/core/rounds/answer_round.py has the server's part.
  */
 import { UPDATES_PER_EXAMPLE, VISITOR_ROUNDS } from '../../schemas/generated/constants';
@@ -16,8 +20,9 @@ import type { Edit, Need, Round, Rule, Update } from './rule';
 
 export class CountOnce implements Rule {
   readonly sendsClassSums = true;
-  /** Opening the model again would take longer than all the rest of an answer. */
+  /** The model stays open so long for another answer, because opening it takes longer than computing and sending. */
   readonly lingerMs = 120_000;
+  /** This rule limits the rounds of each answer, and never those of the whole browser. */
   readonly isSpent = false;
 
   /** `token` is the page's public one. `receiptOf` rejects while the gateway cannot be reached. */
@@ -26,14 +31,17 @@ export class CountOnce implements Rule {
     private readonly receiptOf: (round: number) => Promise<Receipt>,
   ) {}
 
+  /** Do nothing, because this rule stores nothing outside the ledger. */
   async refresh(): Promise<void> {}
 
+  /** Return when the visitor needs a task. `polled` is the open round according to the last poll of the gateway. */
   need(ledger: Ledger, polled: Round): Need {
     const round = newestRound(ledger, polled);
     const sent = this.#replaceable(ledger, round.round);
     const last = sent.at(-1);
-    const isInLastUpdate = (entry: Entry): boolean => last?.isAccepted === true && has(last, entry);
+    const isInLastUpdate = (entry: Entry): boolean => last?.isAccepted === true && contains(last, entry);
     const hasNews = !this.batch(ledger, round).every(isInLastUpdate);
+    // The server limits how many updates a visitor may send in one round.
     const mayReplaceAgain = sent.length < UPDATES_PER_EXAMPLE * round.max_examples;
     if (hasNews && mayReplaceAgain) return 'now';
     const isWaiting = (entry: Entry): boolean =>
@@ -41,21 +49,24 @@ export class CountOnce implements Rule {
     return ledger.entries.some(isWaiting) ? 'later' : 'none';
   }
 
+  /** Return the answers for the next update. */
   batch(ledger: Ledger, polled: Round): Entry[] {
     const { round, max_examples } = newestRound(ledger, polled);
     const open = ledger.entries.filter((entry) => this.maySend(ledger, entry, round));
-    // An answer that the round already has must not be pushed out of it.
+    // The new update replaces the earlier one. Answers that were in that come first, so the limit never cuts them off.
     const sent = open.filter(({ rounds }) => rounds.includes(round));
     const unsent = open.filter(({ rounds }) => !rounds.includes(round));
     return [...sent, ...unsent].slice(0, max_examples);
   }
 
+  /** Return whether an answer can go into this round's update without the risk of counting twice. */
   maySend(ledger: Ledger, entry: Entry, round: number): boolean {
     const replaceable = this.#replaceable(ledger, round);
     const mayCountElsewhere = updatesWith(ledger, entry).some((update) => !replaceable.includes(update));
     return !mayCountElsewhere && !this.isFinished(ledger, entry);
   }
 
+  /** Return whether answers are waiting that this round cannot take. */
   isFull(ledger: Ledger, round: Round): boolean {
     return this.need(ledger, round) === 'later';
   }
@@ -70,9 +81,11 @@ export class CountOnce implements Rule {
     }
   }
 
+  /** Fetch the receipts of past rounds after a poll, and return the edits that settle their updates in the ledger. */
   async review(ledger: Ledger, { places }: SharedModel): Promise<Edit[]> {
     const edits: Edit[] = [];
     for (const round of new Set(unsettled(ledger).map((update) => update.round))) {
+      // The open round has no receipt yet. `places` is null once the run has ended.
       if (places !== null && round >= places.round) continue;
       const receipt = await this.receiptOf(round);
       if (receipt.is_final) edits.push((newest) => settle(newest, round, receipt));
@@ -80,22 +93,27 @@ export class CountOnce implements Rule {
     return edits;
   }
 
+  /** Return the round that has counted an answer, or else the one whose latest accepted update has it, or null. */
   arrivedIn(ledger: Ledger, entry: Entry): number | null {
     const accepted = unsettled(ledger).filter(({ isAccepted }) => isAccepted);
     const isReplaced = (update: Unsettled, index: number): boolean =>
       accepted.slice(index + 1).some(({ round, token }) => round === update.round && token === update.token);
-    const counting = accepted.find((update, index) => has(update, entry) && !isReplaced(update, index));
+    const counting = accepted.find((update, index) => contains(update, entry) && !isReplaced(update, index));
     return entry.inModel?.[entry.index] ?? counting?.round ?? null;
   }
 
+  /** Return whether an answer will not be sent again. */
   isFinished(ledger: Ledger, entry: Entry): boolean {
     if (entry.inModel?.[entry.index] !== undefined) return true;
-    // A consent that an earlier version has stored covers training only. The next answer asks again.
+    // A consent that an earlier version has stored does not cover class sums. Nothing is sent until the visitor gives
+    // another answer, and is asked again.
     if (!ledger.agreement.offer.facts?.hasClassSums) return true;
-    // With false receipts, a server could otherwise get an answer into any number of masked sums, and compare them.
+    // Give up after a few rounds. A server could otherwise deny in each receipt that the answer has counted, get it
+    // into any number of masked sums, and isolate it by comparing them.
     return entry.rounds.length >= VISITOR_ROUNDS && updatesWith(ledger, entry).length === 0;
   }
 
+  /** Return the entries that may be deleted to make room for new ones. */
   dispensable(ledger: Ledger): Entry[] {
     return ledger.entries.filter((entry) => this.isFinished(ledger, entry));
   }
@@ -108,10 +126,11 @@ export class CountOnce implements Rule {
 
 const unsettled = (ledger: Ledger): Unsettled[] => ledger.unsettled ?? [];
 
-const has = (update: Unsettled, entry: Entry): boolean => update.answers.some((answer) => isSameAnswer(answer, entry));
+const contains = (update: Unsettled, entry: Entry): boolean =>
+  update.answers.some((answer) => isSameAnswer(answer, entry));
 
 const updatesWith = (ledger: Ledger, entry: Entry): Unsettled[] =>
-  unsettled(ledger).filter((update) => has(update, entry));
+  unsettled(ledger).filter((update) => contains(update, entry));
 
 /** Return the latest round that is known. The visitor may have had a place in one that no poll has shown yet. */
 function newestRound(ledger: Ledger, polled: Round): Round {

@@ -1,5 +1,7 @@
 /**
- * The interface of the rules that decide when each of a visitor's examples is sent: `CountOnce` and `TrainRepeatedly`.
+ * The interface of the rules that decide when the examples that a website's visitor has labelled (answers) are sent.
+ * `TrainRepeatedly` trains on each in several rounds. `CountOnce` is for runs with class sums, whose updates are sums
+ * of the examples' features for each class, and must count each example only once.
  *
  * A rule works on the ledger, the browser's stored record with an entry for each example (kept.ts). To send an update,
  * the visitor needs a place, which is one of the tasks of a round.
@@ -26,13 +28,14 @@ export type Edit = (ledger: Ledger) => void;
 /** Methods that begin with `note` change the ledger, and run in its transaction. */
 export interface Rule {
   readonly sendsClassSums: boolean;
-  /** Milliseconds for which engine and connection wait for another answer. */
+  /** Milliseconds for which the model and the connection stay open, in case the visitor gives another answer. */
   readonly lingerMs: number;
-  /** True if the run's protection allows this browser no further round. */
+  /** True if this browser has taken part in as many rounds as the run's privacy terms allow. */
   readonly isSpent: boolean;
 
-  /** Read what the rule stores outside the ledger. */
+  /** Read again what the rule stores outside the ledger. It is called after a change of the ledger. */
   refresh(ledger: Ledger | null): Promise<void>;
+  /** Return when the visitor needs a place, given that `round` is open. */
   need(ledger: Ledger, round: Round): Need;
   /** Return the examples of an update for this round. */
   batch(ledger: Ledger, round: Round): Entry[];
@@ -41,12 +44,14 @@ export interface Rule {
   /** Return whether the round takes nothing more from this visitor. */
   isFull(ledger: Ledger, round: Round): boolean;
 
+  /** Record an update just before it leaves the browser. */
   noteSent(ledger: Ledger, update: Update): void;
+  /** Record that the gateway has accepted an update. */
   noteAccepted(ledger: Ledger, update: Update): void;
-  /** Ask what has become of the updates of past rounds. Return the changes to the ledger. */
+  /** Find out which earlier updates have counted. It is called after each poll, and the caller applies the edits. */
   review(ledger: Ledger, model: SharedModel): Promise<Edit[]>;
 
-  /** Return the round in which an example has arrived, or null. */
+  /** Return the round for which the gateway has accepted an update with this example, or null. */
   arrivedIn(ledger: Ledger, entry: Entry): number | null;
   /** Return whether an example will not be sent again. */
   isFinished(ledger: Ledger, entry: Entry): boolean;

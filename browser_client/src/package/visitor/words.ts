@@ -1,5 +1,6 @@
 /**
- * Writes the English texts that `Client` gives to a page with visitors. The element can use its owner's words instead.
+ * Writes the English texts that `Client` gives to a page whose visitors contribute examples: the request for consent
+ * (the offer), and the status of their examples. `<fedbus-client>` can use the page's own words instead.
  */
 import { epsilonOf } from '../../privacy/epsilon';
 import { outsideHelpers, type Terms } from '../../privacy/policy';
@@ -12,12 +13,17 @@ import { Wording } from '../words/wording';
 
 const EXAMPLES: Readonly<Record<string, ConsentFacts['examples']>> = { images: 'photos', texts: 'texts' };
 /**
- * ε compares a round with one in which another visitor takes part. Two updates differ by twice the clip norm at most.
+ * The sensitivity for ε, in clip norms. For visitors, ε compares a round with one in which somebody else takes the
+ * visitor's part. Two clipped updates differ by at most twice the clip norm.
  */
 const SENSITIVITY = 2;
 
-/** Return the offer for a visitor's examples. Its text has several paragraphs: the summary, and then all details. */
+/**
+ * Return the offer for a visitor's examples. Its text has several paragraphs: the summary, and then all details. With
+ * `hasClassSums`, the page sends the sum of its examples' features for each class, instead of a change of the weights.
+ */
 export function offerFor({ offer, own }: Agreement, hasClassSums: boolean): Offer {
+  // `own` describes the visitor's examples. `terms` are the run's privacy settings, or null if it masks no updates.
   const { noun, terms } = own!;
   const { host, hostname } = new URL(offer.gateway);
   const facts = { examples: EXAMPLES[noun] ?? 'entries', server: host, hasClassSums, masks: terms && masksOf(terms) };
@@ -26,6 +32,10 @@ export function offerFor({ offer, own }: Agreement, hasClassSums: boolean): Offe
   return { ...offer, summary, facts, sends, unprotected, text: paragraphs.join('\n\n') };
 }
 
+/**
+ * Summarise how updates are masked. Helpers hold the keys of the masks. Only those that the server's operator does not
+ * run are named, because only they protect a visitor from the operator.
+ */
 function masksOf(terms: Terms): ConsentFacts['masks'] {
   return {
     helpers: outsideHelpers(terms).map(({ name }) => name),

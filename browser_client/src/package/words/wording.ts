@@ -8,7 +8,10 @@ export const PLACEHOLDER = /\{(\w+)\}/g;
 const BYTES_PER_MEGABYTE = 1e6;
 
 export class Wording<Key extends string> {
-  /** `language` is that of the `own` words. It selects their plural forms, and the format of numbers. */
+  /**
+   * `own` are the phrases that the page supplies, and `language` is theirs. It selects their plural forms, and the
+   * format of numbers. `onEnglish` is called whenever a key is missing from them, so that the English phrase is used.
+   */
   constructor(
     private readonly english: Readonly<Record<Key, Phrase>>,
     readonly own: Words = {},
@@ -23,7 +26,7 @@ export class Wording<Key extends string> {
       return typeof value === 'number' ? this.number(value) : value;
     });
 
-  /** Return what visitors read for a class, a column, a category or a quantity. */
+  /** Return the page's word for a class, a column or a category, or else the name itself. A number is formatted. */
   name(name: string | number): string {
     if (typeof name === 'number') return this.number(name);
     const { names = {} } = this.own;
@@ -39,6 +42,7 @@ export class Wording<Key extends string> {
     return this.number(Math.round(bytes / BYTES_PER_MEGABYTE), { style: 'unit', unit: 'megabyte' });
   }
 
+  /** Return the phrase of a key in the plural form for `count`, with its placeholders still unfilled. */
   #form(key: Key, count: number): string {
     const ownPhrase = this.own[key] as Phrase | undefined;
     if (ownPhrase === undefined) this.onEnglish?.(key);

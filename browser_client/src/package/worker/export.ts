@@ -9,7 +9,7 @@ import { offered } from '../../training/manifest';
 import type { Classes } from './classes';
 import { MANIFEST, type ModelFiles, TRAINABLE } from './model_files';
 
-/** The roles that a model with frozen layers also has for `ort-training`, although no engine opens them. */
+/** Files for the `ort-training` engine that a model with frozen layers has, but does not list under that engine. */
 const OF_ORT_TRAINING = /^(training_model|eval_model|checkpoint)$/;
 
 /** The parts of a manifest's JSON that an export changes. */
@@ -19,7 +19,10 @@ interface WrittenManifest {
   base: object;
 }
 
-/** Return a ZIP file of the model with other parameters. The page's classes replace those of their outputs. */
+/**
+ * Return a ZIP file of the model with other parameters. The page has trained the class `names[i]` on the model's output
+ * `outputs[i]`, so that output gets this name.
+ */
 export async function exportModel(
   files: ModelFiles,
   parameters: Float32Array<ArrayBuffer>,
@@ -27,7 +30,8 @@ export async function exportModel(
 ): Promise<Blob> {
   const { manifest } = files;
   const written = JSON.parse(files.json, keepNumber) as WrittenManifest;
-  // The files of `ort-training` contain the old parameters, and repeat the frozen ones.
+  // Drop the `ort-training` engine, because its files contain the old parameters and repeat the frozen ones. A file
+  // stays if another engine needs it too.
   const { [ORT_TRAINING]: dropped = [], ...engines } = offered(manifest);
   const needed = Object.values(engines).flat();
   const roles = Object.keys(manifest.files).filter((role) => {
@@ -47,8 +51,11 @@ export async function exportModel(
   const renamed = new Map(outputs.map((output, index) => [output, names[index]!]));
   const classes = manifest.model.classes.map((name, output) => renamed.get(output) ?? name);
   written.model.classes = classes;
+  // If the page uses only some outputs, or another order, `used_classes` gives the same classes to pages that load
+  // this.
   const usesAll = classes.every((name, index) => name === names[index]);
   const base = { ...written.base, used_classes: usesAll ? undefined : names };
+  // `prefix` describes how the files of `ort-training` split off the frozen layers, so it goes with them.
   contents[MANIFEST] = new TextEncoder().encode(JSON.stringify({ ...written, engines, prefix: null, base }, null, 2));
   // Weights hardly compress.
   return new Blob([zipSync(contents, { level: 0 }) as Uint8Array<ArrayBuffer>], { type: 'application/zip' });

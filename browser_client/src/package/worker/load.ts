@@ -1,4 +1,9 @@
-/** Carries out `Model.load` in the worker: opens a model's files with the first engine that works on this device. */
+/**
+ * Carries out `Model.load` in the worker: opens a model's files with the first engine that works on this device.
+ *
+ * An engine is a runtime, such as onnxruntime on the GPU. The model's manifest offers named sets of files, and each
+ * engine `opens` one of them. A shared model is the current model of a federated run, whose gateway has the files.
+ */
 import { MemoryFeatures } from '../../objects/feature_cache';
 import { withRetries } from '../../objects/requests';
 import { TOKENIZER } from '../../schemas/generated/constants';
@@ -29,11 +34,14 @@ export interface LoadRequest {
 /** A loaded model. Only `run`, `parameters` and `trainedEpochs` change. */
 export interface Loaded {
   readonly files: ModelFiles;
+  /** Identifies the model to `pool`, which keeps a working engine open for it. */
   readonly job: Job;
   readonly pool: EnginePool;
   readonly taskType: TaskType;
   readonly classes: Classes;
+  /** Turns the page's examples into the model's inputs. */
   readonly converter: Converter;
+  /** Turns the model's outputs into predictions and evaluations. */
   readonly scores: Scores;
   readonly weightFiles: WeightFiles;
   /** What the frozen layers computed in earlier calls. It is never written to the device. */
@@ -55,13 +63,14 @@ export async function load(
   const onProgress = (bytes: Progress): void => call.emit('onProgress', bytes);
 
   // 1. Read the manifest. A ZIP file has to be downloaded as a whole for that.
-  let isDownloaded = false;
+  let wasZipDownloaded = false;
   const files = await ModelFiles.open(request.source, settings.cacheBytes, (bytes) => {
-    isDownloaded = true;
+    wasZipDownloaded = true;
     onProgress(bytes);
   });
   const { manifest } = files;
   const run = typeof request.source !== 'string' && 'run' in request.source ? request.source : null;
+  // If the run trains on a table, the page can give rows by their column names.
   const table = run && Table.of(run);
   const hasEngine = [...engines.values()].some(({ opens }) => opens in offered(manifest));
   if (!hasEngine) {
@@ -71,7 +80,8 @@ export async function load(
   const classes = classesOf(manifest, request.classes);
   const taskType = taskTypeOf(manifest)(manifest.model);
 
-  // 2. Set up the engines. If none starts, a file of theirs that did not load is the better explanation.
+  // 2. Set up the engines. Remember any runtime file that fails to load. If no engine starts, step 3 reports that file
+  // as the cause.
   let missingUrl: string | undefined;
   const retry = <T>(work: () => Promise<T>, url: string): Promise<T> =>
     withRetries(work, waitBriefly).catch(() => {
@@ -101,10 +111,12 @@ export async function load(
     throw error;
   });
 
+  /** Download the trained parameters and the tokenizer, while the engine downloads and opens its own files. */
   async function open(): Promise<[trainable: Uint8Array, tokenizer: Uint8Array | null, opened: unknown]> {
+    // An empty name means that the page has requested no particular engine.
     if (settings.engine === '') {
       const preferred = await pool.choose(job);
-      // A weak GPU can be slower than the CPU.
+      // A weak GPU can be slower than the CPU. Measuring then rules it out, so that the choice below differs.
       if (preferred.name.includes('webgpu')) await pool.measure();
     }
     const { maker } = await pool.choose(job);
@@ -112,7 +124,7 @@ export async function load(
     const tokenizerFile = manifest.files[TOKENIZER] ?? null;
     const needed = [weightsFile, ...filesOf(manifest, maker.opens).values()];
     if (tokenizerFile) needed.push(tokenizerFile);
-    const report = isDownloaded ? () => undefined : onProgress;
+    const report = wasZipDownloaded ? () => undefined : onProgress;
     return files.reporting(needed, report, () =>
       Promise.all([files.get(weightsFile, run?.run), tokenizerFile && files.get(tokenizerFile), pool.open(job)]),
     );

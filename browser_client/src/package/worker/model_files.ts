@@ -18,10 +18,10 @@ import { type Entries, unzip } from './unzip';
 export const MANIFEST = 'manifest.json';
 /** The role of the file with the initial values of the trained parameters. */
 export const TRAINABLE = 'trainable';
-/** A path must stay inside the folder. */
+/** Checks the paths in a manifest. To stay inside the folder, none may begin with a slash or contain `../` or `:`. */
 const Paths = record({ files: named(optional(record({ path: text(/^(?![/\\])(?!.*(\.\.[/\\]|:)).+$/) }))) });
 
-/** Wait an eighth as long as a gateway's client does, 2 seconds for all attempts. A person waits for a model. */
+/** Shorten the usual pause before a retry to an eighth, or 2 seconds in all, because a person is waiting. */
 export const waitBriefly = (ms: number): Promise<void> => sleep(ms / 8);
 
 export class ModelFiles {
@@ -30,7 +30,9 @@ export class ModelFiles {
   readonly #paths = new Map<string, string>();
   /** The bytes of each file that have arrived, by its digest. */
   readonly #loaded = new Map<string, number>();
+  /** The static methods set this right after the constructor. */
   #store!: ObjectStore;
+  /** True for a folder on a web server. It only decides which hint the error for a damaged file has. */
   #isRemote = false;
   #onLoaded = (): void => undefined;
 
@@ -44,6 +46,7 @@ export class ModelFiles {
       for (const [role, file] of Object.entries(parseJson(json, Paths, 'manifest').files)) {
         if (file !== null) this.#paths.set(this.manifest.files[role]!.sha256, file.path);
       }
+      // Each trained parameter is a float32 of 4 bytes.
       if (this.manifest.files[TRAINABLE]?.size !== 4 * this.manifest.trainable_count) {
         throw new CheckError('it has no trained parameters');
       }
@@ -53,7 +56,10 @@ export class ModelFiles {
     }
   }
 
-  /** Read the manifest. `onProgress` receives the bytes of a ZIP file that has to be downloaded first. */
+  /**
+   * Read the manifest. `source` is a URL, a run, or a list of chosen files as pairs of path and content. `onProgress`
+   * follows the download of a ZIP file, which has to arrive as a whole first.
+   */
   static async open(
     source: Source,
     cacheBytes: number | undefined,
@@ -67,6 +73,7 @@ export class ModelFiles {
       return ModelFiles.#ofFiles(source.map(([path, blob]) => [path, () => blob]));
     }
     const url = new URL(source);
+    // A URL such as `blob:` or `data:` cannot be a folder, so it must be a ZIP file too.
     if (/\.zip$/i.test(url.pathname) || !url.protocol.startsWith('http')) {
       const zip = await download(url.href, onProgress);
       return ModelFiles.#ofFiles(await unzip(zip));
@@ -80,6 +87,7 @@ export class ModelFiles {
     const manifestFile = await download(folder + MANIFEST + url.search);
     const files = new ModelFiles(await manifestFile.text(), folder);
     const query = url.search ? `${url.search}&` : '?';
+    // The store passes only an address to its fetch function, so `urlOf` notes the expected size for it.
     const sizes = new Map<unknown, number>();
     const urlOf = ({ sha256, size }: Ref): string => {
       const path = files.#paths.get(sha256)!.split('/').map(encodeURIComponent).join('/');
@@ -88,8 +96,8 @@ export class ModelFiles {
       sizes.set(address, size);
       return address;
     };
-    const answer: typeof fetch = (address, init) => fetchWhole(address as string, init, sizes.get(address)!);
-    files.#store = new ObjectStore(urlOf, await openObjectCache(folder, cacheBytes), files.#count, answer, waitBriefly);
+    const get: typeof fetch = (address, init) => fetchWhole(address as string, init, sizes.get(address)!);
+    files.#store = new ObjectStore(urlOf, await openObjectCache(folder, cacheBytes), files.#count, get, waitBriefly);
     files.#isRemote = true;
     return files;
   }
@@ -97,6 +105,7 @@ export class ModelFiles {
   /** Open the model of a run. Its files are in the same cache as those of a client, so they are downloaded once. */
   static async ofRun({ url, token, artifacts }: RunSource, cacheBytes: number | undefined): Promise<ModelFiles> {
     const folder = `${url}objects/`;
+    // The store is needed first, to fetch the manifest (`artifacts`). Progress counts only once `files` exists.
     let files: ModelFiles | undefined;
     const count = (ref: Ref, loaded: number): void => files && files.#count(ref, loaded);
     const store = new ObjectStore(folder, await openObjectCache(folder, cacheBytes), count, authorizedFetch(token));
@@ -118,19 +127,20 @@ export class ModelFiles {
     const folder = first.slice(0, -MANIFEST.length);
     const read = (path: string): Blob | null => byPath.get(folder + path)?.() ?? null;
     const files = new ModelFiles(await read(MANIFEST)!.text(), folder);
-    const answer = async (path: unknown): Promise<Response> => {
+    // Imitate a server, so that the store verifies local files as it does downloads.
+    const fetchFile = async (path: unknown): Promise<Response> => {
       const file = read(path as string);
       return new Response(file, { status: file === null ? 404 : 200 });
     };
-    // Reading a file again does not help, so the store gives up after its first attempt.
+    // Reading a file again does not help. This replaces the store's pause before a retry, and throws instead.
     const giveUp = (): never => {
       throw new ObjectError('object_corrupt', 'the file is incomplete');
     };
-    files.#store = new ObjectStore(({ sha256 }) => files.#paths.get(sha256)!, null, files.#count, answer, giveUp);
+    files.#store = new ObjectStore(({ sha256 }) => files.#paths.get(sha256)!, null, files.#count, fetchFile, giveUp);
     return files;
   }
 
-  /** Return the verified bytes of a file, or of the weights of the run `modelOf`. Throws InputError. */
+  /** Return the verified bytes of a file. For a run's current weights, `modelOf` names the run. Throws InputError. */
   async get(ref: Ref, modelOf?: string): Promise<Uint8Array<ArrayBuffer>> {
     const path = this.where + (this.#paths.get(ref.sha256) ?? 'model');
     if (ref.size > MAX_FILE_BYTES) throw new InputError('model_too_large', `${path} is larger than 2 GiB`);
@@ -157,7 +167,7 @@ export class ModelFiles {
     const total = refs.reduce((sum, { size }) => sum + size, 0);
     let reported = -1;
     const report = (loaded: number): void => {
-      // A download starts again after a lost connection if the server cannot resume it.
+      // Progress must not go backwards, although a download can start from zero again after a lost connection.
       if (loaded <= reported) return;
       reported = loaded;
       onProgress({ loaded, total });
@@ -174,6 +184,7 @@ export class ModelFiles {
     return result;
   }
 
+  /** Record how many bytes of a file have arrived. The store calls this during a download. */
   readonly #count = ({ sha256 }: Ref, loaded: number): void => {
     this.#loaded.set(sha256, loaded);
     this.#onLoaded();

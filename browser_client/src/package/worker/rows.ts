@@ -22,7 +22,9 @@ export class Table {
     private readonly scaling: RunDataset['scaling'],
   ) {}
 
-  /** Return a run's table, or null if it has none that a form can fill. */
+  /**
+   * Return a run's table. It is null if there is none, or if a column holds lists of numbers, which no form asks for.
+   */
   static of({ dataset }: RunSource): Table | null {
     const { table, scaling } = RunDataset(dataset, 'dataset');
     const hasLists = table?.columns.some((column) => column.type === 'number' && widthOf(column) > 1);
@@ -39,11 +41,13 @@ export class Table {
     }));
   }
 
-  /** Return the standardised values of a row. Throws InputError. */
+  /** Return the standardised values of a row. `index` names the row in errors. Throws InputError. */
   vectorOf(row: Row, index: number): Float32Array {
     const cells = this.schema.columns.map((column) => {
       const cell = String(row[column.name] ?? '');
+      // A gap (a missing value) is wrong only in a required column. Any other cell encodes as NaN if it is unreadable.
       const isWrong = isGap(column, cell) ? isRequired(column) : encodeCell(column, cell).some(Number.isNaN);
+      // Even an optional column must be present, so that a misspelt name does not pass as a missing value.
       if (Object.hasOwn(row, column.name) && !isWrong) return cell;
       const hint = '`model.about.columns` describes a row. Give null for an unknown value that is not required.';
       throw new InputError('examples', `example ${index} needs a ${column.type} value for "${column.name}"`, hint);

@@ -6,7 +6,7 @@ import { InputError } from './problems';
 /** Paths, each with a function that returns its file. */
 export type Entries = readonly (readonly [path: string, read: () => Blob])[];
 
-/** Return the files in a ZIP file. Throws InputError. */
+/** Return the files in a ZIP file, except those that are too large to unpack. Throws InputError. */
 export async function unzip(zip: Blob): Promise<Entries> {
   if (zip.size > MAX_FILE_BYTES) {
     throw new InputError('model_too_large', 'the ZIP file is larger than 2 GiB', 'Load its folder.');

@@ -5,8 +5,11 @@ import { ENGINE as FLOAT32_ENGINE } from './ort_webgpu';
 
 export const ENGINE: EngineMaker = {
   ...FLOAT32_ENGINE,
+  // The name under which a model's manifest lists its float16 files.
   opens: STEP_HALF,
+  // The usable engine with the largest number is chosen, and `ort-webgpu` has 2.
   preference: 3,
+  /** Return why the engine cannot run in this browser, or null if it can. */
   async whyNot() {
     const obstacle = await FLOAT32_ENGINE.whyNot();
     if (obstacle !== null) return obstacle;
@@ -15,7 +18,8 @@ export const ENGINE: EngineMaker = {
   },
   label: async (options) => `${await FLOAT32_ENGINE.label(options)}, float16`,
   open(manifest, files, options) {
-    // The manifest lists the float16 graphs under the same roles with the prefix `half_`.
+    // The float16 graphs have the names (roles) of the float32 ones with the prefix `half_`. Without that prefix, the
+    // float32 engine opens them as its own.
     const named = [...files].map(([role, file]) => [role.replace(/^half_/, ''), file] as const);
     return FLOAT32_ENGINE.open(manifest, new Map(named), options);
   },

@@ -6,8 +6,11 @@ import { argmax, predictBatchSize } from '../logits';
 import { plainBatches } from '../selection';
 import { readTokens } from '../shards';
 
+/** Return the task type for a model. Its `decode` reads a shard, the bytes with the examples of one user. */
 export const openKind: OpenKind = (model) => {
+  // A text classifier also has `tokens`, but unlike this model it names a `vocabulary`.
   if (!('tokens' in model) || 'vocabulary' in model) throw new CheckError('manifest.model: not a text model');
+  // `tokens` is the length of a window, and `classes` has the text of each token id.
   const { tokens, classes } = model;
   return {
     predictBatchSize: predictBatchSize(tokens * classes.length),
@@ -22,6 +25,7 @@ export const openKind: OpenKind = (model) => {
       const targets = (index: number, label: number): number[] => [...windowAt(index).slice(1), label];
       return {
         count,
+        /** The examples as the dashboard shows them. */
         get exhibit(): Exhibit {
           const texts = Array.from({ length: count }, (_, index) => textOf(windowAt(index).map((id) => classes[id]!)));
           return { type: 'windows', texts };
@@ -32,7 +36,7 @@ export const openKind: OpenKind = (model) => {
           plainBatches(chosen, task, spec, (index) => targets(index, task.labels[index]!)),
       };
     },
-    // Only the last position counts as the prediction, because there the model has seen the whole window.
+    // `argmax` reads the last logits of each example. Only at that position has the model seen the whole window.
     predictions: (outputs, count) => argmax(outputs, count, classes.length),
   };
 };

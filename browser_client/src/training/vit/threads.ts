@@ -1,7 +1,9 @@
 /**
  * Runs the encoder of a Vision Transformer on several threads, which share one copy of its weights.
  *
- * Each thread takes the next part of the work when it is free, so a slow core does less.
+ * A pass over some images consists of stages, and each stage of parts that can run at the same time, once the earlier
+ * stages are done. Each thread takes the next part when it is free, so a slow core does less. The worker that opens the
+ * model is thread 0, and starts the further ones.
  */
 import type { Manifest } from '../../schemas/generated/manifest';
 import { EngineError } from '../engine';
@@ -21,6 +23,7 @@ const STALL_MS = 60_000;
 const TAKEN = 0;
 const DONE = 1;
 
+/** The first message to a further thread. `layout` has the addresses of all arrays in the shared memory. */
 interface Setup {
   readonly layout: Layout;
   readonly memory: WebAssembly.Memory;
@@ -73,6 +76,7 @@ function ask(worker: Worker, message: Setup | Pass): Promise<void> {
 /** Make this worker a further thread if it was started as one, and return whether it was. */
 export function servesAsThread(): boolean {
   if (self.name !== NAME) return false;
+  // The first message is the setup, and each later one a pass. The thread answers each with null when it is done.
   self.onmessage = async ({ data: { layout, memory, thread } }: MessageEvent<Setup>) => {
     const kernels = await loadKernels(memory);
     const counters = new Int32Array(memory.buffer, layout.counters, 2);
@@ -85,13 +89,17 @@ export function servesAsThread(): boolean {
   return true;
 }
 
-/** Open the frozen layers in `file`. With several threads, the script of this worker must call `servesAsThread`. */
+/**
+ * Open the frozen layers in `file`, which are the model's prefix. With several threads, the script of this worker must
+ * call `servesAsThread`.
+ */
 export async function openVit(manifest: Manifest, file: Uint8Array<ArrayBuffer>, threads: number): Promise<Prefix> {
   const { layout, contents } = planMemory(manifest, file, threads);
   const memory = newMemory(layout.bytes);
   new Uint8Array(memory.buffer).set(contents, layout.weights.address);
   const kernels = await loadKernels(memory);
   const counters = new Int32Array(memory.buffer, layout.counters, 2);
+  // The timer picks the fastest kernels for matrix products, among those that compute correctly on this device.
   const timer = new ProductTimer(kernels, correctVariants(kernels, memory));
   // A thread joins when it has loaded. If it never does, the others do its work.
   const ready: Worker[] = [];
@@ -101,6 +109,7 @@ export async function openVit(manifest: Manifest, file: Uint8Array<ArrayBuffer>,
     return worker;
   });
   return {
+    /** Return the features of so many images. A thinned pass skips every second patch, to save time. */
     async run(pixels, images, isThinned) {
       new Float32Array(memory.buffer, layout.shared.pixels).set(pixels);
       counters.fill(0);
