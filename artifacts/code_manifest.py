@@ -30,6 +30,7 @@ class CodeManifest(ManifestPart):
     kind: Literal["code"] = "code"
     trainable: tuple[CodeTensor, ...]
     trainable_count: Annotated[int, Field(gt=0)]
+    # The keys are called roles. The file `trainable` holds the first values of all tensors.
     files: dict[str, ArtifactFile]
 
 
@@ -37,7 +38,12 @@ AnyManifest = ArtifactManifest | CodeManifest | FitManifest
 
 
 def parse_manifest(kind: str, content: bytes, fit: str | None = None) -> AnyManifest:
-    """Return the manifest of a run with this task type and fit. Raise ValidationError if it is malformed."""
+    """Parse the JSON of a run's manifest. Raise ValidationError if it is malformed.
+
+    Args:
+        kind: the run's task type, which is `OWN_CODE` if the participants' program defines the model.
+        fit: the name of the statistical model, such as "linear", if the run solves one instead of training weights.
+    """
     if fit:
         return FitManifest.model_validate_json(content)
     if kind == OWN_CODE:

@@ -1,4 +1,8 @@
-"""Convert between weights with LoRA matrices, as artifacts have them, and the weights of the plain model."""
+"""Convert between the weights that clients train, which include LoRA matrices, and those of the plain model.
+
+An adapted layer NAME has the tensors `NAME.weight`, `NAME.lora_A.weight` [rank, inputs, ...] and `NAME.lora_B.weight`
+[outputs, rank, ...]. "The build" is the export of a torch model for training, which adds these matrices.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,9 @@
-"""Describe the inputs and classes of models in the manifest of their artifacts."""
+"""Describe the inputs and classes of models in the manifest of their artifacts.
+
+Artifacts are the ONNX graphs and weights that fedbus exports from a torch module, and the manifest is the JSON file
+that describes them. Every model has `classes`, even for regression. There, the target is called a quantity, and the
+classes are its *levels*: a fixed list of its possible values, written as text.
+"""
 
 from __future__ import annotations
 
@@ -138,5 +143,5 @@ ModelFacts = ImageSpec | VectorSpec | TextSpec | TextClassifierSpec
 
 
 def quantity_in(model: ModelFacts) -> QuantitySpec | None:
-    """Return the quantity that a model estimates, or None for a model with classes."""
+    """Return the mean and deviation of a regression model's target, or None for any other model."""
     return model.quantity if isinstance(model, VectorSpec) else None

@@ -8,6 +8,7 @@ from contextlib import contextmanager
 from threading import Event, Thread
 
 Stage = Callable[[str], None]
+"""Receives a line that names the current part of the work, such as "loading the first model"."""
 REPORT_INTERVAL_S = 5.0
 """Seconds between two reports of the same part."""
 

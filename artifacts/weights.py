@@ -1,6 +1,11 @@
 """Collect all parameters of a trained model: the frozen ones from the artifacts and the trained ones from a run.
 
-A *role*, such as ``predict``, is the key of a file in the manifest.
+Artifacts are the exported graphs and weights with which clients train. A *role* is the key of one of their files in
+the manifest. There are two layouts:
+
+- For onnxruntime's training build, ``EXPORT_ROLES`` are the whole graph and a ``checkpoint`` with all parameters.
+- Otherwise, ``prefix`` is the graph of the frozen backbone, if there is one, and ``predict`` that of the remaining
+  layers. If the backbone is stored with reduced precision, ``exact_prefix`` is its float32 version.
 """
 
 from __future__ import annotations

@@ -25,6 +25,7 @@ def make_unique(names: Iterable[str]) -> tuple[str, ...]:
     Two classes ``crane`` become ``crane (134)`` and ``crane (517)``. Unique names are not changed.
     """
     unique = tuple(names)
+    # Repeat, because a name with an added id can collide with a name that already had this form.
     while len(set(unique)) < len(unique):
         count = Counter(unique)
         unique = tuple(f"{name} ({index})" if count[name] > 1 else name for index, name in enumerate(unique))
@@ -73,6 +74,7 @@ def check_name_lengths(names: tuple[str, ...]) -> tuple[str, ...]:
 
 
 def _validate_lengths(names: tuple[str, ...]) -> tuple[str, ...]:
+    """Check the lengths for pydantic, which expects a ValueError from a validator."""
     try:
         return check_name_lengths(names)
     except ClassNamesError as error:
@@ -107,8 +109,8 @@ class ClassLookup:
 
 
 def lookup_key(name: str) -> str:
-    """Return what the spellings of a class have in common."""
-    # macOS stores the accents of file names as separate characters.
+    """Return a name without the differences in spelling that `ClassLookup.find` ignores, such as case and blanks."""
+    # `plain_label` also normalises accents, which macOS stores as separate characters in file names.
     return folded(without_stop(plain_label(name)))
 
 
@@ -123,7 +125,10 @@ def as_classes(labels: Sequence[str], classes: Sequence[str]) -> list[str]:
 def unknown_classes_error(
     source: str, unknown: Sequence[str], classes: Sequence[str], how: str = ""
 ) -> PreparationError:
-    """Return the error for held-out examples whose classes no user has. `how` says how to leave them out."""
+    """Return the error for held-out examples whose classes do not occur in the training data of any user (client).
+
+    `how` is appended to the hint, to say how these examples can be left out.
+    """
     return PreparationError(
         f"{source} has {listed(unknown)}, which no user has; the users have {listed(classes)}",
         hint=f"write the classes alike in both, or leave these examples out{how}",

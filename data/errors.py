@@ -1,4 +1,7 @@
-"""Errors of the data package, and the messages that its readers share."""
+"""Errors of the data package, and the messages that its readers share.
+
+The docstring of each error class is published under its `code`, so it addresses the person who gets the error.
+"""
 
 from __future__ import annotations
 
@@ -135,7 +138,7 @@ class ExchangeError(FedbusError):
 
 @contextmanager
 def reading(path: Path, raised: type[FedbusError], *caught: type[Exception], hint: str = "") -> Iterator[None]:
-    """Raise `raised`, with the path and the cause, for the exceptions `caught` of a block that reads a file."""
+    """Turn the exceptions `caught` of a block that reads `path` into an error of the class `raised` that names it."""
     try:
         yield
     except caught as error:

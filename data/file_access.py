@@ -15,7 +15,7 @@ _SYSTEM_NAMES = {
 
 
 class ListedPath(NamedTuple):
-    """A file, or a folder whose files are not listed, with the reason in `problem`."""
+    """A file if `problem` is empty. Otherwise a folder whose files could not be listed, for the reason in `problem`."""
 
     path: Path
     problem: str = ""
@@ -43,6 +43,7 @@ def files_below(
 def _below(
     folder: Path, leave_out: Path | None, parents: tuple[Path, ...], hidden: Callable[[Path], None]
 ) -> Iterator[ListedPath]:
+    """List a folder recursively. `parents` are the resolved folders above it, which reveal a cycle of links."""
     real = folder.resolve()
     if real == leave_out:
         return

@@ -1,6 +1,11 @@
 """Find out from the settings of a Hugging Face image processor how it makes a model's input from an image.
 
-The result is the same as that of the processor's class in transformers, which is not needed here.
+This imitates the processor classes of transformers, so that fedbus can prepare images without that library. Each
+special case below, and each default, copies the behaviour of the class that it names.
+
+A `Resizing` describes the step before the centre is cropped. It takes Pillow's filter (`resample`: 2 is bilinear, 3 is
+bicubic), and either the new length of the shorter side, or `whole`, the new height and width. Without both, the image
+is resized straight to the final size. `rounded` names the length that is rounded to the nearest pixel instead of down.
 """
 
 from __future__ import annotations
@@ -156,10 +161,12 @@ def steps_of(
         stated = {"resample": 3, **stated}
     defaults = {**_BASE_SETTINGS, **_DEFAULTS[name]}
     if model_size is not None and "size" in stated and "crop_size" not in stated:
+        # The file states how to resize but not how to crop, so any crop should give the size that the model takes.
         defaults["crop_size"] = model_size
     merged = {**defaults, **stated}
     size, resizing = _RESIZINGS.get(name, _plain_resizing)(name, merged)
     if model_size not in (None, size) and "size" not in stated:
+        # The size is only the class's default, and does not suit the model. Resize straight to the model's size.
         size = model_size
         resizing = Resizing(resizing.resample)
     mean, std = _statistics(name, merged, channels)
@@ -236,6 +243,7 @@ _RESIZINGS: Mapping[str, Callable[[str, Settings], tuple[Sides | None, Resizing]
     "PoolFormerImageProcessor": _poolformer_resizing,
     "PPLCNetImageProcessor": _pplcnet_resizing,
 }
+"""Functions for the classes that do not resize as `_plain_resizing` does."""
 
 
 def _timm_steps(settings: Settings, channels: int) -> ImageSteps:
@@ -283,12 +291,14 @@ def _statistics(name: str, settings: Settings, channels: int) -> tuple[tuple[flo
             # This class divides by the standard deviation a second time.
             again = _per_channel(settings["image_std"], channels, _MIN_STD)
             std = tuple(value * other for value, other in zip(std, again, strict=True))
-    # For the usual factor, 1/255, the scale is exactly 1. Mean and std then keep their bits.
+    # (pixel * factor - mean) / std equals (pixel / 255 - mean / scale) / (std / scale).
+    # For the usual factor, 1/255, the scale is exactly 1, so that mean and std are not changed by rounding.
     scale = 255 * float(factor)
     return tuple(value / scale for value in mean), tuple(value / scale for value in std)
 
 
 def _per_channel(value: object, channels: int, minimum: float = -inf) -> tuple[float, ...]:
+    """Return a valid mean or std for each channel, or raise PreparationError. A single number applies to all."""
     values = tuple(value) if isinstance(value, list | tuple) else (value,)
     if len(values) == 1:
         values *= channels
@@ -302,7 +312,10 @@ def _per_channel(value: object, channels: int, minimum: float = -inf) -> tuple[f
 
 
 def _size(value: object, *, square: bool) -> dict[str, Any]:
-    """Return a size in the notation of transformers 5: a height and width, or the length of the shorter side."""
+    """Return a size in the notation of transformers 5: a height and width, or the length of the shorter side.
+
+    A single number stands for both height and width if `square` is true, and else for the shorter side.
+    """
     if isinstance(value, Mapping):
         # Files can have all possible keys, with null for those that do not apply.
         return {str(key): length for key, length in value.items() if length is not None}

@@ -2,7 +2,10 @@
 
 The same arguments always give the same partition. A user is a participant of a run. An owner is a person or group that
 the dataset names for an example, such as the author of a text. `labels` are the class indices of all examples, int64
-[n]. Schemes from the literature follow their published definitions, so that results can be compared with their tables.
+[n], with -1 for an example without a label. `sizes` has the number of examples of each user. "Images" in names such as
+`MAX_IMAGES_PER_USER` and `manifest.images` stands for examples of any kind.
+
+Schemes from the literature follow their published definitions, so that results can be compared with their tables.
 """
 
 from __future__ import annotations
@@ -177,6 +180,7 @@ def dirichlet_split(labels: NDArray[np.int64], users: int, per_user: int, *, alp
 
 def _move_into_bounds(partition: Partition) -> None:
     """Move examples from the largest users to the smallest, until each has 1 to `MAX_IMAGES_PER_USER`."""
+    # Both heaps hold (size, user), with negated sizes in `largest`, because heapq keeps the smallest entry at index 0.
     largest = [(-len(owned), user) for user, owned in enumerate(partition)]
     smallest = [(len(owned), user) for user, owned in enumerate(partition)]
     heapify(largest)
@@ -224,11 +228,15 @@ def shards(labels: NDArray[np.int64], sizes: Sequence[int], *, shards_per_user: 
     generator = np.random.default_rng(seed)
     drawn = generator.permutation(len(labels))[: sum(sizes)]
     by_class = drawn[np.argsort(labels[drawn], kind="stable")].tolist()
+    # Users can differ in size, so each shard gets its user and length first. The sorted examples are then cut into
+    # these shards in a random order.
     planned = [(user, length) for user, size in enumerate(sizes) for length in _equal_parts(size, shards_per_user)]
     order = generator.permutation(len(planned))
     partition: Partition = [[] for _ in sizes]
-    for index, shard in zip(order, _deal(by_class, [planned[index][1] for index in order]), strict=True):
-        partition[planned[index][0]].extend(shard)
+    shuffled = [planned[index] for index in order]
+    lengths = [length for _, length in shuffled]
+    for (user, _), shard in zip(shuffled, _deal(by_class, lengths), strict=True):
+        partition[user].extend(shard)
     return partition
 
 
@@ -356,7 +364,7 @@ def _by_name(names: Iterable[str]) -> Partition:
 
 
 def _limit(owned: Partition, users: int, per_user: int, things: str) -> Partition:
-    """Return the examples of the first users, at most `per_user` each. `things` names what the dataset has per user."""
+    """Keep the first `users` users, with at most `per_user` examples each. `things` is the error's word for them."""
     if len(owned) < users:
         raise PartitionError(
             f"the dataset has {things} for {len(owned)} users, not {users}",
@@ -383,7 +391,11 @@ def _shuffled_pools(labels: NDArray[np.int64], generator: np.random.Generator) -
 
 
 def _among_left(mix: NDArray[np.float64], left: NDArray[Any]) -> NDArray[np.float64]:
-    """Return a mix among the classes that have examples `left`, or the shares of these if the mix has none of them."""
+    """Return the class probabilities `mix`, renormalised over the classes that still have examples.
+
+    `left` counts the remaining examples of each class. If `mix` has weight only on exhausted classes, the result is
+    proportional to `left`.
+    """
     weights = np.where(left > 0, mix, 0.0)
     if weights.sum() <= 0:
         weights = left.astype(np.float64)
@@ -418,7 +430,10 @@ def _draw_members(labels: NDArray[np.int64], count: int, generator: np.random.Ge
 def _balanced_ends(
     members: list[NDArray[np.int64]], users: int, average: int, alpha: float, generator: np.random.Generator
 ) -> NDArray[np.int64]:
-    """Return where each user's part of each class ends, int64 [classes, users]."""
+    """Make one draw for `niid_dirichlet`. Return where each user's part of each class ends, int64 [classes, users].
+
+    `members` has the example indices of each class. A user with `average` examples gets nothing of further classes.
+    """
     counts = np.zeros(users, dtype=np.int64)
     ends = np.zeros((len(members), users), dtype=np.int64)
     for class_ends, indices in zip(ends, members, strict=True):

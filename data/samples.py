@@ -1,4 +1,8 @@
-"""Sample datasets from installed files: Fashion-MNIST as vectors or PNG files, and Python's docstrings as text."""
+"""Sample datasets from installed files: Fashion-MNIST as vectors or PNG files, and Python's docstrings as text.
+
+A user is a simulated participant of federated training, so the examples "for users" are the training data. `USERS` and
+`HELD_OUT` are the folders of the training and evaluation images that come with fedbus.
+"""
 
 from __future__ import annotations
 
@@ -30,7 +34,7 @@ _DOCUMENTED_NODES = ast.Module | ast.ClassDef | ast.FunctionDef | ast.AsyncFunct
 
 @dataclass(frozen=True)
 class Sample:
-    """A sample dataset: examples for users, held-out examples, and their licence."""
+    """A sample dataset: training examples (`users`), held-out examples, their licence and their copyright notice."""
 
     name: str
     licence: str

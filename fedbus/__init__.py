@@ -43,6 +43,7 @@ from typing import TYPE_CHECKING
 
 from fedbus import old_names
 
+# Let programs import modules by the names that they had in earlier versions.
 old_names.install()
 
 if TYPE_CHECKING:
@@ -115,6 +116,7 @@ _MODULES = {
     "fedbus.recordings": ("Recording", "load_recording", "recording", "replay"),
     "fedbus.results": ("Event", "Report", "RunFailedError"),
 }
+"""The public names by the module that defines them. A new one also belongs in ``__all__`` and in the imports above."""
 
 if not TYPE_CHECKING:
     # Import a module when a program uses it: building a model needs no broker, and loading a recording needs no torch.

@@ -28,6 +28,7 @@ MOVED = dict(line.split() for line in _LINES if not line.startswith("#"))
 def new_name(old: str) -> str:
     """Return the current full name of a module. ``old`` is any of its names, with or without the prefix ``fedbus.``."""
     name = old.removeprefix("fedbus.")
+    # Find the module itself, or else the innermost package around it, among those that have moved.
     prefix = name
     while prefix and prefix not in MOVED:
         prefix = prefix.rpartition(".")[0]
@@ -47,7 +48,7 @@ class _OldNameLoader(InspectLoader):
         return importlib.import_module(self._new.name)
 
     def exec_module(self, module: ModuleType) -> None:
-        # The import system has just replaced the module's spec by that of the old name.
+        """Restore the module's own spec, which the import system has just replaced by that of the old name."""
         module.__spec__ = self._new
 
     def get_code(self, fullname: str) -> CodeType | None:
@@ -66,7 +67,10 @@ class _OldNameLoader(InspectLoader):
 
 
 class _OldNameFinder(MetaPathFinder):
-    """Find modules by their old names. It comes first, so that the import system does not load a file a second time."""
+    """Finds modules by their old names.
+
+    It precedes Python's own finders, which would load the same file a second time under the old name.
+    """
 
     def find_spec(
         self, fullname: str, path: Sequence[str] | None, target: ModuleType | None = None
@@ -87,6 +91,7 @@ def install() -> None:
 
 
 def _spec(old: str) -> ModuleSpec | None:
+    """Return a spec that loads a module's successor under the old name, or None if there is no such module."""
     new = importlib.util.find_spec(new_name(old))
     if new is None:
         return None
@@ -102,7 +107,7 @@ def find(package: str, callers: int = 2) -> ModuleSpec | None:
     The warning names the line with the import. ``callers`` is the number of calls from there to this function.
 
     If a program only calls ``importlib.util.find_spec``, return None without a warning. Libraries use that call to
-    check whether OpenAI's package ``openai-agents`` is installed.
+    check whether OpenAI's ``openai-agents`` is installed, whose package is also called ``agents``.
     """
     # The calls are: importlib.util.find_spec, importlib._bootstrap._find_spec, the hook's find_spec, this function.
     if sys._getframe(3).f_code is importlib.util.find_spec.__code__:

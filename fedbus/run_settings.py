@@ -2,6 +2,10 @@
 
 The arguments become the same ``RunRequest`` as the options of a command. What a command would print reaches the
 program through ``logging`` and ``warnings``.
+
+A request's ``Draft`` holds the settings that the caller has chosen, and ``fields.X.to(value)`` is a draft with one
+setting. Data are *raw* until ``fedbus.prepare`` has made a dataset of them. *Artifacts* are a model that has been built
+for training, which means exported as ONNX graphs.
 """
 
 from __future__ import annotations
@@ -65,9 +69,9 @@ def prepared_run(
     """Prepare the run for the arguments of a function such as ``fedbus.simulate``. Its files last for the block.
 
     Args:
-        config: all settings at once, or None.
-        settings: single settings.
-        find_sites: returns the request with the final names of its sites.
+        config: all settings at once, as a mapping, the path of a run file or a ``RunConfig``, or None.
+        settings: the settings that were passed as keyword arguments.
+        find_sites: returns the request with the final names of its sites, the institutions that train on their data.
 
     Raises:
         TypeError: ``config`` is combined with single settings, data or a model.
@@ -80,7 +84,7 @@ def prepared_run(
         yield PreparedRun(chosen, RunSources())
         return
     request = request_of(chosen, data, model) if isinstance(chosen, Mapping) else RunRequest.from_file(Path(chosen))
-    # Raw data take long, and the program sees in no other way how they were read.
+    # Log progress and notes only for raw data. Their conversion is slow, and involves guesses that the caller must see.
     listener = PreparationListener(_log) if is_raw(request.source(fields.DATA)) else None
     with closing(RunPreparer(listener)) as preparer:
         yield preparer.prepare(find_sites(request))
@@ -103,11 +107,14 @@ def request_of(settings: Mapping[str, Any], data: Data, model: Artifacts) -> Run
         draft = draft.changed(fields.DATA.to(_path_of(data)))
     if model is not None:
         draft = draft.changed(_source_of_model(model, draft))
-    return RunRequest(draft, RUN_FILE if data is None else ARGUMENTS)
+    # Without the argument ``data``, the settings are read as a run file's are, which prefers the default division of
+    # the examples among the users. With it, the division is adapted to the data.
+    conventions = RUN_FILE if data is None else ARGUMENTS
+    return RunRequest(draft, conventions)
 
 
 def _parse_arguments(settings: Mapping[str, Any]) -> Draft:
-    """Parse settings among which some sources, such as ``code=``, may stand outside of their table."""
+    """Parse keyword arguments. Some are shorthands, such as ``code=…`` for ``sources={"code": …}``."""
     tables = config_names(settings)
     arguments = {name: tables.pop(name, None) for name in (*SITE_SOURCES, "classes")}
     sources = {name: value for name, value in arguments.items() if value is not None}
@@ -131,7 +138,8 @@ def _source_of_model(model: SuggestedModel | str | os.PathLike[str], draft: Draf
 def warn_of(notices: Iterable[Notice], *, depth: int = 1) -> None:
     """Log a run's notices about its data, and issue its other warnings as one ``ProtectionWarning``.
 
-    Python prints logged warnings by default. They cannot stop a program that treats warnings as errors.
+    Notices about data go through ``logging``, which prints them by default, so that they cannot stop a program that
+    treats warnings as errors. The other warnings concern the run's protection, such as its differential privacy.
 
     Args:
         depth: the number of functions of fedbus between the program and this one.
@@ -147,7 +155,7 @@ def warn_of(notices: Iterable[Notice], *, depth: int = 1) -> None:
 
 
 def log_doubts(lines: Iterable[str]) -> None:
-    """Log why the figures of a run may mean little."""
+    """Log each line as a warning. The lines give reasons to doubt a run's scores."""
     for line in lines:
         _log(f"warning: {line}")
 
@@ -157,7 +165,7 @@ def _log(line: str) -> None:
 
 
 def _path_of(data: Dataset | str | os.PathLike[str]) -> Path:
-    """Return the users' dataset of prepared data, or the path of raw data."""
+    """Return the path of the training data. Prepared data have them in the subfolder ``USERS``."""
     path = data if isinstance(data, str | os.PathLike) else getattr(data, "folder", None)
     if not isinstance(path, str | os.PathLike):
         raise WrongArgumentError(
@@ -170,16 +178,20 @@ def _path_of(data: Dataset | str | os.PathLike[str]) -> Path:
 
 
 def _needs_build(model: Path, draft: Draft) -> bool:
-    """Return whether ``model`` names a model to build. Without raw data, it has to look like ``OWNER/NAME``."""
+    """Return whether ``model`` names a model that fedbus has to create, and not a folder with built artifacts."""
     if (artifacts_folder(model) / MANIFEST_NAME).is_file():
         return False
     if str(model) in FITS:
+        # These are the names of statistical models, such as "linear".
         return True
     if fields.VISITORS in draft:
-        # Visitors need no data, so any folder that is not built is a saved pretrained model.
+        # The visitors of a website bring their own examples, so there are no data to go by. An existing folder without
+        # artifacts is then a saved pretrained model.
         has_raw_input = is_raw(model)
     else:
+        # A pretrained model is built for the classes of raw data, or for those in the schema file of a run at sites.
         has_raw_input = is_raw(draft.get(fields.DATA if fields.DATA in draft else fields.SCHEMA))
     if has_raw_input:
         return True
+    # Otherwise, only a name on the Hugging Face hub counts: OWNER/NAME, where OWNER is not a local folder.
     return len(model.parts) == 2 and not model.parent.exists()

@@ -1,6 +1,7 @@
 """Point the error messages of a build to the line in the model's code that caused the failure.
 
-Most frames of a traceback belong to torch or fedbus. The innermost frame outside of them is the one to correct.
+A build traces a user's torch model and exports it to ONNX. Most frames of a failure's traceback belong to torch or
+fedbus. The innermost frame outside of them is the one to correct.
 """
 
 from __future__ import annotations
@@ -43,7 +44,7 @@ def frames_in(text: str) -> list[FrameSummary]:
 
 
 def forward_error(problem: str, error: Exception) -> ExportError:
-    """Return the error for any exception of a model's forward pass. The exception's own message explains it best."""
+    """Wrap an exception of a model's forward pass in an ExportError, with `problem`, the location and its message."""
     hint = "correct the model's code, or the input declared in fedbus.Model"
     return ExportError(f"{problem}{user_location(error)}: {type(error).__name__}: {error}", hint=hint)
 

@@ -29,14 +29,17 @@ def prepare_loss(loss: object, outputs: Tensor, *, smoothing: float, form: Outpu
     """Return the function that computes the loss from outputs and targets, which are probabilities.
 
     `loss` is a function, a module or a class of modules such as ``torch.nn.CrossEntropyLoss``. If it accepts only class
-    numbers as targets, it gets the most probable class. `outputs` is an example of the model's logits. The loss gets
-    them in the `form` in which the user's module returns them.
+    numbers as targets, it gets the most probable class. `outputs` is an example of the model's logits.
+
+    `form` describes what the user's module returns, such as probabilities, or a single score for two classes. The loss
+    was written for these outputs, so `form.loss` wraps it in a function that converts the logits back.
 
     Raises:
         ExportError: the loss fails, does not return a single number, or takes class numbers and there is label
             smoothing, which they cannot represent.
     """
     if isinstance(loss, type):
+        # Create an instance of the class.
         loss = _call_loss(loss, loss)
     if not callable(loss):
         raise ExportError(f"a loss is a function of outputs and targets, not a {type(loss).__name__}")
@@ -47,12 +50,14 @@ def prepare_loss(loss: object, outputs: Tensor, *, smoothing: float, form: Outpu
         value = _call_loss(loss, function, outputs, targets)
     except ExportError as error:
         if form.single is not None:
+            # The model has a single score for two classes, so its loss already gets one target for each example.
             raise
         # Some losses accept only class numbers.
         function = _loss_of_classes(function)
         try:
             value = _call_loss(loss, function, outputs, targets)
         except ExportError:
+            # Report the first failure, because probabilities are the documented targets.
             raise error from None
         if smoothing:
             raise ExportError(
@@ -74,6 +79,8 @@ def _check_value(loss: object, value: object) -> None:
 
 
 def _in_float32(loss: Loss) -> Loss:
+    """Wrap a loss so that it computes in float32, and returns a tensor without axes."""
+
     def compute(outputs: Tensor, targets: Tensor) -> Tensor:
         with _Float32():
             value = loss(outputs, targets)
@@ -96,7 +103,8 @@ class _Float32(TorchFunctionMode):
 def _to_float32(value: Tensor) -> Tensor:
     if value.dtype != torch.float64:
         return value
-    # During tracing, only constants are ordinary tensors. Convert them now, not in the graph.
+    # During tracing, computed values are fake tensors, and their cast must become part of the graph. Constants are real
+    # tensors. Tracing is suspended to convert them at once, so that no float64 enters the graph.
     with nullcontext() if isinstance(value, FakeTensor) else _disable_current_modes():
         return value.float()
 

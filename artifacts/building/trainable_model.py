@@ -1,7 +1,9 @@
 """Wrap any torch model in the one form that a build can export: float32 inputs, logits as outputs, and no dropout.
 
-The training mode, such as `head` or `lora:8`, decides which parameters of the wrapped copy require a gradient. A model
-of a quantity also gets logits: one for each of some fixed values, its levels, with the largest for the nearest level.
+The training mode, such as `head` or `lora:8`, decides which parameters of the wrapped copy require a gradient.
+
+A regression model, which estimates a *quantity* such as a price, is made to look like a classifier. Its classes are
+some fixed values of the quantity, the *levels*. The logit of a level is the negative squared distance to the estimate.
 """
 
 from __future__ import annotations
@@ -21,6 +23,7 @@ from fedbus.artifacts.manifest import FOLDED_PREFIX
 from fedbus.artifacts.options import TrainMode
 
 _LEVELS_BUFFER = f"{FOLDED_PREFIX}levels"
+"""Name of the buffer with the levels. Its prefix marks it as added by the build, so that exports leave it out."""
 _LAST_LAYER_MODES = ("head", "head-weight", "last", "lora")
 """Kinds of modes that depend on which layers a model uses last."""
 
@@ -72,14 +75,16 @@ class TrainableModel(torch.nn.Module):
         return logits
 
     def compare_with(self, levels: torch.Tensor) -> None:
-        """Let a model that estimates a quantity return an output for each level, as `QuantitySpec` describes.
+        """Turn this into a regression model: from now on, `forward` returns a logit for each of the levels.
 
-        `levels` are standardised, float32 [levels].
+        `levels` are standardised like the wrapped model's estimate, float32 [levels].
         """
         self.register_buffer(_LEVELS_BUFFER, levels)
 
     def read_form(self, example: torch.Tensor, classes: int) -> None:
-        """Let the model return a logit for each class, also if it ends with probabilities or with a single output.
+        """Run the model on `example` to find out what its outputs are, and store the answer in `self.form`.
+
+        `forward` then returns a logit for each class, also if the model ends with probabilities or a single output.
 
         Raises ExportError if it ends with a softmax that is not over its classes.
         """
@@ -94,6 +99,7 @@ class TrainableModel(torch.nn.Module):
 
         The list is empty for a model that cannot run, and for Hugging Face models, which define them in this order.
         """
+        # Only a Hugging Face model has a base model, and parameters outside it.
         if outside_base(self.wrapped):
             return []
         self.eval()
@@ -103,7 +109,10 @@ class TrainableModel(torch.nn.Module):
         return []
 
     def plain_parameters(self) -> Iterator[tuple[str, torch.nn.Parameter]]:
-        """Yield each parameter with its `plain_name`. If LoRA copied the head, yield the copy, not the original."""
+        """Yield each parameter with the name that it has without the wrappers of peft, the library that adds LoRA.
+
+        peft may train a copy of the head, and keep the original as `original_module`. Only the copy is yielded.
+        """
         for name, parameter in self.wrapped.named_parameters():
             if ".original_module." not in name:
                 yield plain_name(name), parameter
@@ -126,7 +135,7 @@ def _logits_of(outputs: Any) -> torch.Tensor:
 
 
 def count_fixed_norms(model: torch.nn.Module) -> int:
-    """Return the number of batch norms with running statistics. These stay fixed during training."""
+    """Return the number of batch norms with running statistics. The caller subtracts those that are trained."""
     norms = [module for module in model.modules() if isinstance(module, torch.nn.modules.batchnorm._BatchNorm)]
     return sum(norm.running_mean is not None for norm in norms)
 

@@ -50,7 +50,7 @@ class GraphBuilder:
         return self._constant_names[key]
 
     def add(self, kind: str, inputs: Sequence[str], attributes: Mapping[str, Any] | None = None) -> str:
-        """Add a node with one output, and return the output's name."""
+        """Add a node with one output, and return the output's name. `kind` is an ONNX operator, such as "MatMul"."""
         return self.add_all(kind, inputs, attributes, 1)[0]
 
     def add_all(
@@ -69,6 +69,8 @@ class GraphBuilder:
 
     def add_loop(self, node: Node, scanned: Sequence[str]) -> tuple[str, ...]:
         """Run a node for each index of the first axis of the inputs `scanned`. Return its stacked outputs."""
+        # The body sees one slice of each scanned input. ONNX forbids it to reuse names of the outer graph, so the
+        # slices and outputs get new ones. It reads all other inputs directly from the outer graph.
         inner = {name: f"{name}_in_{len(self._nodes)}" for name in (*scanned, *node.output)}
         inputs = [inner.get(name, name) for name in node.input]
         outputs = [inner[name] for name in node.output]

@@ -1,7 +1,8 @@
 """Read a training step's ONNX graph with a fixed batch size, so that `batching.py` can rewrite it for many users.
 
-With a fixed batch size, the shapes of all values are known. Everything that the graph computes from shapes alone then
-becomes a constant.
+The rewritten graph trains many simulated clients (users) in one call, and the rewriting needs the shape of every value.
+With a fixed batch size, all shapes can be inferred. Everything that the graph computes from shapes alone then becomes a
+constant.
 """
 
 from __future__ import annotations
@@ -71,6 +72,7 @@ def with_batch_size(model: onnx.ModelProto, batch: int, outputs: Sequence[str]) 
     fixed.CopyFrom(model)
     for graph_input in fixed.graph.input:
         for extent in graph_input.type.tensor_type.shape.dim:
+            # The batch size is the only symbolic extent.
             if extent.dim_param:
                 extent.dim_value = batch
     weights = {tensor.name: tensor for tensor in model.graph.initializer if _is_large(tensor)}
@@ -136,7 +138,7 @@ def _foldable_nodes(
     foldable = []
     for node in nodes:
         if node.op_type == "Shape":
-            # A shape can be known without the value, and a value computed here has no known shape yet.
+            # This needs only the input's shape. If that is still unknown, a later pass of shape inference may find it.
             can_fold = node.input[0] in shapes
         else:
             is_small = all(int(np.prod(shapes.get(name, ()))) <= _FOLDED_VALUES for name in node.output)
@@ -150,7 +152,7 @@ def _foldable_nodes(
 def _evaluated(
     nodes: Sequence[NodeProto], constants: dict[str, Array], shapes: Mapping[str, Shape], opsets: Any
 ) -> dict[str, Array]:
-    """Return the results of nodes with constant inputs, by name."""
+    """Return the results of foldable nodes by name. Shape nodes are looked up, and onnxruntime runs the others."""
     values = {}
     for node in nodes:
         if node.op_type == "Shape":

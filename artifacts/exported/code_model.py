@@ -35,7 +35,7 @@ lists the values in their order, and the code got (value - mean) / deviation."""
 
 
 def write_tensors(folder: Path, manifest: CodeManifest, trained: NDArray[np.float32]) -> Path:
-    """Write the parameters as safetensors, and return the path."""
+    """Cut the flat vector `trained` into the manifest's tensors, write them as safetensors, and return the path."""
     tensors = {tensor.name: _typed(trained[tensor.span], tensor).reshape(tensor.shape) for tensor in manifest.trainable}
     write_atomically(folder / WEIGHTS, save(tensors, {"format": "pt"}))
     return folder / WEIGHTS
@@ -52,6 +52,7 @@ def _typed(values: NDArray[np.float32], tensor: CodeTensor) -> NDArray[Any]:
         limits = np.iinfo(tensor.dtype)
         low = limits.min
         high = limits.max
-    # As a float, the largest 64-bit integer is outside its type.
+    # The largest 64-bit integer rounds up as a float, and would overflow in the cast. So clip to the next smaller
+    # float. For smaller types, `rint` rounds that up to `high` again.
     below_high = np.nextafter(float(high), 0)
     return np.asarray(np.rint(values.astype(np.float64).clip(low, below_high)), tensor.dtype)

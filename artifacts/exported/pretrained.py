@@ -2,7 +2,8 @@
 
 `fedbus model export` writes such folders, and comparisons of models read them back. Neither needs torch or
 transformers. What only those libraries know, such as the configuration and the names of saved tensors, was recorded in
-the field `base` of the artifacts' manifest when they were built.
+the field `base` of the artifacts' manifest when they were built. The artifacts are the ONNX graphs and weights with
+which clients train, and the base model is the pretrained model from which they were built.
 """
 
 from __future__ import annotations
@@ -93,7 +94,7 @@ def write_pretrained(
         _write(folder / WEIGHTS, save(tensors, {"format": "pt"})),
     ]
     if isinstance(manifest.model, TextClassifierSpec) or "pretrained_cfg" in config:
-        # The image processor of a timm model reads `config.json`.
+        # Texts need no image processor. That of a timm model, which has `pretrained_cfg`, reads `config.json`.
         return written
     return [*written, _write(folder / PROCESSOR, _as_json(processor_settings(manifest)))]
 
@@ -125,7 +126,10 @@ def whole_tensors(manifest: ArtifactManifest, weights: Weights) -> Weights:
 
 
 def is_own(manifest: ArtifactManifest) -> bool:
-    """Return whether the artifacts were built from a ``fedbus.Model``: a user-defined module or a language model."""
+    """Return whether the artifacts were built from a ``fedbus.Model``: a user-defined module or a language model.
+
+    The tensors of such a model are exported under the names that its torch module gives them.
+    """
     return "own" in manifest.base
 
 
@@ -155,6 +159,7 @@ def write_adapter(folder: Path, manifest: ArtifactManifest, weights: Weights) ->
             hint="export the full model: --format safetensors",
         )
     names = [tensor.name for tensor in manifest.trainable]
+    # peft wants the last part of each adapted module's name, such as "q_proj" of "….q_proj.lora_A.weight".
     adapted = {name.removesuffix(".lora_A.weight").rsplit(".", 1)[1] for name in names if "lora_A" in name}
     config = {
         "peft_type": "LORA",
@@ -181,7 +186,7 @@ def write_card(folder: Path, manifest: ArtifactManifest, about: str) -> Path:
     """Write the model card as README.md. Its front matter declares the licence to model hubs. Return the path."""
     licence = manifest.model.licence.lower()
     if not re.fullmatch(r"[a-z][\w.+-]*", licence):
-        # JSON is also YAML. Hubs expect several licences as a list.
+        # Anything but a plain identifier needs quoting, and JSON is valid YAML. Hubs expect several licences as a list.
         is_list = re.fullmatch(r"[\w.+-]+(, [\w.+-]+)+", licence)
         licence = json.dumps(licence.split(", ") if is_list else licence)
     card = f"---\nlicense: {licence}\n---\n\n# {markdown_text(manifest.name)}\n\n{about}\n"
@@ -202,9 +207,9 @@ def read_pretrained(path: Path, manifest: ArtifactManifest, base: Weights) -> We
     Raises:
         ModelExportError: the files cannot be read, or belong to another model.
     """
-    adapter = not (path / WEIGHTS).is_file()
-    file = path / (ADAPTER_WEIGHTS if adapter else WEIGHTS)
-    if adapter:
+    is_adapter = not (path / WEIGHTS).is_file()
+    file = path / (ADAPTER_WEIGHTS if is_adapter else WEIGHTS)
+    if is_adapter:
         names = {_PEFT_PREFIX + name: name for name in base if _is_in_adapter(name)}
     else:
         names = _saved_names(manifest, base)
@@ -222,7 +227,7 @@ def read_pretrained(path: Path, manifest: ArtifactManifest, base: Weights) -> We
                 hint=_ARTIFACTS_HINT,
             )
     weights = {name: value.astype(np.float32) for name, value in weights.items()}
-    return {**base, **weights} if adapter else complete_weights(weights, base)
+    return {**base, **weights} if is_adapter else complete_weights(weights, base)
 
 
 def _is_in_adapter(name: str) -> bool:

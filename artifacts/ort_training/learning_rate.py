@@ -41,6 +41,7 @@ def with_learning_rate(optimizer_model: bytes, initializer: str, learning_rate: 
     `optimizer.learning_rate_initializer`. Raises OptimizerModelError when the model cannot be read or has no raw
     float32 [1] initializer of that name, or the rate is not a positive finite float32.
     """
+    # Check the rate after rounding it to float32, where a tiny one becomes 0 and a huge one overflows.
     try:
         rate = struct.pack("<f", learning_rate)
     except OverflowError:
@@ -53,8 +54,9 @@ def with_learning_rate(optimizer_model: bytes, initializer: str, learning_rate: 
 
 def _find_initializer(model: bytes, name: str) -> int:
     """Return the offset of the initializer's four bytes."""
-    for graph, graph_span in _fields(model, (0, len(model))):
-        if graph != _MODEL_GRAPH or isinstance(graph_span, int):
+    # `_fields` yields an int for a plain number, and a byte range for a nested message such as a graph or a tensor.
+    for model_field, graph_span in _fields(model, (0, len(model))):
+        if model_field != _MODEL_GRAPH or isinstance(graph_span, int):
             continue
         for field, span in _fields(model, graph_span):
             if field == _GRAPH_INITIALIZER and not isinstance(span, int):

@@ -36,6 +36,7 @@ def decimal_numbers(value: object, what: str) -> float | tuple[float, ...]:
     single = _number(value)
     if single is not None:
         return single
+    # Items that are not numbers are dropped here, which the comparison of the lengths then detects.
     converted = map(_number, items_of(value) or ())
     numbers = tuple(number for number in converted if number is not None)
     if not numbers or len(numbers) < len(items_of(value) or ()):
@@ -110,6 +111,7 @@ def _class_name(item: object) -> str | None:
 
 def _in_order(names: Mapping[object, object]) -> list[object]:
     """Return the class names of a mapping from index to name, or from name to index."""
+    # Try the mapping as it is, and then inverted. Indices may be strings, as they are in JSON.
     for by_index in (dict(names), {index: name for name, index in names.items()}):
         ordered = {int(str(index)): name for index, name in by_index.items() if str(index).isdecimal()}
         if sorted(ordered) == list(range(len(names))):

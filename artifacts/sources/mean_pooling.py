@@ -31,13 +31,15 @@ class MeanPoolingClassifier(torch.nn.Module):
     1908.10084).
 
     If the encoder stays `frozen`, the head takes three means: of the embeddings, and after the middle and the last
-    layer. The last one represents the topic of a text, and the others its words and style, which reveal spam.
+    layer. The last one represents the topic of a text. The others represent its words and style, on which tasks such as
+    spam detection depend.
 
     The means of all texts have a large part in common. It would slow training down, so it is subtracted (Mu and
     Viswanath 2018, arXiv 1702.01417). It is measured on random texts, because the users' texts are not known here.
     """
 
     centre: torch.Tensor
+    """The common part that is subtracted from the means, float32 [layers, hidden]."""
     layers: tuple[int, ...]
     """The layers whose activations are features. 0 is the input of the first one."""
 
@@ -53,6 +55,7 @@ class MeanPoolingClassifier(torch.nn.Module):
             encoder.pooler = None
         last = self.config.num_hidden_layers
         self.layers = (0, last // 2, last) if frozen else (last,)
+        # Each layer's mean is scaled to this L2 norm, so that their concatenation has the norm `_FEATURE_LENGTH`.
         self.length = _FEATURE_LENGTH / math.sqrt(len(self.layers))
         width = self.config.hidden_size
         self.register_buffer("centre", torch.zeros(len(self.layers), width))
@@ -61,8 +64,8 @@ class MeanPoolingClassifier(torch.nn.Module):
         with torch.no_grad():
             self.head.weight.normal_(0, 0.02, generator=generator)
             self.head.bias.zero_()
-            length = min(_RANDOM_TOKENS, getattr(self.config, "max_position_embeddings", _RANDOM_TOKENS))
-            self.centre.copy_(self._means(_random_texts(tokenizer, length, generator)).mean(0))
+            tokens = min(_RANDOM_TOKENS, getattr(self.config, "max_position_embeddings", _RANDOM_TOKENS))
+            self.centre.copy_(self._means(_random_texts(tokenizer, tokens, generator)).mean(0))
 
     def forward(self, ids: torch.Tensor) -> torch.Tensor:
         """Return logits float32 [n, classes] for ids int64 [n, tokens]."""
@@ -70,11 +73,16 @@ class MeanPoolingClassifier(torch.nn.Module):
         return logits
 
     def start_from_names(self, texts: Sequence[str], tokenizer: Tokenizer, tokens: int) -> bool:
-        """Compute the head from a text for each class. Return False if these mean nothing, so that it stays random."""
+        """Initialise the head for zero-shot use, so that it favours the class whose name is most similar to a text.
+
+        `texts` has the name or a description of each class, and `tokens` limits their length. Return False, and leave
+        the head random, if the names are mere codes such as 0 and 1, or if the encoder cannot tell them apart.
+        """
         if are_codes(texts):
             return False
         ids = torch.from_numpy(tokenizer.encode_texts(texts, tokens)).long()
         longest = max(1, int((ids != PADDING).sum(1).max()))
+        # The tokenizer pads with the placeholder `PADDING`. The encoder needs the id of its own padding token.
         ids = ids.masked_fill(ids == PADDING, self.padding)[:, :longest]
         with torch.no_grad():
             features = torch.cat([self._features(batch) for batch in ids.split(_NAMES_AT_ONCE)])

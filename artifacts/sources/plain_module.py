@@ -55,12 +55,14 @@ def _unwrap(module: nn.Module) -> nn.Module:
 
 def _wrapped_module(module: nn.Module) -> nn.Module | None:
     """Return the module in a wrapper, or None for any other module."""
+    # `torch.compile` keeps the original module as `_orig_mod`.
     inner = module.module if isinstance(module, _PARALLEL_WRAPPERS) else getattr(module, "_orig_mod", None)
     return inner if isinstance(inner, nn.Module) else None
 
 
 def _initialise(module: nn.Module, described: Images | Vectors | Text) -> None:
     """Create the parameters of lazy layers with a forward pass."""
+    # Only the input's shape is needed, so the other fields of the spec are placeholders.
     shape = described.spec(architecture="", classes=(), parameters_total=1, licence="").input_shape
     example = torch.zeros(2, *shape, dtype=torch.int64 if isinstance(described, Text) else torch.float32)
     was_training = module.training

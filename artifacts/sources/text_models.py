@@ -1,6 +1,7 @@
 """Load a Hugging Face classifier or encoder of texts, as a text classifier to build training artifacts from.
 
-Its torch module takes token ids only, and computes the attention mask from the padding token.
+Training artifacts are the ONNX graphs and weights that clients train with, and their manifest describes them. The
+classifier's torch module takes token ids only, and computes the attention mask from the padding token.
 """
 
 from __future__ import annotations
@@ -52,6 +53,7 @@ class TextClassifier:
     name: str
     about: Mapping[str, Any]
     tokenizer: Path | None
+    # The build reads the task type and the loss from every kind of model. None selects the default cross-entropy.
     kind = "text-classification"
     loss = None
 
@@ -85,7 +87,8 @@ def load_text_classifier(
     """Load a text classifier from a local folder (as `save_pretrained` writes it) or by its name on the hub.
 
     A classifier keeps its own head if `classes` is None or has exactly its classes, in any order. Any other model gets
-    a new head, which starts from the names of `classes`: see `MeanPoolingClassifier`.
+    a new head. Its weights are initialised from the encoder's features of the class names, so that it can classify
+    before any training (`MeanPoolingClassifier`).
 
     Args:
         source: the folder or the name.
@@ -93,8 +96,8 @@ def load_text_classifier(
         descriptions: what some classes are about, by name. They are read together with the names.
         tokens: the length of a text, by default `MAX_TOKENS` or as many as the model supports.
         frozen: whether only the head will be trained.
-        seed: random seed of a new head whose names mean nothing.
-        remedy: the hint for a model that has no classes.
+        seed: random seed of a new head, which stays random if the class names are mere codes such as 0 and 1.
+        remedy: the error's hint if the model has no head and `classes` is None.
 
     Raises:
         ExportError: the model does not exist, lacks weights, its tokenizer or a head, or does not support this length.
@@ -127,13 +130,13 @@ def load_text_classifier(
     if keeps_head:
         sort_head(model, names)
         module: torch.nn.Module = MaskedClassifier(model, padding)
-        new_head: dict[str, Any] = {}
+        about_head: dict[str, Any] = {}
     else:
         module = MeanPoolingClassifier(
             model, padding, classes=len(names), frozen=frozen, seed=seed, tokenizer=tokenizer
         )
         is_named = module.start_from_names(texts_for(names, descriptions or {}), tokenizer, tokens)
-        new_head = {POOLING_KEY: {"layers": list(module.layers), "length": module.length}, FROM_NAMES_KEY: is_named}
+        about_head = {POOLING_KEY: {"layers": list(module.layers), "length": module.length}, FROM_NAMES_KEY: is_named}
 
     # The manifest lists the classes itself.
     settings = json.loads(model.config.to_json_string())
@@ -144,7 +147,7 @@ def load_text_classifier(
         "config": without_labels,
         "tensors": _tensor_names(module, model),
         DESCRIPTIONS_KEY: dict(descriptions or {}),
-        **new_head,
+        **about_head,
     }
     spec = TextClassifierSpec(
         architecture=type(model).__name__,
@@ -152,6 +155,7 @@ def load_text_classifier(
         vocabulary=len(tokenizer.classes),
         padding=padding,
         classes=check_name_lengths(names),
+        # This is a placeholder, which `TextClassifier.describe` replaces.
         parameters_total=1,
         licence=fetch_licence(source),
     )
@@ -161,7 +165,8 @@ def load_text_classifier(
 def _padding_of(config: Any, tokenizer: Tokenizer) -> int:
     """Return the id of the token that the model ignores."""
     declared: int = getattr(config, "pad_token_id", None) or 0
-    # Multilingual MiniLM has the config of BERT, whose padding id is the first token of each of its texts.
+    # The config is wrong if the declared id occurs in an empty text, because it is then a start or end token. For
+    # example, multilingual MiniLM declares BERT's padding id, but has another tokenizer. Look the token up by name.
     if declared in tokenizer.encode_texts([""], MAX_TOKENS):
         return next((tokenizer.classes.index(name) for name in _PADDING_TOKENS if name in tokenizer.classes), declared)
     return declared
@@ -182,7 +187,10 @@ def _tensor_names(module: torch.nn.Module, model: PreTrainedModel) -> dict[str, 
 
 
 def _check_vocabulary(source: str, size: int, tokenizer: Tokenizer, *, is_file: bool) -> None:
-    """Raise ExportError if the model has fewer tokens than its tokenizer, or other tokens than bytes without one."""
+    """Raise ExportError unless the model's vocabulary of `size` tokens covers that of its tokenizer.
+
+    `is_file` says whether the model has a tokenizer file. Without one, its tokens must be the 256 bytes.
+    """
     if not is_file and size != len(BYTES):
         raise ExportError(
             f"{source!r} has no {TOKENIZER_NAME}",

@@ -1,4 +1,8 @@
-"""Open the CPU or GPU that ``--device`` names, for computing in float32 within its memory."""
+"""Open the CPU or GPU that ``--device`` names, for computing in float32 within its memory.
+
+Simulations compute many examples, or the training steps of many clients, in one *call* of a model's graph.
+``bytes_per_call`` is the memory budget from which the torch engine derives how many.
+"""
 
 from __future__ import annotations
 
@@ -14,7 +18,7 @@ from fedbus.bus.errors import FedbusError
 _CPU_BYTES = 1 << 27
 """Memory for one call on a CPU. More does not fit into its caches, and is slower."""
 _GPU_SHARE = 0.5
-"""Share of a GPU's free memory for one call. The memory that a step needs is only an estimate."""
+"""Share of a GPU's free memory for one call. The rest is a margin, because the needs of a call are only estimated."""
 _OUT_OF_MEMORY = re.compile("out of memory|can't allocate memory|ALLOC_FAILED")
 
 
@@ -31,6 +35,7 @@ def open_device(name: str) -> torch.device:
         DeviceError: this machine or this build of torch does not have it.
     """
     kind, _, number = name.partition(":")
+    # `computing` needs this attribute, which torch 2.9 has added.
     if not hasattr(torch.backends.cudnn, "conv"):
         raise DeviceError(f"torch {torch.__version__} is too old for simulations", hint="install torch 2.9 or later")
     if kind == "mps" and not torch.backends.mps.is_available():
@@ -68,7 +73,8 @@ def bytes_per_call(device: torch.device) -> int:
     if device.type == "cuda":
         # torch keeps the memory of deleted tensors for the next ones.
         kept = torch.cuda.memory_reserved(device) - torch.cuda.memory_allocated(device)
-        return int(_GPU_SHARE * (torch.cuda.mem_get_info(device)[0] + kept))
+        free, _total = torch.cuda.mem_get_info(device)
+        return int(_GPU_SHARE * (free + kept))
     if device.type == "mps":
         return int(_GPU_SHARE * (torch.mps.recommended_max_memory() - torch.mps.current_allocated_memory()))
     return _CPU_BYTES
@@ -91,7 +97,7 @@ def computing(device: torch.device) -> Iterator[None]:
     except RuntimeError as error:
         if not _OUT_OF_MEMORY.search(str(error)):
             raise
-        # The events of a failed task have only the message, and no hint.
+        # The advice is part of the message, because the event that reports a failed training task carries no hint.
         raise DeviceError(
             f"the memory of {device} is too small: use a smaller --batch-size, or train fewer layers"
         ) from None

@@ -1,4 +1,8 @@
-"""Keep a connection to the broker: wait for it, reconnect, and repeat the requests that an outage interrupts."""
+"""Keep a connection to the broker: wait for it, reconnect, and repeat the requests that an outage interrupts.
+
+The broker is a NATS server with JetStream, or a cluster of them. In a cluster, each stream has an elected leader and
+replicas that follow it. A sequence is the position of a message in its stream.
+"""
 
 from __future__ import annotations
 
@@ -88,7 +92,8 @@ class BrokerConnection:
         user: user name of the login, which is the role; ``None`` without one.
         newest: the highest sequence of an event that ``Bus.follow`` has read through this connection.
         unreadable: sequences of events that no broker could return, because the store is damaged.
-        erased, last_erasure: what ``erasure.erased_sequences`` has read, and the sequence of its last note.
+        erased: sequences of events that were erased on purpose. ``erasure.erased_sequences`` keeps its cache here.
+        last_erasure: sequence of the last record of an erasure that this cache includes.
         outage: the last error that was treated as an outage of the broker.
         on_denied: called with a subject, in lower case, that the broker does not allow this login to publish on.
     """
@@ -109,8 +114,11 @@ class BrokerConnection:
         self.outage: Exception | None = None
         self.on_denied: Callable[[str], object] = lambda _: None
         self._attempts: list[Attempt] = []
+        """The requests in flight, so that ``_on_error`` can mark those that the broker has denied."""
         self._silent_since: float | None = None
+        """Time of the first failed request since the broker's last reply to any request."""
         self._up = asyncio.Event()
+        """Set while requests may proceed, and also after ``_final_error``, so that waiting ones wake and raise it."""
         self._final_error: BrokerUnavailableError | None = None
         self._stream_created: datetime | None = None
         self._leaders: dict[str, tuple[object, float]] = {}
@@ -185,7 +193,8 @@ class BrokerConnection:
         The attempt must be safe to repeat, because a reply can be lost after the request took effect.
 
         Args:
-            resuming: make the attempt after a reconnect, before other requests may continue.
+            resuming: do not wait for ``connected()``. ``_resume`` needs this for its own request, because it is the one
+                that ends the wait after a reconnect.
 
         Raises:
             BrokerUnavailableError, BrokerReplacedError: as ``connected``.
@@ -203,6 +212,7 @@ class BrokerConnection:
                 await self.connected()
             current = Attempt()
             self._attempts.append(current)
+            # Through this context variable, ``NatsClient`` records the subjects on which the attempt publishes.
             outer = current_attempt.set(current)
             try:
                 result = await cancellable(attempt())
@@ -222,11 +232,13 @@ class BrokerConnection:
                     log.warning("the broker does not reply (%s); retrying", error_text(error))
             except nats.errors.ConnectionClosedError:
                 if self.nc.is_closed:
+                    # This raises the specific reason, if one was recorded.
                     await self.connected()
                     raise BrokerUnavailableError("the connection to the broker is closed") from None
             finally:
                 current_attempt.reset(outer)
                 self._attempts.remove(current)
+            # A reconnect restarts the clock, because earlier failures say nothing about the new broker.
             if failing_since is None or losses != self.losses:
                 failing_since = time.monotonic()
                 losses = self.losses
@@ -237,6 +249,7 @@ class BrokerConnection:
     def denial(self, subject: str) -> PermissionDeniedError | BrokerOutdatedError:
         """Return the error for a subject that the broker does not allow this login to publish on."""
         if should_allow(self.user, subject):
+            # This version grants the permission, so the broker's config must come from an earlier one.
             return outdated_error(self.settings.place)
         hint = "log in to the broker as a role with this permission"
         return PermissionDeniedError(f"this login may not publish on {subject}", hint=hint)
@@ -291,6 +304,7 @@ class BrokerConnection:
         return await self._found(lambda: self.js.get_msg(stream, start, subject, next=True))
 
     async def _found(self, request: Callable[[], Awaitable[RawStreamMsg]]) -> RawStreamMsg | None:
+        """Repeat a request until the broker replies, and return ``None`` if it has no such message."""
         try:
             return await self.persist(request)
         except nats.js.errors.NotFoundError:
@@ -335,6 +349,7 @@ class BrokerConnection:
                 raise nats.js.errors.APIError.from_error(answer["error"])
             cluster = answer.get("cluster", {})
             replicas = len(cluster.get("replicas", ()))
+            # The list omits the leader. So the leader has lost its majority if more than half of the list is silent.
             if replicas and (not cluster.get("leader") or 2 * _count_out_of_touch(cluster) > replicas):
                 raise nats.js.errors.ServiceUnavailableError(description=f"the stream {stream} has no leader")
             return answer
@@ -361,6 +376,7 @@ class BrokerConnection:
         """
 
         async def attempt(count_as_failing: Callable[[], object]) -> PubAck:
+            # A broker with a full disk may never reply, so the write counts as stalled until it is acknowledged.
             count_as_failing()
             conditions = if_last_header(replaces) | (headers or {})
             return await self.js.publish(subject, body, stream=stream, headers=conditions)
@@ -388,6 +404,7 @@ class BrokerConnection:
             listener.wake()
 
     async def _on_error(self, error: Exception) -> None:
+        """Handle an error that nats-py reports apart from any request: a denial, or a failure to connect."""
         self._connector.record_error(error)
         if denied := _DENIAL.search(str(error)):
             # nats-py 2.16 converts the error to lower case.
@@ -402,6 +419,7 @@ class BrokerConnection:
             self.on_denied(subject)
         log.debug("broker: %s %s", error_text(error), refusal_hint(error))
         if self.losses and not self._up.is_set():
+            # A reconnect has failed. Load the settings again, because the broker's address or login may have changed.
             self._locator.update(self.nc, error)
 
     async def _on_lost(self) -> None:

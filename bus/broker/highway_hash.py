@@ -41,6 +41,7 @@ class _State:
         self.v1 = [start ^ _swapped(lane) for start, lane in zip(_MUL1, lanes, strict=True)]
 
     def update(self, packet: bytes) -> None:
+        """Mix one packet of 32 bytes into the state."""
         for index, lane in enumerate(_LANES.unpack(packet)):
             self.v1[index] = (self.v1[index] + self.mul0[index] + lane) & _WORD
             self.mul0[index] ^= (self.v1[index] & _HALF) * (self.v0[index] >> 32)
@@ -50,6 +51,7 @@ class _State:
         self.v1 = _add_shuffled(self.v1, self.v0)
 
     def add_length(self, length: int) -> None:
+        """Mix in the length of an incomplete last packet, so that its padding cannot be mistaken for data."""
         self.v0 = [(lane + (length << 32) + length) & _WORD for lane in self.v0]
         self.v1 = [_rotated(lane >> 32, length) << 32 | _rotated(lane & _HALF, length) for lane in self.v1]
 
@@ -62,12 +64,18 @@ class _State:
 
 
 def _add_shuffled(lanes: list[int], others: list[int]) -> list[int]:
+    """Add the other lanes after shuffling the bytes of each pair of them. The definition calls this ZipperMerge."""
     content = _LANES.pack(*others)
     shuffled = bytes(content[pair + index] for pair in (0, 16) for index in _ZIPPER)
     return [(lane + other) & _WORD for lane, other in zip(lanes, _LANES.unpack(shuffled), strict=True)]
 
 
 def _padded(rest: bytes) -> bytes:
+    """Extend the last 1 to 31 bytes to a packet, in the layout that the definition prescribes.
+
+    Whole groups of four bytes stay in place. The bytes after them are covered by a copy of the last four bytes at the
+    packet's end, or by three bytes at offset 16 if the second half of the packet is free.
+    """
     whole = len(rest) - len(rest) % 4
     packet = bytearray(rest[:whole].ljust(_LANES.size, b"\0"))
     if len(rest) >= 16:
@@ -78,8 +86,10 @@ def _padded(rest: bytes) -> bytes:
 
 
 def _swapped(lane: int) -> int:
+    """Exchange the two 32-bit halves of a lane."""
     return (lane >> 32 | lane << 32) & _WORD
 
 
 def _rotated(half: int, bits: int) -> int:
+    """Rotate a 32-bit value to the left."""
     return (half << bits | half >> (32 - bits)) & _HALF

@@ -1,5 +1,9 @@
 """Derive the NATS permissions of each role, so that a compromised agent cannot act as another one.
 
+An agent is a server process of fedbus, and logs in with its role as the user name. An edge site is a remote location
+whose own broker connects to the central one, the hub. A dead letter records a message that could not be handled, in
+the dead-letter queue (DLQ). Objects are stored files, with chunks on ``$O.….C`` and metadata on ``$O.….M``.
+
 - An agent may publish only the messages whose classes name its role (``fedbus.bus.schemas.payload``), and dead letters
   only for malformed messages and for events of its own consumer. Edge sites may publish them for any consumer.
 - Every role may read the event stream, and put and get objects. Objects are safe to share: stored chunks cannot be
@@ -89,6 +93,7 @@ _TOKEN_READING = (
     *(f"{_API}.DIRECT.GET.{TOKEN_STREAM}{rest}" for rest in ("", ".>")),
     f"{_API}.STREAM.MSG.GET.{TOKEN_STREAM}",
 )
+"""Requests that read the records of join tokens, with which clients get access to the gateway."""
 _OPERATOR_SUBJECTS = (
     ALL_TOKENS,
     *_TOKEN_READING,
@@ -121,7 +126,9 @@ def writable_subjects(role: str) -> list[str]:
         subjects += _OPERATOR_SUBJECTS
     if role in (GC, OPERATOR):
         subjects += _COLLECTOR_SUBJECTS
-    # Nothing is published on ``LINK_SUBJECT``. It makes the broker of an edge forward events to the hub.
+    # An edge reaches the hub's JetStream under another prefix, so it needs each API subject in both forms.
+    # ``LINK_SUBJECT`` is a workaround: the hub asks an edge's broker for events only if one of the allowed subjects has
+    # a literal second token. ``denied_subjects`` lists it too, so that nothing can be published on it.
     return [*map_to_hub_domain(subjects), LINK_SUBJECT] if role == EDGE else subjects
 
 
@@ -142,7 +149,11 @@ def denied_subjects(role: str) -> list[str]:
 
 
 def _own_messages(role: str) -> list[str]:
-    """Return the subjects of the messages that a role may publish. A token for the publisher is fixed to the role."""
+    """Return the subjects of the messages that a role may publish.
+
+    Some subjects have a token (a part between dots) that names the publisher. That token is fixed to the role instead
+    of being a wildcard, so that no role can publish in another's name.
+    """
     return [
         filter_of(message, **{name: role for name, token in message.TOKENS.items() if token.is_publisher})
         for message in messages_of(role)
@@ -238,7 +249,7 @@ def unknown_role_hint(settings: BusSettings) -> str:
 
 
 def is_agent(user: str | None) -> bool:
-    """Return whether a login is that of another role than the operator, which may not create streams."""
+    """Return whether a login is a role other than the operator. Such a login may not create streams."""
     return user is not None and user != OPERATOR and _is_role(user)
 
 

@@ -7,7 +7,7 @@ import time
 from collections.abc import Callable, Iterator
 
 STALLED_S = 5.0
-"""Seconds for which a write must have failed. A cluster elects a new leader sooner."""
+"""Seconds for which a write must have failed. An election in a cluster also blocks writes, but ends sooner."""
 
 
 class StalledWrites:
@@ -18,9 +18,10 @@ class StalledWrites:
 
     @contextlib.contextmanager
     def writing(self) -> Iterator[Callable[[], object]]:
-        """Yield a function that counts one write as failing from now until the block ends.
+        """Track one write during the block, which should enclose all its attempts.
 
-        Call it after a failed attempt. For a small write, call it before each attempt, which may get no answer.
+        The block gets a function whose first call starts the write's clock. For a long upload, call it after a failed
+        attempt. For a small write, call it before each attempt, so that the wait for a missing reply counts too.
         """
         write = object()
         try:

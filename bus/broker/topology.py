@@ -1,6 +1,9 @@
 """Declare the JetStream streams of the bus, and bring a broker's streams into this state.
 
 Streams of other applications on the same broker are never changed (``is_ours``).
+
+Only the operator's login may create or update streams. Agents, the server processes of fedbus, have to wait for the
+operator if a stream is missing or outdated. So this module avoids updates that are not essential.
 """
 
 from __future__ import annotations
@@ -169,6 +172,7 @@ async def ensure_topology(
     wanted_streams = [
         _wanted(stream, present, replicas) for stream, present in zip(STREAMS, present_streams, strict=True)
     ]
+    # Before updating any stream, make sure that the broker does not still run with an earlier version's permissions.
     if any(
         present and _differs(_merged(present, wanted), present)
         for present, wanted in zip(present_streams, wanted_streams, strict=True)
@@ -219,10 +223,11 @@ def _wanted(stream: StreamConfig, present: StreamConfig | None, replicas: int | 
 
 
 async def _check_permissions(js: JetStreamContext) -> None:
-    """Send a request that brokers of earlier versions deny to every role, so that their streams are not updated.
+    """Fail if the broker still has the permissions of an earlier version, whose streams must not be updated.
 
-    ``BrokerConnection.persist`` raises an error for the denial. Agents of the earlier version may still use the broker,
-    and could not store objects after the update.
+    Agents of that version may still use the broker, and could not store objects after the update. The test is a request
+    that earlier versions deny to every role. ``ensure_topology`` runs inside ``BrokerConnection.persist``, which turns
+    the denial into an error.
     """
     with contextlib.suppress(NotFoundError):
         await js.get_msg(EVENT_STREAM, seq=1)
@@ -258,8 +263,8 @@ def _merged(present: StreamConfig, wanted: StreamConfig) -> StreamConfig:
     What ``STREAMS`` leaves open, such as limits and placement, stays as the operator set it.
     """
     stated = {name: value for name, value in vars(wanted).items() if value != getattr(_EMPTY_CONFIG, name)}
-    # A rollup header deletes the older messages of its subject, and every role that may publish there could send one.
     marked = {**(present.metadata or {}), **MARK}
+    # Rollup headers are turned off. With one, any role that may publish on a subject could delete its older messages.
     return replace(present, **{**stated, "metadata": marked, "allow_rollup_hdrs": False})
 
 

@@ -1,4 +1,8 @@
-"""The event bus in memory, for runs that are simulated in one process."""
+"""The event bus in memory, for runs that are simulated in one process.
+
+As on the NATS broker, each event has its own subject (address), which can be written once. Publishing equal data again
+changes nothing, and other data are a conflict. An envelope is the metadata around an event's data, such as its id.
+"""
 
 from __future__ import annotations
 
@@ -25,8 +29,8 @@ _EVENTS_PER_TURN = 1_000
 class MemoryBus:
     """Publishes and reads the events of ``log``. ``fedbus.bus.interface.EventBus`` describes the methods.
 
-    Events can also be appended to ``log`` directly, which is faster. Followers receive them as well, except those that
-    the log does not keep.
+    Events can also be appended to ``log`` directly, which is faster. Callers of ``follow`` receive them as well, except
+    those that the log drops to save memory (``EventLog.keeps``).
     """
 
     log: EventLog
@@ -101,6 +105,7 @@ class MemoryBus:
 def _check_size(data: Payload) -> None:
     """Raise MalformedEventError if the event stream would refuse an event because of its size."""
     if len(data.model_dump_json().encode()) > MAX_EVENT_BYTES - _ENVELOPE_BYTES:
+        # Only data near the limit are worth encoding as a whole message. ``message_body`` raises if that is too large.
         message_body(new_event(data, source="fedbus/simulate"))
 
 
@@ -129,10 +134,12 @@ class _LogReader:
         self._index = log.index_after(after)
         """Index in ``log.subjects`` of the next event to examine."""
         self._existing: int | None = None
-        """Number of events that existed at the first read, or -1 after ``CaughtUp``."""
+        """Number of events that existed at the first read, or ``None`` before it. ``CaughtUp`` follows these events."""
+        self._has_caught_up = False
         self._loop = asyncio.get_running_loop()
         self._arrived = asyncio.Event()
         self._is_notified = False
+        """Whether a wake-up has been scheduled since the last wait began, so that a burst of events causes only one."""
         self._returned = 0
 
     def __aiter__(self) -> AsyncIterator[Stored | CaughtUp]:
@@ -144,14 +151,14 @@ class _LogReader:
         if self._returned % _EVENTS_PER_TURN == _EVENTS_PER_TURN - 1:
             await asyncio.sleep(0)
         while True:
-            is_behind = self._existing >= 0
+            is_behind = not self._has_caught_up
             end = self._existing if is_behind else len(self._log.subjects)
             stored = self._next(end)
             if stored is not None:
                 self._returned += 1
                 return stored
             if is_behind:
-                self._existing = -1
+                self._has_caught_up = True
                 return CaughtUp(self._last)
             if not self._live:
                 raise StopAsyncIteration

@@ -3,6 +3,9 @@
 This serves the deletion of runs and the withdrawal of a site. An object is stored data that events name by its SHA-256
 (digest), and a document is a JSON object that names further ones. Objects go first, and a document after the objects
 that it names. After an interruption, whatever is left can therefore still be found from the events.
+
+Several small updates can be packed into one shared object. An event then names only a *part* of it, a byte range
+(``RefWithin``). If a shared object has to go, the parts that kept events need are first stored as objects of their own.
 """
 
 from __future__ import annotations
@@ -29,7 +32,7 @@ from fedbus.bus.schemas.values import Ref, RefWithin
 
 
 class Fate(Enum):
-    """What becomes of an event. A released one stays, but no longer keeps its objects."""
+    """What becomes of an event. A released one stays, but its objects are erased unless a kept event names them."""
 
     KEPT = auto()
     RELEASED = auto()
@@ -37,7 +40,7 @@ class Fate(Enum):
 
 
 class Stray(NamedTuple):
-    """An object that no event names."""
+    """An object that no event names. ``upload`` is the id under which its chunks are stored."""
 
     ref: Ref
     upload: str
@@ -45,13 +48,13 @@ class Stray(NamedTuple):
 
 
 class Eraser:
-    """One erasure. Call ``survey`` first, and ``erase`` last.
+    """One erasure. Call ``survey`` first, and ``erase`` last. In between, ``erase_object`` can erase chosen strays.
 
     Args:
         fate_of: decides from the subject and the data of an event. A malformed message has no data.
         reason: is recorded with each erased object.
         progress: is called with the number of events and objects that are erased so far.
-        released_by: returns the digests of the objects that a kept event names, but no longer keeps.
+        released_by: returns the digests of those objects of a kept event that should be erased all the same.
     """
 
     def __init__(
@@ -70,10 +73,13 @@ class Eraser:
         self._entries: dict[str, ObjectEntry] = {}
         self._is_json: dict[str, bool] = {}
         self._needed = MarkedObjects(objects, self._is_json)
+        """The objects that kept events name, directly or through documents."""
         self._released = MarkedObjects(objects, self._is_json)
+        """The candidates for erasure, with each document before the objects that it names."""
         self._needed_parts = defaultdict[str, set[RefWithin]](set)
-        """By the digest of the object that they share, possibly with parts that have to go."""
+        """The parts that kept events name, by the digest of the shared object that contains them."""
         self._sequences: list[int] = []
+        """Stream positions of the events to erase."""
         self._read_up_to = 0
         self.reason = reason
         self.erased_events = self.erased_objects = 0
@@ -81,6 +87,7 @@ class Eraser:
     async def survey(self) -> list[Stray]:
         """Read what the broker has, and return the objects that no event names."""
         for entry in await self._objects.bucket.entries():
+            # Objects with other names belong to other programs.
             if OWN_NAME.fullmatch(entry.meta.name):
                 ref = ref_of(entry.meta)
                 self._entries[ref.sha256] = entry
@@ -107,6 +114,7 @@ class Eraser:
         for part in self._needed_parts.get(digest, ()):
             with contextlib.suppress(ObjectMissingError):
                 await objects.put(await objects.get(part), media_type=part.media_type)
+        # ``delete`` returns false if the object was stored again since the survey.
         if await objects.bucket.delete(entry, self.reason, erase=True):
             self.erased_objects += 1
         self._progress(self.erased_objects)
@@ -116,6 +124,7 @@ class Eraser:
         self._progress(self.erased_objects + self.erased_events)
 
     async def _read_new_events(self) -> None:
+        """Decide the fate of each event since the last call, and mark its objects as needed or released."""
         stored = read_stored(self._connection, EVENT_STREAM, ">", start=self._read_up_to + 1)
         async with contextlib.aclosing(stored) as messages:
             async for message in messages:
@@ -143,6 +152,7 @@ class Eraser:
         await self._needed.mark(digests, data)
 
     async def _release(self, digests: list[str]) -> None:
+        """Mark those of the objects that still exist as candidates for erasure."""
         for digest in filter(self._entries.__contains__, digests):
             # An interrupted erasure can leave a document that lacks some of its chunks.
             with contextlib.suppress(ObjectCorruptError):

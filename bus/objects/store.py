@@ -1,4 +1,9 @@
-"""Write immutable objects, named by their SHA-256, to JetStream's object store. ``reader.py`` reads them."""
+"""Write immutable objects, named by their SHA-256, to JetStream's object store. ``reader.py`` reads them.
+
+An upload sends the bytes in chunks, under a unique id (``nuid``). A metadata message then links the object's name to
+this id. The metadata is written only if ``replaces`` is still the sequence of the last message for that name, or 0 for
+a new name. So the bucket's ``write_…`` methods return false if another process was faster.
+"""
 
 from __future__ import annotations
 
@@ -40,6 +45,7 @@ _FIRST_PAUSE_S = 0.2
 _LAST_PAUSE_S = 2.0
 """Seconds before a failed upload is repeated for the first time, and at most."""
 Chunks = Callable[[], AsyncIterator[bytes]]
+"""Yields the chunks of an object. Each call starts from the beginning, so that an upload can be repeated."""
 log = logging.getLogger(__name__)
 
 
@@ -92,13 +98,17 @@ class ObjectStore(ObjectReader):
         for batch in in_batches(
             new.values(), lambda item: item[0].size, most=MAX_BATCH // 2, most_bytes=MAX_BATCH_BYTES
         ):
-            uploads = [(ref, self._upload(), data) for ref, data in batch]
+            uploads = [(ref, self._new_upload_id(), data) for ref, data in batch]
             if len(batch) < MIN_BATCH or not await self.bucket.write_new(uploads):
                 # The batch is small, some objects exist already, or the acknowledgement is missing.
                 await self._put_each(uploads)
         return refs
 
     async def _put_each(self, uploads: Sequence[tuple[Ref, str, bytes]]) -> None:
+        """Store short objects concurrently, given the reference, upload id and bytes of each.
+
+        A new object gets one quick attempt. Existing and empty ones, and failed attempts, go through ``put``.
+        """
         existing = await self.bucket.known([ref.name for ref, _, _ in uploads])
 
         async def put_one(ref: Ref, upload: str, data: bytes) -> None:
@@ -148,6 +158,7 @@ class ObjectStore(ObjectReader):
         unverified = await self.bucket.read_small([ref.name for ref in refs if ref.bucket == BUCKET])
 
         async def bytes_of(ref: Ref) -> bytes | FedbusError:
+            # ``part_of`` returns None unless the bytes match the digest. The slower ``get`` then finds them, or fails.
             if (data := part_of(unverified.get(ref.name, b""), ref)) is not None:
                 return data
             try:
@@ -157,7 +168,7 @@ class ObjectStore(ObjectReader):
 
         return [await bytes_of(ref) for ref in refs]
 
-    def _upload(self) -> str:
+    def _new_upload_id(self) -> str:
         return upload_name(self.bucket.connection.user, self._nuid.next().decode())
 
     async def put_file(self, path: Path, media_type: str = DEFAULT_TYPE, *, sha256: str | None = None) -> Ref:
@@ -212,21 +223,27 @@ class ObjectStore(ObjectReader):
             await self._put_until_stored(ref, chunks, count_as_failing)
 
     async def _put_until_stored(self, ref: Ref, chunks: Chunks, count_as_failing: Callable[[], object]) -> None:
+        """Upload an object unless an intact copy exists, and repeat this after outages and lost races.
+
+        ``count_as_failing`` reports a failed attempt, so that the connection can notice a broker with a full disk.
+        """
         pause = _FIRST_PAUSE_S
         while True:
             existing, replaces = await self.bucket.find(ref.name)
             if existing is not None:
                 is_complete, age = await self.bucket.inspect(existing)
                 is_complete = is_complete and existing.meta.size == ref.size
-                # A claim is the place that metadata states for the bytes. It is refuted if they are missing or wrong.
+                # The claim is the metadata's statement of where the bytes are. ``ObjectReader`` adds it to ``_refuted``
+                # when a read has found those bytes missing or wrong.
                 is_complete = is_complete and existing.meta.claim not in self._refuted and await self._is_readable(ref)
+                # ``touch`` resets the age of an old copy, so that garbage collection spares it.
                 if is_complete and (age < self._fresh_s or await self.bucket.touch(existing)):
                     return
                 if is_complete:
                     # Another process has just renewed, replaced or deleted it.
                     continue
             # Uploading a damaged object again repairs it. ``collect_orphans`` deletes the chunks of failed uploads.
-            nuid = self._upload()
+            nuid = self._new_upload_id()
             try:
                 if 0 < ref.size <= CHUNK_BYTES:
                     only = b"".join([chunk async for chunk in chunks()])

@@ -15,10 +15,11 @@ def sha256_of(path: Path) -> str:
 
 def cached_sha256_of(path: Path) -> str:
     """Return the SHA-256 of a file. It is computed again only if the file's time or size has changed."""
-    changed = path.stat()
-    return _cached_digest(path.absolute(), changed.st_mtime_ns, changed.st_size)
+    status = path.stat()
+    return _cached_digest(path.absolute(), status.st_mtime_ns, status.st_size)
 
 
 @functools.lru_cache(maxsize=1 << 18)
 def _cached_digest(path: Path, changed_ns: int, size: int) -> str:
+    """Hash the file. The unused arguments are part of the cache's key, so that a changed file is hashed again."""
     return sha256_of(path)

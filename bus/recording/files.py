@@ -1,4 +1,8 @@
-"""Record a run in one file, with its events and the objects that they refer to, and read such files."""
+"""Record a run in one file, with its events and the objects that they refer to, and read such files.
+
+Objects are stored data, such as models and updates, which events name by their SHA-256 (digest). The file has one JSON
+value on each line: a header, then the events, and then the objects in base64.
+"""
 
 from __future__ import annotations
 
@@ -121,8 +125,11 @@ async def record(
     always produce the same bytes.
 
     Args:
-        select: returns the objects to record, instead of those that ``include`` names. The recording is a summary.
-        expired: returns the digests that these events name, but that the store need not have. They are left out.
+        include: "replay" leaves out bulk objects, such as training examples. "all" records them too.
+        select: returns the objects to record, instead of those that ``include`` names. The header then marks the
+            recording as a "summary".
+        expired: returns the digests of objects that may have been deleted on purpose, such as those of old rounds.
+            They are left out.
         progress: called with the number of objects written so far, and the number of all.
 
     Raises:
@@ -197,8 +204,8 @@ async def read_needed_objects(
     """Yield the objects that a recording of these events contains, each once, in the order of the references.
 
     This includes objects that JSON documents refer to. Bulk objects, such as training examples, are yielded only with
-    ``include="all"``, after the other objects of the same event. Objects that never leave an edge site are left out.
-    So are the digests in ``gone``.
+    ``include="all"``, after the other objects of the same event. The digests in ``gone`` are left out. So are objects
+    with ``ref.edge``, which exist only on the broker of a remote location (an edge site).
     """
     seen: set[str] = set()
     followed: set[str] = set()
@@ -216,6 +223,7 @@ async def read_needed_objects(
             if ref.sha256 not in seen:
                 seen.add(ref.sha256)
                 yield ref
+            # ``document`` is the pydantic model of a JSON object that can refer to further objects.
             if reference.document is not None and ref.sha256 not in followed:
                 followed.add(ref.sha256)
                 waiting += references(await read_document(bus, ref, reference.document))
@@ -242,6 +250,7 @@ def _parsed(line: bytes) -> Any:
 
 
 def _event(fields: dict[str, Any], header: Header, previous: int) -> Stored:
+    """Parse the line of an event. Raise ValueError unless it belongs to the run and follows sequence ``previous``."""
     line = _EventLine.model_validate(fields)
     event = event_of(upgrade_event(line.event, header.version))
     if event_subject(event.data) != line.subject or event.data.run != header.run:
@@ -252,6 +261,7 @@ def _event(fields: dict[str, Any], header: Header, previous: int) -> Stored:
 
 
 def _object(fields: object, events: list[Stored]) -> tuple[Ref, bytes]:
+    """Parse and verify the line of an object. ``events`` only serve to name the affected event in the error."""
     line = _ObjectLine.model_validate(fields)
     data = base64.b64decode(line.base64, validate=True)
     if len(data) != line.ref.size or hashlib.sha256(data).hexdigest() != line.ref.sha256:

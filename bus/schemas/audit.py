@@ -1,4 +1,8 @@
-"""Define the entries of the audit trail, which says who did what with the data of sites."""
+"""Define the entries of the audit trail, which says who did what with the data of sites, such as hospitals.
+
+The trail is a NATS stream that keeps the newest ``KEPT_ENTRIES`` messages of each subject. A token is the credential
+with which a person or a site gets access to the gateway, fedbus's web server.
+"""
 
 from __future__ import annotations
 
@@ -15,7 +19,7 @@ Person = Annotated[str, StringConstraints(max_length=MAX_PERSON)]
 """Who did something: the name in a token, or a user of the operating system. Empty if unknown."""
 Action = Literal["invited", "revoked", "started", "cancelled", "withdrew", "deleted", "undid", "read", "refused"]
 GATEWAY_ACTIONS: tuple[Action, ...] = ("read", "refused")
-"""What a gateway records. Others can cause any number of these entries, so only the newest are kept."""
+"""The actions that a gateway records. Its clients can cause any number of these, so only the newest are kept."""
 KEPT_ENTRIES = 10_000
 """Entries of such an action that are kept for each token and site. They take about 3 MB."""
 AUDIT_STREAM = "AUDIT"
@@ -38,7 +42,11 @@ class AuditEntry(Frozen):
 
     @property
     def subject(self) -> str:
-        """The subject that stores the entry. The entries of one token never push out those of another."""
+        """The subject that stores the entry, which decides how long it is kept.
+
+        A gateway's entries share a subject for each token and site, so one token's requests cannot push out the entries
+        of another. Every other entry has a subject of its own, and is never pushed out.
+        """
         key = (str(self.token), *self.sites) if self.action in GATEWAY_ACTIONS else (self.id,)
         return ".".join(("audit", self.action, *key))
 

@@ -19,6 +19,7 @@ _SENTENCES = {
     "dict_type": "it is not an object with fields",
     "model_attributes_type": "it is not an object with fields",
 }
+"""Plain wording for some of pydantic's error types. Most others keep pydantic's own message."""
 
 
 def describe_error(error: ValidationError, *, part: str = "field") -> str:
@@ -33,7 +34,8 @@ def describe_error(error: ValidationError, *, part: str = "field") -> str:
     if (count := error.error_count()) > MAX_PROBLEMS:
         return f"it has {count:,} errors"
     first, *others = error.errors(include_url=False, include_input=False)
-    # Each type of a union reports an error, and only that of float explains why NaN is refused.
+    # For a union such as ``int | float``, pydantic reports one error for each type, and appends the type to the
+    # location. Only the error of float explains why NaN is refused, so prefer that one, without the appended type.
     parent = first["loc"][:-1]
     for other in others:
         if (other["type"], other["loc"]) == ("finite_number", (*parent, "float")):

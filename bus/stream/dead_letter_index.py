@@ -1,7 +1,12 @@
 """List the open dead letters: those that were not handled since, and that no operator has removed from the list.
 
-The dead-letter queue (DLQ) is a log. The list is derived from all of its messages, or from some of them and the
-names of its subjects.
+A dead letter reports an event that is malformed, or on which a consumer (a named group of workers) has given up. The
+dead-letter queue (DLQ) is a log, so dead letters never change. Later *records* in it say that a retry was requested, or
+that the event was handled, which *settles* the dead letter. The list is derived from all of the DLQ's messages, or from
+some of them and the names of its subjects.
+
+The ``sequence`` of a dead letter or a DLQ subject is the failed event's position in the event stream. ``dlq_sequence``,
+and the ``sequence`` of a message, are positions in the DLQ.
 
 Most subjects name the event that their message is about. There are two exceptions: reports of the broker
 (advisories) that an event was never acknowledged, and floods. In a flood, one sender causes so many malformed
@@ -42,7 +47,7 @@ _FIRST_RANGE_FACTOR = 2
 _RANGE_GROWTH = 4
 """Factor by which each further range grows, so that a long run of settled dead letters takes few requests."""
 LetterKey = tuple[int, str]
-"""The event's sequence and the consumer's name, which identify a dead letter."""
+"""The event's sequence and the consumer's name, which identify a dead letter. The name is "" for a malformed event."""
 
 
 async def read_dead_letters(connection: BrokerConnection) -> list[DeadLetter]:
@@ -94,6 +99,7 @@ async def list_dead_letters(connection: BrokerConnection, first: int, newest: in
 
 
 async def _read_range(connection: BrokerConnection, index: _LetterIndex, start: int, end: int) -> None:
+    """Add the messages from DLQ sequence ``start`` through ``end`` to the index, with later records about them."""
     batch = min(_BATCH_MESSAGES, end - start + 1)
     async with contextlib.aclosing(_read_messages(connection, _ALL_SUBJECTS, start=start, batch=batch)) as messages:
         async for message in messages:
@@ -161,6 +167,7 @@ class _Records:
         if consumer:
             return consumer in handled
         requested = self.requested.get(sequence, set())
+        # An operator's removal is recorded as if the placeholder consumer ``NO_CONSUMER`` had handled the message.
         return NO_CONSUMER in handled or (bool(requested) and requested <= handled)
 
 
@@ -191,6 +198,7 @@ class _LetterIndex:
                 self._records.add(parsed)
 
     def add(self, message: DirectMessage) -> None:
+        """Add a dead letter or a record. A dead letter replaces one that was added before from the same subject."""
         subject = parse_dlq_subject(message.subject)
         if subject is None:
             self._add_from_shared_subject(message)
@@ -250,6 +258,7 @@ class _LetterIndex:
             messages = await asyncio.gather(*(connection.last_message(DLQ_STREAM, str(subject)) for subject in batch))
             for subject, message in zip(batch, messages, strict=True):
                 if message is None or is_broker_reply(message):
+                    # The subject's name promised a record, but that is gone or forged (see ``drop_forged_records``).
                     recorded = self._records.handled if subject.kind == "handled" else self._records.requested
                     recorded[subject.sequence].discard(subject.consumer)
                 elif subject.kind == "retry" and message.seq and message.time:
@@ -281,11 +290,13 @@ class _LetterIndex:
                     self._records.handled[sequence].discard(consumer)
 
     def open_dead_letters(self) -> list[DeadLetter]:
+        """Return the unsettled dead letters, oldest first, with pending retries and the number that floods lost."""
         unsettled = [
             self._with_retry(dead_letter)
             for key, dead_letter in self._dead_letters.items()
             if not self._records.is_settled(key)
         ]
+        # If only parts of the DLQ were read, ``_kept`` is too low, and the broker's counts are used instead.
         kept = self._kept if self._subjects is None else self._subjects
         unkept = {subject: max(0, count - kept.get(subject, 0)) for subject, count in self._counts.items()}
         result = list[DeadLetter]()

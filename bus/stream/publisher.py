@@ -83,6 +83,7 @@ class Publisher:
         results: list[Published | ConflictingEventError] = []
         for start in range(0, len(outgoing), WINDOW):
             if start:
+                # Tests of recovery can make the process die here.
                 crash_point("publisher.between_windows")
             window = outgoing[start : start + WINDOW]
             for item, ack in zip(window, await self._attempt(window), strict=True):
@@ -106,6 +107,7 @@ class Publisher:
             batch = await self._pipeline.send_batch([_message(item) for item in window])
             (last,) = await self._acknowledgements([batch])
             if last is not None:
+                # The broker acknowledges only the last message of a batch, whose sequences are consecutive.
                 first = last.sequence - len(window) + 1
                 return [PublishAck(first + index, duplicate=False) for index in range(len(window))]
         # There are too few events for a batch, or it was not acknowledged. The broker refuses a batch if one of its
@@ -115,9 +117,11 @@ class Publisher:
         )
 
     async def _acknowledgements(self, futures: Sequence[asyncio.Future[PublishAck]]) -> list[PublishAck | None]:
+        """Wait up to ``ANSWER_S`` seconds, and return each acknowledgement, or ``None`` if it failed or is missing."""
         try:
             await asyncio.wait(futures, timeout=ANSWER_S)
         finally:
+            # This cancels the futures that are still pending.
             self._pipeline.forget(futures)
         acks: list[PublishAck | None] = []
         for future in futures:
@@ -126,6 +130,8 @@ class Publisher:
         return acks
 
     async def _publish_one(self, item: _Outgoing) -> Published:
+        """Write an event, or compare it with the valid event that its subject already has."""
+        # The broker stores the event only if this is the sequence of the subject's last message. 0 stands for none.
         expected = 0
         while True:
             try:
@@ -141,6 +147,7 @@ class Publisher:
                 return self._compare(item, existing.event, existing.sequence)
 
     def _compare(self, item: _Outgoing, existing: Event, sequence: int) -> Published:
+        """Return the result for an event whose subject is taken. Raise ConflictingEventError if the data differ."""
         if existing.id == item.event.id:
             # The broker stored this event earlier, and its acknowledgement was lost.
             self.published += 1
@@ -152,7 +159,10 @@ class Publisher:
         raise conflict_error(item.subject, sequence)
 
     async def _write(self, item: _Outgoing, expected: int) -> PublishAck:
+        """Send an event until the broker replies. Raise APIError if the subject's last sequence is not ``expected``."""
+
         async def attempt(count_as_failing: Callable[[], object]) -> PublishAck:
+            # A broker with a full disk may never reply, so the write counts as stalled until it is acknowledged.
             count_as_failing()
             future = await self._pipeline.send(item.subject, item.body, _conditions(item.event, expected))
             try:
@@ -214,4 +224,5 @@ def _message(item: _Outgoing) -> Publication:
 
 
 def _conditions(event: Event, expected: int) -> dict[str, str]:
+    """Return the headers of a conditional write. The message id lets the broker recognise a repeated attempt."""
     return if_last_header(expected) | {"Nats-Msg-Id": event.id}

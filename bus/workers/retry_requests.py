@@ -7,6 +7,10 @@ acknowledge the request.
 
 Each step is a single write. If a worker dies between two of them, the request is delivered again. The dead letter
 itself never changes. It leaves the list of open dead letters once the event was handled.
+
+A client without permission could forge a DLQ message, by naming its subject as the reply subject of a request to the
+broker. So such replies are ignored. ``newest_on_dlq`` returns the sequence of a subject's last message, which the next
+write must state as ``replaces``, and whether a genuine message is there.
 """
 
 from __future__ import annotations
@@ -66,7 +70,11 @@ class Retry:
 
 
 class RetryConsumer(PullConsumer):
-    """Delivers the events that an operator wants the workers of ``consumer`` to retry."""
+    """Delivers the events that an operator wants the workers of ``consumer`` to retry.
+
+    ``PullConsumer`` calls ``_deliver`` for each request that it pulls. The resulting ``EventDelivery`` calls
+    ``acknowledge`` when the worker has succeeded, or ``send_to_dlq`` when it gives up.
+    """
 
     stream = DLQ_STREAM
 
@@ -84,6 +92,7 @@ class RetryConsumer(PullConsumer):
         self.max_deliver = consumer.max_deliver
 
     async def _deliver(self, message: Msg) -> EventDelivery | None:
+        """Return the event that a request names, or ``None`` after ending a request that needs no worker."""
         if parse_dlq_subject(message.subject) is None or is_broker_reply(message):
             # Not a retry request: only the operator may publish one.
             await self._terminate(message)
@@ -97,8 +106,9 @@ class RetryConsumer(PullConsumer):
             return None
         stored = await read_event_at(self.connection, sequence)
         if isinstance(stored, str):
-            await self.send_to_dlq(message, stored)
+            await self.send_to_dlq(message, reason=stored)
         elif 0 < self.max_deliver < attempt:
+            # The attempts are used up. A ``max_deliver`` of -1 means that there is no limit.
             await self.send_to_dlq(message, f"its worker ended {attempt - 1} times while handling it")
         else:
             return EventDelivery(stored, attempt, message, self)
@@ -129,6 +139,7 @@ class RetryConsumer(PullConsumer):
             consumer=self.name,
             replaces=_dead_letter_sequence(message),
         ):
+            # The metrics count the dead letters that this worker has written.
             self.buried += 1
         await self._terminate(message)
 
@@ -174,6 +185,7 @@ async def settle(connection: BrokerConnection, dead_letter: DeadLetter, reason: 
 
 
 async def _record_handled(connection: BrokerConnection, consumer: str, sequence: int, note: bytes) -> None:
+    """Write the record that takes a dead letter off the list, unless it exists. ``note`` is the record's body."""
     handled = DlqSubject("handled", consumer, sequence)
     newest, is_recorded = await newest_on_dlq(connection, handled)
     if not is_recorded:
@@ -194,6 +206,7 @@ async def _request_retry(connection: BrokerConnection, dead_letter: DeadLetter, 
     previous, is_request = await newest_on_dlq(connection, request)
     if is_request and previous > dead_letter.dlq_sequence:
         return False
+    # The request names the current dead letter, so that a failed retry can replace exactly that one.
     replaced, _ = await newest_on_dlq(connection, DlqSubject("given_up", consumer, dead_letter.sequence))
     return await put_if_last(connection, request, json.dumps({"letter": replaced}).encode(), replaces=previous)
 

@@ -1,7 +1,12 @@
 """Run all data checks on prepared examples, the most serious first.
 
-`fedbus data prepare` calls this before it writes a dataset, and a site calls it when a run starts. One fault can
-trigger several rules, so this module also decides which finding replaces which.
+`fedbus data prepare` calls this before it writes a dataset, and a site (such as a hospital) calls it when a run starts.
+A `Finding` is a warning with evidence, advice, and the command-line arguments (`options`) that follow the advice. One
+fault can trigger several rules, so this module also decides which finding replaces which.
+
+In this order, the rules find: segmentation masks among photos, unsuitable labels, uninformative inputs, inputs that
+leak the label, held-out examples that resemble training examples, and codes such as -9 for missing numbers. They share
+a `Survey`, which holds the examples and their statistics.
 """
 
 from __future__ import annotations
@@ -42,9 +47,10 @@ def check_examples(
         options: the options with which they were prepared.
         are_files: whether each example is an image file.
         has_schema: whether an existing schema has chosen the columns and the label, so that options cannot.
-        note: receives a sentence on the strongest inputs.
+        note: receives a sentence on the inputs that explain most of the label.
     """
     form = parts[0].form
+    # Among examples of tokens, only texts to classify state a vocabulary. The others train a language model.
     is_running_text = form.name == "tokens" and not form.vocabulary
     if is_running_text or sum(map(len, parts)) < MIN_PAIRS:
         return ()
@@ -52,7 +58,7 @@ def check_examples(
     persons = person_column(survey)
     masks = list(find_masks(survey))
     wrong_labels = list(find_wrong_labels(survey))
-    # Masks resemble each other, so findings on the split would only repeat theirs.
+    # Segmentation masks resemble each other, so the checks of the split would report them again, as copies.
     split_faults = [] if masks else _check_split(survey, persons, are_files=are_files)
     ranked = (
         *masks,
@@ -68,7 +74,10 @@ def check_examples(
 
 
 def _check_split(survey: Survey, persons: Column | None, *, are_files: bool) -> list[Finding]:
-    """Find held-out examples that are too close to training examples: copies, the same persons, or neighbours."""
+    """Find held-out examples that are too close to training examples: copies, the same persons, or neighbours in time.
+
+    `persons` is the column that seems to identify persons. Without one, they are sought in the names of files or rows.
+    """
     if not len(survey.held_out_sample):
         return []
     named_persons: list[Finding] = []
@@ -84,7 +93,8 @@ def _check_split(survey: Survey, persons: Column | None, *, are_files: bool) -> 
 
     neighbours = list(find_neighbours(survey, persons))
     if named_persons:
-        # One person's examples follow each other in the source without being a series.
+        # Drop the advice `--latest row`, which treats the order of the source as time. Adjacent examples are alike here
+        # because they belong to one person.
         neighbours = [finding for finding in neighbours if ROW not in finding.options]
 
     shared_persons = list(find_shared_users(survey))
@@ -95,7 +105,11 @@ def _check_split(survey: Survey, persons: Column | None, *, are_files: bool) -> 
 
 
 def _accounted_for(survey: Survey, findings: Sequence[Finding]) -> list[str]:
-    """Return names that must not be reported as leaks, because other advice or `--latest` already covers them."""
+    """Return names that must not be reported as leaks, because other advice or `--latest` already covers them.
+
+    With `--latest`, the newest examples are held out, so columns of times are dealt with. The result also contains the
+    flags of the advice, which match no column.
+    """
     names = []
     for finding in findings:
         for option in finding.options:
@@ -117,7 +131,7 @@ def _one_way_to_split(persons: list[Finding], times: list[Finding]) -> list[Find
 
 
 def _for_schema(finding: Finding) -> Finding:
-    """Replace advice that has no effect on a table whose schema is given."""
+    """Replace advice to choose other columns with options. These have no effect if a schema file fixes the columns."""
     if {"--without", "--column", "--label", "--predict"}.isdisjoint(finding.options):
         return finding
     advice = "the schema chooses columns and label, so change its file schema.json"

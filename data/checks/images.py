@@ -22,13 +22,13 @@ _Images = NDArray[np.uint8]
 _PROBES = 200
 """Most held-out images that are compared with all training images, which keeps the check fast."""
 _TURNED_PROBES = _PROBES // 5
-"""Most that are also compared in five other orientations, which then takes as long again."""
+"""Most held-out images that are also compared in five other orientations. A fifth of them doubles the check's time."""
 _COPY_CORRELATION = 0.995
 """Correlation of the pixels of an image with those of its compressed or resized copy."""
 _MIN_SHARE = 0.1
 """Share of copies that is reported. It is higher than for exact copies, because different images can look alike."""
 _MIN_EDITED = 2
-"""Fewest copies that differ from their original. For exact ones, `--distinct` is the simpler advice."""
+"""Fewest copies that must differ from their original. Exact copies are left to `copies.py`, whose advice is simpler."""
 _MIN_TURNED_SHARE = 0.2
 _MIN_TURNED = 3
 """Share and number of turned copies that are reported. They are higher, since each image has five chances to match."""
@@ -41,7 +41,8 @@ def find_edited_copies(survey: Survey) -> Iterator[Finding]:
     Limits: it misses crops, shifts and other angles. It is wrong about images that differ only in small details.
     """
     probes = survey.examples(survey.held_out_sample[:_PROBES])
-    training = _TrainingImages(survey.parts[0].values)
+    training_part = survey.parts[0]
+    training = _TrainingImages(training_part.values)
     twins = training.most_similar(probes)
     is_copy = _look_the_same(probes, twins)
     is_edited = is_copy & (probes != twins).any(axis=(1, 2, 3))
@@ -60,7 +61,7 @@ def find_edited_copies(survey: Survey) -> Iterator[Finding]:
 
 
 class _TrainingImages:
-    """The training images, searchable by a few pixels of each."""
+    """The training images, searchable by their sketches. A sketch has an image's values at up to 64 fixed positions."""
 
     def __init__(self, images: _Images) -> None:
         self._images = images
@@ -77,12 +78,14 @@ class _TrainingImages:
         turned = [np.rot90(images, turns, (1, 2)) for turns in (1, 2, 3)]
         is_found = np.zeros(len(images), bool)
         for view in mirrored + turned:
+            # Quarter turns keep the shape only of square images.
             if view.shape == images.shape:
                 is_found |= _look_the_same(view, self.most_similar(view))
         return is_found
 
 
 def _look_the_same(images: _Images, twins: _Images) -> Mask:
+    """Return for each image whether all its pixels correlate almost perfectly with the twin at the same index."""
     correlations = (_unit_vectors(images) * _unit_vectors(twins)).sum(axis=1)
     return np.asarray(correlations > _COPY_CORRELATION)
 

@@ -1,8 +1,11 @@
 """Find leaks: inputs that give the label away, and are probably unknown at the time of a prediction.
 
-An input *explains* 1 of the label if examples with the same or the next value always have the same label, and 0 if they
-agree by chance. The rules here judge each input alone, and those in `joint_leaks.py` judge several together. No rule
-can know when an input was measured, so each can be wrong about an honest input of an easy task.
+`Column.explained` is the share of the label that an input *explains*. It is 1 if examples with equal or adjacent values
+of the input always have the same label, and 0 if their labels agree only by chance. The label is a class or a
+*quantity*, the target of a regression. `ranked` always lists the inputs by this share, the strongest first.
+
+The rules here judge each input alone, and those in `joint_leaks.py` judge several together. No rule can know when an
+input was measured, so each can be wrong about an *honest* input, one that is known in time, if the task is easy.
 """
 
 from __future__ import annotations
@@ -21,12 +24,15 @@ from fedbus.data.findings import Finding
 from fedbus.data.wording import listed
 
 _DECIDING = 0.975
-"""An input that explains this share of the label decides it. The petals of iris explain up to 0.93."""
+"""An input that explains this share of the label decides it. Honest inputs of the easy Iris dataset reach 0.93."""
 _STRONG_FOR_CLASSES = 0.8
 _STRONG_FOR_QUANTITY = 0.93
 """Shares that suffice with further evidence. Honest inputs often follow a quantity closely, so its limit is higher."""
 _LEAD = 3
-"""A strong number is a leak if the next input leaves this many times as much unexplained. Honest ones have rivals."""
+"""A strong numeric input is a leak if the second strongest input leaves this many times as much unexplained.
+
+An honest measurement usually comes with others that are nearly as strong.
+"""
 _MANY_INPUTS = 10
 """Fewest inputs among which it is suspicious that only one is strong."""
 _OUTSTANDING = 0.6
@@ -54,6 +60,7 @@ def find_leaks(survey: Survey, ignored: Sequence[str]) -> Iterator[Finding]:
         return
     condition = "if that is unknown at the time of a prediction"
     if any(column.is_in_array for column in leak.columns):
+        # `--without` cannot name a single position of an array.
         yield finding("leak", leak.evidence, f"{condition}, remove it from the array")
     else:
         names = [column.name for column in leak.columns]
@@ -129,6 +136,7 @@ def _second_outcomes(label: str, inputs: Sequence[Column]) -> list[Column]:
     for column in inputs:
         words = _words_without_digits(column.name)
         shared = label_words & words
+        # Skip names that have, on average, more words of their own than words in common.
         if len(label_words ^ words) > 2 * len(shared):
             continue
         named_alike += 1
@@ -143,7 +151,11 @@ def _words_without_digits(name: str) -> set[str]:
 
 
 def _combined(survey: Survey, singles: list[Column], joint: Leak | None) -> Leak | None:
-    """Describe single leaks and a joint one together, so that one piece of advice settles them all."""
+    """Merge the inputs that leak alone and the group that leaks jointly, so that one piece of advice removes them all.
+
+    The group is ignored if it adds no column, or if removing it too would leave the model without inputs. If it
+    contains all single leaks, it replaces them. Otherwise its columns are added, up to `MAX_NAMED` in total.
+    """
     if not singles:
         return joint
     first, *others = singles

@@ -1,4 +1,8 @@
-"""List the inputs that say most about the label, so that the owner of the data can spot a leak that no rule finds."""
+"""List the inputs that say most about the label, so that the owner of the data can spot a leak that no rule finds.
+
+A leak is an input that gives the label away, but is unknown at the time of a prediction. `Column.explained` is the
+share of the label's variation that one input predicts alone: 0 by chance, and 1 if it decides the label.
+"""
 
 from __future__ import annotations
 
@@ -21,9 +25,10 @@ _MIN_EXPLAINED = 0.05
 def note_strongest(survey: Survey, note: Note, remedy: str) -> None:
     """Pass `note` a sentence on the strongest inputs, if any stand out. `remedy` says how to leave one out.
 
-    This is not a finding, because only the owner knows whether a useful input is measured after the outcome.
+    This is a note and not a warning, because only the owner knows whether an input is measured after the outcome.
     """
     ranked = sorted(survey.inputs, key=lambda column: -column.explained)
+    # The positions of an array have no names by which the owner could judge them or leave them out.
     if len(ranked) < _MIN_INPUTS or any(column.is_in_array for column in ranked):
         return
     median = ranked[len(ranked) // 2].explained

@@ -1,8 +1,9 @@
 """Read the named arrays of files of numpy, MATLAB, HDF5, PyTorch and pickle, within limits and without running code.
 
-The reading happens in a child process. There, the format's function in `_READERS` loads the file as nested
-dictionaries, lists and arrays. A `_Collector` flattens these into arrays with names such as "train/x", and counts their
-bytes, because a small file can unpack to more than fits into memory.
+The reading happens in a child process with limited memory, which a damaged or hostile file may crash. There, the
+format's function in `_READERS` loads the file as nested dictionaries, lists and arrays. A `_Collector` flattens these
+into arrays with names such as "train/x", and counts their bytes, because a small file can unpack to more than fits into
+memory.
 """
 
 from __future__ import annotations
@@ -49,7 +50,7 @@ _PICKLE_START = re.compile(rb"\x80[\x02-\x05]")
 """Pickles of the protocols 2 to 5 begin with their number."""
 _OPENERS: dict[bytes, Callable[..., Any]] = {b"\x1f\x8b": gzip.open, b"BZh": bz2.open, b"\xfd7zXZ": lzma.open}
 _BATCH_FILES = 100
-"""NPY files that are read within the limits of the first one."""
+"""NPY files in one request to the child process. They share the limits that follow from the size of the first one."""
 _PEEK_BYTES = 1 << 20
 """Bytes after an unknown object of a pickle that show whether joblib wrote it."""
 _PACKAGES = {"MATLAB": ["scipy.io"], "HDF5": ["h5py"], "PyTorch": ["torch"]}
@@ -72,7 +73,7 @@ def array_format(path: Path) -> Format | None:
                 return format_
         if _is_hdf5(path):
             return "HDF5"
-        # Version 4 has no mark, but begins with a small number of four bytes.
+        # Files of MATLAB 4 have no magic bytes, but begin with a small 32-bit integer, of which two bytes are zero.
         if path.suffix.lower() == ".mat" and b"\0\0" in start[:4]:
             return "MATLAB"
     return None
@@ -99,7 +100,8 @@ def read_arrays(path: Path) -> Arrays:
     """
     format_ = array_format(path) or "NPZ"
     try:
-        # A reader may hold the packed and the unpacked form of the arrays at the same time.
+        # `growth` is the child's memory as a multiple of the file's size. It is doubled, because a reader may hold the
+        # packed and the unpacked form of the arrays at the same time.
         return read_in_child(_read, path, growth=2 * MAX_RATIO, packages=_PACKAGES.get(format_, ()))
     except ImportError as error:
         # The child process starts faster without this module, which reads the metadata of packages.
@@ -126,7 +128,7 @@ def read_npy_files(paths: Sequence[Path]) -> list[Arrays]:
         try:
             contents += read_in_child(partial(_read_each, others), first, growth=2 * MAX_RATIO)
         except OSError:
-            # Each file now has its own limits, and an error names the file.
+            # Read the files one by one, so that each has its own limits, and an error names the right file.
             contents += map(read_arrays, batch)
     return contents
 
@@ -157,6 +159,7 @@ class _Collector:
         self._bytes = 0
         self._count = 0
         self._first_with_field: dict[str, str] = {}
+        """For each field name, the name of the first structured array that had it."""
 
     def check(self, size: int) -> None:
         """Raise TableError if the file may not unpack to so many bytes."""
@@ -168,7 +171,7 @@ class _Collector:
             )
 
     def add(self, name: str, value: Any) -> None:
-        """Add an array or a list, or the arrays in a dictionary or a tuple."""
+        """Add an array or a list, or the arrays in a dictionary or a tuple. `name` is "" for the whole file."""
         self._count += 1
         if self._count > MAX_ARRAYS:
             raise ValueError(f"it has more than {MAX_ARRAYS:,} arrays")
@@ -208,6 +211,7 @@ class _Collector:
         if isinstance(value, np.ndarray) and value.dtype == object:
             value = value.tolist()
         if isinstance(value, list | tuple):
+            # Each item takes a pointer or a 64-bit number.
             self._spend(8 * len(value))
             if all(isinstance(item, int | float) for item in value):
                 return np.array(value)
@@ -299,7 +303,8 @@ def _read_pickle(path: Path, collector: _Collector) -> Any:
         try:
             return ArrayUnpickler(stream, encoding="latin-1").load()
         except ForeignObjectError:
-            # An object of another class, such as a data frame, may precede the first array.
+            # Files of joblib need other advice. Their mark comes with the first array, which may lie beyond the object
+            # that was refused, such as a data frame. So search a little further.
             end = stream.tell()
             stream.seek(0)
             if b"joblib.numpy_pickle" in stream.read(end + _PEEK_BYTES):
@@ -366,7 +371,8 @@ def _matlab_value(item: Any, collector: _Collector) -> Any:
     if "MATLAB_sparse" in item.attrs:
         if not all(isinstance(item.get(part, getlink=True), h5py.HardLink) for part in item):
             raise ValueError(f"the values of {item.name.lstrip('/')} are in other files")
-        # A matrix of zeros has only the starts of its columns.
+        # "ir" has the row indices, "jc" the starts of the columns, and the attribute the number of rows. A matrix of
+        # zeros has only "jc".
         data, rows, starts = (_stored_here(item[part])[()] if part in item else [] for part in ("data", "ir", "jc"))
         return csc_array((data, rows, starts), shape=(int(item.attrs["MATLAB_sparse"]), len(starts) - 1))
     kind = np.asarray(item.attrs.get("MATLAB_class", ""), "S")

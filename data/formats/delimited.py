@@ -47,11 +47,11 @@ def read_delimited(source: str, text: str) -> Table:
     `source` is the path of the file, for messages. Raises TableError if the text has no rows, a row with more cells
     than the others, or a quote that is not closed.
     """
-    named = _SEPARATOR_LINE.match(text)
-    if named:
-        # An empty line keeps the numbers of the rows.
-        text = f"\n{text[named.end() :]}"
-    dialect = Dialect(named[1]) if named else find_dialect(text)
+    separator_line = _SEPARATOR_LINE.match(text)
+    if separator_line:
+        # Leave an empty line in its place, so that row numbers in messages still match the file.
+        text = f"\n{text[separator_line.end() :]}"
+    dialect = Dialect(separator_line[1]) if separator_line else find_dialect(text)
     doubts: tuple[str, ...] = ()
     if '"' in text:
         dialect, doubts = _check_quotes(source, text, dialect)
@@ -59,8 +59,9 @@ def read_delimited(source: str, text: str) -> Table:
     if layout is None:
         raise incomplete_table_error(source)
     layout = replace(layout, notes=(*layout.notes, *doubts))
-    if named:
-        layout = replace(layout, notes=(f"row 1 names the separator {named[1]!r}", *layout.notes))
+    if separator_line:
+        layout = replace(layout, notes=(f"row 1 names the separator {separator_line[1]!r}", *layout.notes))
+    # `layout.first` is the index of the first row with data, below any titles and the header.
     body = _after_rows(text, dialect, layout.first)
     width = len(layout.names)
     columns = _parse(body, dialect, width)
@@ -103,8 +104,8 @@ def _parse(text: str, dialect: Dialect, width: int) -> list[NDArray[Any]] | None
 def _check_quotes(source: str, text: str, dialect: Dialect) -> tuple[Dialect, tuple[str, ...]]:
     """Return the dialect, and a warning on the first pair of quotes that seems to join rows.
 
-    The dialect has no quotes if tabs separate the cells and quotes are ordinary characters.
-    Raises TableError for a quote that is not closed, because it would join all rows up to the next quote.
+    A quote that is not closed would join all rows up to the next quote, and raises TableError. Tab-separated files
+    often use quotes as ordinary characters, so they get a dialect without quoting instead.
     """
     reader = rows_in(text, dialect, strict=True)
     doubts: tuple[str, ...] = ()
@@ -191,17 +192,19 @@ def without_comments(text: str) -> tuple[str, tuple[str, ...]]:
     rows = filled_rows(below, dialect)
     width, _ = usual_width(rows)
 
-    def fits(line: str) -> bool:
+    def has_row_width(line: str) -> bool:
         return width > 1 and len(next(rows_in(line, dialect))) == width
 
+    # `kept` collects the last of these lines if they belong to the table after all. The first case is a row whose first
+    # cell only looks like a comment, such as the colour #ff0000.
     kept = ""
-    # Cells such as the colour #ff0000 are no comments.
-    while lines and dialect.separator != BLANKS and re.match(r"[#%|]\S", lines[-1]) and fits(lines[-1]):
+    while lines and dialect.separator != BLANKS and re.match(r"[#%|]\S", lines[-1]) and has_row_width(lines[-1]):
         kept = lines.pop() + kept
+    # The second case is a header in a comment. A first row with a number or date (`is_value`) is not a header itself.
     lacks_header = bool(rows) and any(map(is_value, rows[0]))
     if lines and not kept and lacks_header:
         header = lines[-1].lstrip("#% ") if dialect.separator == BLANKS else lines[-1]
-        if fits(header) and not any(map(is_value, header.split())):
+        if has_row_width(header) and not any(map(is_value, header.split())):
             kept = header
             lines.pop()
     comments = [line.strip() for line in lines if line.strip()]

@@ -21,13 +21,16 @@ def is_libsvm(text: str) -> bool:
     """Return whether a text begins with rows such as `+1 3:0.5 7:1`."""
     lines = [line for line in text.lstrip().split("\n", _PEEKED_LINES)[:_PEEKED_LINES] if line.strip()]
     rows = list(filter(None, map(_ROW.fullmatch, lines)))
-    # A single pair may be a time of day.
+    # Demand a row with several pairs, because a single one, such as 12:30, may be a time of day.
     has_several_pairs = any(row["pairs"].count(":") > 1 for row in rows)
     return len(rows) == len(lines) and has_several_pairs
 
 
 def read_libsvm(source: str, text: str) -> Table:
-    """Return the columns `label`, `feature 1`, `feature 2` and so on. Raise TableError for a malformed row."""
+    """Return the columns `label`, `feature 1`, `feature 2` and so on. Features that a row omits are 0.
+
+    `source` is the file's name for messages. Raise TableError for a malformed row, or if the dense table is too large.
+    """
     labels_by_line = {}
     rows = []
     for number, line in enumerate(text.split("\n"), 1):
@@ -50,6 +53,6 @@ def read_libsvm(source: str, text: str) -> Table:
     for row, (indices, numbers) in enumerate(rows):
         values[indices, row] = numbers
     features = {f"feature {index}": values[index] for index in range(first, last + 1)}
-    return Table(
-        source, {"label": np.array([*labels_by_line.values()]), **features}, numbers=[*labels_by_line], sparse=True
-    )
+    labels = np.array([*labels_by_line.values()])
+    line_numbers = [*labels_by_line]
+    return Table(source, {"label": labels, **features}, numbers=line_numbers, sparse=True)

@@ -38,7 +38,10 @@ class PartName(NamedTuple):
 
 
 def part_name(name: str) -> PartName:
-    """Split a name or a relative path. The outermost folder that mentions a part decides, with its last mention."""
+    """Return the part that a name or a relative path mentions, or `WHOLE`, and the rest of the name.
+
+    The outermost folder that mentions a part decides. If its name mentions several, the last one counts.
+    """
     steps = _CAMEL_CASE_BREAK.sub("_", name).lower().split("/")
     for step in steps:
         mentions = {match.start(): part for part, pattern in _PATTERNS.items() for match in pattern.finditer(step)}
@@ -58,17 +61,18 @@ def _without_mentions(name: str, part: str) -> str:
 def group_by_part(names: Iterable[str]) -> dict[str, list[str]]:
     """Return the names of each part, or an empty result unless there are names for training and for evaluation.
 
-    Some name has to occur in both, apart from the word for the part. Otherwise, the words are taken for chance, as in
-    "train delays" and "blood test". Without any name for training, ``adult.data`` beside ``adult.test`` is one. Other
-    names are listed under `WHOLE`.
+    A training name and an evaluation name must agree in their other words, as ``x_train`` and ``x_test`` do. Otherwise,
+    the mentions are taken for chance, as in "train delays" and "blood test". If no name mentions training, a name that
+    agrees with an evaluation name counts as training, such as ``adult.data`` beside ``adult.test``. The remaining names
+    are listed under `WHOLE`.
     """
     split = {name: part_name(name) for name in names}
-    evaluated = {parsed.words for parsed in split.values() if parsed.part in (TEST, VALIDATION)}
+    evaluation_words = {parsed.words for parsed in split.values() if parsed.part in (TEST, VALIDATION)}
     if all(parsed.part != TRAIN for parsed in split.values()):
         for name, parsed in split.items():
-            if parsed.part == WHOLE and parsed.words in evaluated:
+            if parsed.part == WHOLE and parsed.words in evaluation_words:
                 split[name] = parsed._replace(part=TRAIN)
-    if evaluated.isdisjoint(parsed.words for parsed in split.values() if parsed.part == TRAIN):
+    if evaluation_words.isdisjoint(parsed.words for parsed in split.values() if parsed.part == TRAIN):
         return {}
     groups: dict[str, list[str]] = {}
     for name, parsed in split.items():

@@ -29,11 +29,14 @@ def read_texts(
     encoding: str | None = None,
     note: Note = lambda sentence: None,
 ) -> Texts:
-    """Read a text file, or all files below a folder except those below `leave_out`. Each file is one user.
+    """Read a text file, or all files below a folder except those below `leave_out`, and return the text of each user.
 
-    The persons of a chat are the users instead, unless `speaker` is empty. With a `speaker`, so are the speakers of a
-    play. It is a regular expression. A line that it matches names the speaker of the lines below it. The name is the
-    first group, or all that matches. Text above the first such line of a file belongs to a user with the file's name.
+    `speaker` is the value of `--user-pattern`, and decides who the users are:
+
+    - `None`: the persons in files that are recognised as chats. Each other file is one user.
+    - An empty string: each file is one user, even a chat.
+    - A regular expression: the speakers of a play. A line that it matches names the speaker of the lines below it. The
+      name is the first group, or all that matches. Text above the first such line belongs to the file's own user.
 
     If names have lines of their own, `speaker` must match the whole line. Otherwise, it matches at the beginning of a
     line, and the rest of this line is said by the speaker. If the speeches are paragraphs, a line inside one names a
@@ -64,6 +67,7 @@ def read_texts(
     users = []
     for file, text in contents.items():
         file_name = printable(file.relative_to(source).as_posix() if source.is_dir() else file.name)
+        # A speech is a pair of speaker and text. A file without speakers is one speech with an empty name.
         for name, speech in speeches.get(file, [("", text)]):
             texts.append(speech)
             users.append(name or file_name)

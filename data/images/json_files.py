@@ -24,7 +24,10 @@ from fedbus.data.wording import printable, some_of
 LABELS_NAME = "train.json"
 IMAGES_NAME = "train_base64images.json"
 _OWN_FILES = {LABELS_NAME: r'\{(\n"|\}\n\Z)', IMAGES_NAME: r'\{\n"'}
-"""Patterns for the beginning of files that ``export_dataset`` wrote: one line per entry without indentation."""
+"""Patterns for the beginning of files that ``export_dataset`` wrote, and may therefore overwrite.
+
+They have one line per entry without indentation. The file with the labels can also be an empty object.
+"""
 
 
 def export_dataset(dataset: Dataset, directory: Path) -> tuple[Path, Path]:
@@ -72,6 +75,7 @@ def _data_url(image: Any) -> str:
 
 
 def _read_strings(path: Path) -> dict[str, str]:
+    """Read a JSON object from image id to string, or raise ExchangeError."""
     with reading(path, ExchangeError, OSError, ValueError, RecursionError):
         content = json.loads(read_text(path))
     if not isinstance(content, dict):
@@ -83,6 +87,7 @@ def _read_strings(path: Path) -> dict[str, str]:
 
 
 def _decoded(url: str) -> IO[bytes]:
+    """Return the image file in a data URL as a stream, or raise ImageFileError."""
     # Some programs write only the base64 text, without the header of a data URL.
     header, comma, body = url.partition(",") if url.startswith("data:") else ("base64", ",", url)
     if not comma or not header.endswith("base64"):

@@ -27,7 +27,10 @@ _NAME_LISTS = {"labels": "label_names", "fine_labels": "fine_label_names", "coar
 
 
 def is_batch(path: Path) -> bool:
-    """Return whether a file has images of CIFAR. For CIFAR-100, its class names must be beside it."""
+    """Return whether a file has images of CIFAR.
+
+    The names ``train`` and ``test`` are common, so they count only beside a file with the class names of CIFAR-100.
+    """
     if not (_BATCH_NAME.fullmatch(path.name) and path.is_file()):
         return False
     names = ("meta", "meta.mat", "fine_label_names.txt")
@@ -36,7 +39,7 @@ def is_batch(path: Path) -> bool:
 
 
 def read_cifar(source: Path, options: SourceOptions) -> dict[str, Table]:
-    """Return the images and labels of a batch, or of the batches in a folder, for each part that has any.
+    """Return the images and labels of a batch, or of the batches in a folder, under the keys `TRAIN` and `TEST`.
 
     The label of CIFAR-100 is `fine_labels`, unless the options name `coarse_labels`. Raises TableError if a file is
     damaged.
@@ -56,6 +59,7 @@ def read_cifar(source: Path, options: SourceOptions) -> dict[str, Table]:
             if column in columns and list_name in names:
                 classes[column] = names[list_name]
         label = "labels" if "labels" in columns else "fine_labels"
+        # `arranged` applies the options' choice of label, and drops the other label of CIFAR-100.
         parts[part] = arranged(Table(str(source), columns, classes=classes, label=label), options)
     return parts
 
@@ -77,7 +81,10 @@ def _read_batch(path: Path) -> Arrays:
 
 
 def _read_records(path: Path) -> Arrays:
-    """Return the arrays of a binary file, in which labels precede each image, or none if it is cut."""
+    """Return the arrays of a binary file, in which one byte for each label precedes each image.
+
+    The result is empty if the file is truncated or too large, which `_read_batch` then reports.
+    """
     labels = ("labels",) if "_batch" in path.name else ("coarse_labels", "fine_labels")
     record_bytes = len(labels) + _PIXELS
     try:

@@ -114,7 +114,10 @@ class _Choice(NamedTuple):
 
 
 def folder_roles(files: Sequence[Path], classes_from: int | str | None, note: Note) -> Mapping[Folders, Roles]:
-    """Return the class and the user of each folder that contains one of the files, whose paths are relative."""
+    """Return the class and the user of each folder that contains one of the files, whose paths are relative.
+
+    `classes_from` is the value of `--classes-from`. `note` receives a sentence if the levels had to be chosen.
+    """
     suffixes = image_suffixes()
     images = Counter(file.parts[:-1] for file in files if file.suffix.lower() in suffixes)
     counts: Mapping[Folders, int] = Counter(file.parts[:-1] for file in files)
@@ -207,7 +210,11 @@ def _parse_levels(classes_from: int | str | None) -> list[int]:
 
 
 def _without_plain_ends(images: Mapping[Folders, int]) -> dict[Folders, Folders]:
-    """Map COVID/images/ to COVID/ if all images are in such folders, so that they count as directly in their class."""
+    """Map each folder to the path by which it is judged, which is usually its own.
+
+    If all images are in folders with plain names such as COVID/images/, that last name is dropped. The images then
+    count as directly in their class.
+    """
     filled = [folder for folder, count in images.items() if count]
     if all(_is_plain(folder[-1]) for folder in filled if folder):
         return {folder: folder[:-1] for folder in images}
@@ -224,7 +231,8 @@ def _name_on(path: Folders, levels: Sequence[int]) -> str | None:
 def _candidate_levels(counts: Mapping[Folders, int]) -> list[_Level]:
     """Return the levels whose folders can be classes or users, from the top.
 
-    A level with a single folder counts only if there would be no classes otherwise.
+    A level on which all folders have the same name counts only if there would be no classes otherwise. Of such levels,
+    `single` is the topmost one that directly holds images, or else the deepest.
     """
     levels: list[_Level] = []
     single: _Level | None = None
@@ -284,6 +292,8 @@ def _guess_levels(levels: Sequence[_Level], counts: Mapping[Folders, int]) -> _C
         case [upper, lower], _:
             choice = _choose_of_two(upper, lower, counts)
             return _Choice(classes=choice.classes, users=users or choice.users)
+    # What remains is ambiguous: versions of images, several levels like users and none like classes, or three or more
+    # levels like classes.
     raise _question(class_like or user_like)
 
 
@@ -293,38 +303,43 @@ def _most_like_users(levels: Sequence[_Level]) -> _Level | None:
 
 def _choose_of_two(upper: _Level, lower: _Level, counts: Mapping[Folders, int]) -> _Choice:
     """Choose between two levels that are both named with words or small numbers, or raise QuestionError."""
+    # Names such as raw/ and edited/ may or may not be classes. Ask, and propose the other level first.
     if lower.has_versions:
         raise _question([upper, lower])
     if upper.has_versions:
         raise _question([lower, upper])
     inside = {folder: count for folder, count in counts.items() if len(folder) >= lower.number}
-    pairs = len({(folder[upper.number - 1], folder[lower.number - 1]) for folder in inside})
-    upper_names = len(upper.names)
-    lower_names = len(lower.names)
-    # The lower names recur if the upper folders are users: users have mostly the same classes, or each of a few classes
-    # occurs at one and a half users or more, on average.
-    most_pairs_occur = 2 * pairs > upper_names * lower_names
-    few_names_are_shared = lower_names <= upper_names and 2 * pairs >= 3 * lower_names
+    pair_count = len({(folder[upper.number - 1], folder[lower.number - 1]) for folder in inside})
+    upper_count = len(upper.names)
+    lower_count = len(lower.names)
+    # If the upper folders are users, the same class names recur below them. There are two signs of this: more than half
+    # of all combinations of an upper and a lower name exist, or there are few lower names, and each occurs in at least
+    # 1.5 upper folders on average.
+    most_pairs_occur = 2 * pair_count > upper_count * lower_count
+    few_names_are_shared = lower_count <= upper_count and 2 * pair_count >= 3 * lower_count
     lower_names_recur = most_pairs_occur or few_names_are_shared
 
     match upper.naming, lower.naming:
         case _Naming.WORDS, _Naming.SMALL_NUMBERS:
-            if lower_names_recur and lower_names <= _MAX_GRADES:
+            # A few recurring numbers may be grades or users. Other numbers are users, as in cat/17.
+            if lower_names_recur and lower_count <= _MAX_GRADES:
                 raise _question([upper, lower])
             return _Choice(classes=upper, users=lower)
         case _Naming.SMALL_NUMBERS, _Naming.SMALL_NUMBERS:
             # There are usually fewer classes than users.
-            if upper_names == lower_names:
+            if upper_count == lower_count:
                 raise _question([upper, lower])
-            if upper_names < lower_names:
+            if upper_count < lower_count:
                 return _Choice(classes=upper, users=lower)
         case _Naming.WORDS, _Naming.WORDS if not lower_names_recur:
-            are_many = pairs >= _MANY_FOLDERS * upper_names
-            are_small = sum(inside.values()) <= _FEW_IMAGES * pairs
+            are_many = pair_count >= _MANY_FOLDERS * upper_count
+            are_small = sum(inside.values()) <= _FEW_IMAGES * pair_count
+            # Many small folders with names of their own are users, as in melanoma/smith.
             if are_many and are_small:
                 return _Choice(classes=upper, users=lower)
             # The upper folders only group the classes, as in animals/cat and vehicles/car.
             return _Choice(classes=lower)
+    # In all other cases, each user has a folder with classes in it, as in anna/cat.
     return _Choice(classes=lower, users=upper)
 
 
@@ -393,6 +408,7 @@ def _names_only_a_part(name: str) -> bool:
 def _parts_by_name(names: Collection[str]) -> dict[str, str]:
     """Return the part of each folder name that mentions one, if there are parts for training and for evaluation."""
     spellings = {name: TRAIN if name.lower() == _USERS else name for name in names}
+    # `group_by_part` would take a name without any part for training. Among folders, one has to say so.
     if all(part_name(spelling).part != TRAIN for spelling in spellings.values()):
         return {}
     groups = group_by_part(spellings.values())

@@ -1,7 +1,8 @@
 """Read a JSON file that contains the parts of a dataset, such as ``{"train": [...], "test": [...]}``.
 
-The main entry of a part is the one whose key names nothing but the part. Keys with further words, such as
-``oos_train``, may add rows to it.
+A part is the data for training, validation or test. Its main entry is the one whose key names nothing but the part.
+Keys with further words may add rows to it, such as ``oos_train`` with out-of-scope examples. `part_name(key).words` are
+these further words, and `WHOLE` stands for keys that name no part.
 """
 
 from __future__ import annotations
@@ -36,7 +37,7 @@ def read_json_parts(file: Path, options: SourceOptions, note: Note) -> dict[str,
     try:
         if file.suffix.lower() != ".json" or not file.is_file() or file.stat().st_size > MAX_BYTES:
             return {}
-        text, guess = decode(file.read_bytes(), options.encoding)
+        text, encoding_note = decode(file.read_bytes(), options.encoding)
         content = json.loads(text) if _TRAINING_KEY.search(text) else None
     except (OSError, ValueError, LookupError, RecursionError):
         return {}
@@ -46,6 +47,7 @@ def read_json_parts(file: Path, options: SourceOptions, note: Note) -> dict[str,
     groups = group_by_part(key for key, value in content.items() if _form(value))
     unused = groups.pop(WHOLE, [])
     main_keys = _main_keys(groups)
+    # With keys such as train_labels, an entry is not a whole table, so this reader does not apply.
     has_separate_labels = any(is_label_name(key) and part_name(key).part != WHOLE for key in content)
     if TRAIN not in main_keys or has_separate_labels:
         return {}
@@ -73,8 +75,8 @@ def read_json_parts(file: Path, options: SourceOptions, note: Note) -> dict[str,
         tables[part] = read_json(str(file), json.dumps(_pairs_as_records(rows)))
     if unused:
         note(f"further entries of {file.name} that are not used: {some_of(unused)}")
-    if guess:
-        note(f"{file.name} {guess}")
+    if encoding_note:
+        note(f"{file.name} {encoding_note}")
     return tables
 
 
@@ -89,7 +91,11 @@ def _main_keys(groups: Mapping[str, Sequence[str]]) -> dict[str, str]:
 
 
 def _form(value: Any) -> object:
-    """Return the length or the names of the first row, or the names of the columns. Other values have no form."""
+    """Return a signature of an entry's columns, which is equal for lists of rows that can be joined.
+
+    It is the width for rows that are lists, the keys for rows that are objects, and the names for an object of columns.
+    An entry that is not a table gives `None`.
+    """
     match value:
         case [[*cells], *_]:
             return len(cells)

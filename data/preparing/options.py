@@ -2,6 +2,9 @@
 
 Each field that is declared with `_option` is an option of ``fedbus data prepare`` and an argument of
 ``fedbus.prepare``. The dashboard can set those of `SourceOptions` for an upload, unless they name a file.
+
+Preparing converts a *source*, such as a table or a folder of images, into a dataset for training. A *user* is the owner
+of some examples, such as a patient. "A fraction" in the help texts is a value of ``--held-out`` such as 0.1.
 """
 
 # `_option` returns a field, and no shared default value.
@@ -34,6 +37,7 @@ _COMMON_OPTIONS = ("split", "latest", "distinct", "read_as")
 _FOLDERS = "Folders of images or texts"
 _TABLES = "Tables"
 _TEXTS = "Texts"
+"""Headings under which the command's help groups the options."""
 
 
 @dataclass(frozen=True)
@@ -83,7 +87,10 @@ class Option:
 
 
 def _option(help: str, default_text: str = "", group: str | None = None, *, default: Any = None, **more: Any) -> Any:
-    """Return the field of an option. `more` are further attributes of `Option`."""
+    """Declare a dataclass field as an option, with its help, the description of its default, and its heading.
+
+    `default` is the field's actual default value. `more` are further attributes of `Option`.
+    """
     return field(default=default, metadata={"option": Option(help, default_text, group, **more)})
 
 
@@ -182,6 +189,7 @@ class SourceOptions:
     @property
     def wants_windows(self) -> bool:
         """Whether an option asks for windows of running text, for a language model, even if the texts have classes."""
+        # `--classes-from` shows that the texts are to be classified. Speakers and strides exist only in running text.
         is_text = self.read_as == "text" and self.classes_from is None
         return is_text or self.speaker is not None or self.stride is not None
 
@@ -192,7 +200,11 @@ class SourceOptions:
         return (*single, *self.column, *self.without)
 
     def reject_except(self, allowed: Sequence[str], source: str) -> None:
-        """Raise PreparationError if an option is set that has no effect on a source. `allowed` are names of fields."""
+        """Raise PreparationError if an option is set that has no effect on a kind of source.
+
+        The reader of that source passes the names of the fields that it uses, and a phrase such as "a prepared dataset"
+        for the message.
+        """
         for name, option in options_of(SourceOptions).items():
             if getattr(self, name) and name not in (*allowed, *_COMMON_OPTIONS):
                 raise PreparationError(f"{option.flag} does not apply to {source}", hint=self._hint_on(name, allowed))

@@ -80,7 +80,7 @@ def named_images(
         files: the column with names of image files, with or without their folders and endings.
         folder: the folder in which or below which the files are.
         labels: the label of each row. If any row has one, images without a label are skipped.
-        users: the user of each row.
+        users: the owner of each row, such as a patient, if known.
         without: names of folders that are not searched.
 
     Raises TableError if most files are missing, or if most images have several labels. Raises QuestionError if files in
@@ -153,7 +153,10 @@ def _first_named_files(path: Path, folder: Path) -> list[str]:
 
 @dataclass(frozen=True)
 class _Finder:
-    """Finds the files that a table names. All paths are relative to the folder."""
+    """Finds the files that a table names. All paths are relative to `folder`.
+
+    `source` is the table's name for messages, and `without` has the names of folders that are not searched.
+    """
 
     source: str
     folder: Path
@@ -168,7 +171,8 @@ class _Finder:
         parts = _parts(name)
         if not parts:
             return None
-        # A correct relative path needs no listing of the folder.
+        # A correct relative path needs no listing of the folder. It must not be absolute (an empty first part), lead
+        # out of the folder, or pass through an excluded one.
         is_allowed = {"", "..", *self.without}.isdisjoint(name.split("/"))
         if is_allowed and os.path.isfile(f"{self.folder}/{name}"):
             return name.removeprefix("./")
@@ -185,7 +189,7 @@ class _Finder:
 
     @cached_property
     def _names(self) -> dict[str, list[str]]:
-        """All files by name, in lower case because other systems ignore it."""
+        """The paths of all files by their name in lower case, because Windows and macOS ignore case."""
         names: defaultdict[str, list[str]] = defaultdict(list)
         for file, problem in files_below(self.folder):
             path = os.path.relpath(file, self.folder)
@@ -220,7 +224,10 @@ class _Finder:
 
 
 def _shared_folders(path: str, parts: Sequence[str]) -> tuple[int, bool]:
-    """Return how many folders at the end of both are the same, and whether these are all folders of the path."""
+    """Rank how well a file's path matches the `parts` of a name in the table. A larger result is a better match.
+
+    The result is the number of innermost folders that agree, and as a tie-breaker, whether the path has no others.
+    """
     folders = path.lower().split("/")[:-1]
     pairs = zip(reversed(folders), reversed(parts[:-1]), strict=False)
     count = sum(1 for _ in takewhile(lambda pair: pair[0] == pair[1], pairs))
@@ -229,6 +236,7 @@ def _shared_folders(path: str, parts: Sequence[str]) -> tuple[int, bool]:
 
 def _peek(column: NDArray[Any]) -> list[str]:
     """Return the first cells of a column that are not empty, or no cells if they cannot be names of files."""
+    # The kinds are objects, strings and integers. An integer can be a file's name without its ending.
     if column.ndim != 1 or column.dtype.kind not in "OUiu":
         return []
     present = (cell for cell in column.tolist() if cell is not None)
@@ -296,6 +304,7 @@ def image_sources(
 
 
 def _encoded(image: Any) -> Path | IO[bytes]:
+    """Return the file of a cell of `datasets`, which is a dictionary with the image's "bytes" or its "path"."""
     if image and image["bytes"]:
         return io.BytesIO(image["bytes"])
     if image and image["path"] and Path(image["path"]).is_file():

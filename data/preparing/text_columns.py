@@ -19,7 +19,11 @@ _PHRASE_WORDS = 3
 
 
 def text_and_label(table: Table, classes: Sequence[str]) -> tuple[str, str]:
-    """Return the columns with the texts and the labels. Raise TableError unless their names or cells show them."""
+    """Return the names of the column with the texts and of that with the labels, or raise TableError if it is unclear.
+
+    The label is a column with a usual name such as "target", or the one that the file's format declares
+    (`table.label`), or the only one that contains any of the model's `classes`, or else the other of two columns.
+    """
     label = usual_label(table.columns) or table.label or _column_of_classes(table, classes)
     text = _column_of_texts(table, [name for name in table.columns if name != label])
     if label is None and text is not None and len(table.columns) == 2:
@@ -49,6 +53,7 @@ def _column_of_texts(table: Table, names: Sequence[str]) -> str | None:
     with_words = [name for name in names if _has_varied_words(table, name, 1)]
     if column := _only(with_words):
         return column
+    # Several columns may have varied words, such as names beside short texts. Prefer the one with whole phrases.
     return _only([name for name in with_words if _has_varied_words(table, name, _PHRASE_WORDS)])
 
 

@@ -1,7 +1,8 @@
 """Describe a column's scale by a histogram with fixed, logarithmic bins, for summaries with differential privacy.
 
 A noisy mean would need bounds, which nobody knows in advance. A histogram needs none, because each row adds 1 to it.
-Sites call `magnitudes_of` and add noise, and the coordinator calls `clear_counts` on their sum.
+Each site, such as a hospital, calls `magnitudes_of` and adds noise. The coordinator adds up the sites' histograms, and
+calls `clear_counts` to keep only the counts that stand out clearly from the noise.
 """
 
 from __future__ import annotations
@@ -14,10 +15,17 @@ DIGITS = 10
 """The whole numbers from 0 to below this have bins of their own, because they may be classes."""
 _POWERS = 4.0 ** np.arange(-8, 21)
 _SIZES = np.concatenate([-_POWERS[::-1], [0], _POWERS])
+"""Zero and the powers of 4 from about 1e-5 to 1e12 with both signs, in ascending order."""
 POINTS = np.concatenate([np.arange(DIGITS), _SIZES])
-"""The number that each bin stands for. Any other number is shared between the two powers of 4 around it."""
+"""The number that each bin stands for: first the digits, then `_SIZES`.
+
+A number that is not a digit is shared between the two sizes around it, in the proportion that preserves the mean.
+"""
 _CLEAR = 4.5
-"""A count above this many deviations of its noise is real. A false one far away would spoil the column's scale."""
+"""A count above this many standard deviations of its noise is real.
+
+The limit is strict, because one false count in a bin such as 1e12 would spoil the column's mean and deviation.
+"""
 _FULLEST = 3.3
 """Deviations that suffice for the largest count. Noise alone reaches that in one of 30 columns."""
 _BESIDE = 2.5
@@ -28,15 +36,20 @@ def magnitudes_of(numbers: Floats) -> Floats:
     """Return the count at each of ``POINTS``. A number adds 1 to their sum, and NaN adds nothing."""
     is_digit = np.isin(numbers, np.arange(DIGITS))
     counts = np.bincount(numbers[is_digit].astype(np.intp), minlength=len(POINTS)).astype(np.float64)
-    places = np.interp(numbers[~is_digit & ~np.isnan(numbers)], _SIZES, np.arange(DIGITS, len(POINTS)))
-    np.add.at(counts, np.floor(places).astype(np.intp), 1 - places % 1)
-    np.add.at(counts, np.ceil(places).astype(np.intp), places % 1)
+    # A fractional bin index such as 20.25 adds 0.75 to bin 20, and 0.25 to bin 21.
+    bins = np.interp(numbers[~is_digit & ~np.isnan(numbers)], _SIZES, np.arange(DIGITS, len(POINTS)))
+    upper_share = bins % 1
+    np.add.at(counts, np.floor(bins).astype(np.intp), 1 - upper_share)
+    np.add.at(counts, np.ceil(bins).astype(np.intp), upper_share)
     return counts
 
 
 def clear_counts(counts: Floats, noise: float) -> Floats:
-    """Return noisy counts with 0 in place of those that may be mere noise."""
-    is_clear = counts >= np.clip(counts.max(), _FULLEST * noise, _CLEAR * noise)
+    """Return noisy counts with 0 in place of those that may be mere noise, whose standard deviation is `noise`."""
+    # If no count reaches `_CLEAR`, the threshold drops to admit the largest one, but not below `_FULLEST`.
+    threshold = np.clip(counts.max(), _FULLEST * noise, _CLEAR * noise)
+    is_clear = counts >= threshold
+    # Digits and sizes are separate scales: the last digit is no neighbour of the first size.
     for part in (slice(DIGITS), slice(DIGITS, None)):
         # Each pass accepts the neighbours of accepted bins. This many passes can cross all digits.
         for _ in range(DIGITS):

@@ -42,6 +42,8 @@ def merge(
 ) -> SchemaFile | ExampleSchema:
     """Return the schema for the kind of data that most sites have.
 
+    That is a `SchemaFile` for tables, and an `ExampleSchema` for images and texts.
+
     Args:
         summaries: the summary of each site, by the site's name.
         label: the column to predict. By default, it is one with a usual name such as "target".
@@ -54,6 +56,7 @@ def merge(
     """
     kind = mode(summary.data for summary in summaries.values())
     sites = _sites_of_kind(summaries, kind, conflict)
+    # Summaries with differential privacy have noisy counts, from which `with_estimates` derives sums and usual values.
     columns = {name: with_estimates(by_site) for name, by_site in _columns_by_name(sites).items()}
     if not label:
         label = usual_label(columns)
@@ -79,6 +82,7 @@ def merge(
     left_out = tuple(column for column in merged if isinstance(column, LeftOutColumn))
     if inputs:
         return _table_schema(sites, inputs, left_out, predicted)
+    # Free text cannot be an input of a table's model. If nothing else is left, the task is to classify that text.
     texts = {column.name: columns[column.name] for column in left_out if column.reason == FREE_TEXT}
     if texts and isinstance(predicted, ClassLabel):
         return _text_schema(texts, predicted)
@@ -98,7 +102,11 @@ def _sites_of_kind(summaries: Mapping[str, Summary], kind: str, conflict: Note) 
 def _separate_label(
     columns: Mapping[str, BySite], label: str, event: str | None, classes: Sequence[str], conflict: Note
 ) -> tuple[ClassLabel | QuantityLabel, dict[str, BySite]]:
-    """Return the schema's label, and the columns that remain as possible inputs."""
+    """Return the schema's label, and the columns that remain as possible inputs.
+
+    With `classes`, the label has these classes. Otherwise it is a survival time if there is an `event` column. Without
+    both, the summaries decide between classes and a quantity, the target of a regression.
+    """
     others = dict(columns)
     label_by_site = others.pop(label)
     if classes:
@@ -143,7 +151,7 @@ def _columns_by_name(sites: Mapping[str, Summary]) -> dict[str, BySite]:
         for column in summary.columns:
             key = folded(column.name)
             if spellings[key] > 1:
-                # A site with the columns x and X means two things.
+                # This site has columns such as x and X, which must stay apart. So their exact names are the keys.
                 key = column.name
             by_key[key][site] = column
     return {mode(column.name for column in by_site.values()): by_site for by_site in by_key.values()}

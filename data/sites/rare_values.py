@@ -1,11 +1,16 @@
 """Merge values that few rows of a site have into values that many have, so that a schema cannot single those rows out.
 
-An input that only one row sets has weights that only this row changes, and an update then shows the row. The rules
-work on the scaled values that a model gets. So they hold whatever the schema's categories, gaps and scaling are, and
-for prepared data too. They never refuse, because a refusal would tell that a guessed value exists.
+A site, such as a hospital, encodes its table with a schema that the server supplies. A hostile server could craft the
+schema so that an input is set in one patient's row only, for example by listing a rare diagnosis as a category. Only
+this row would change that input's weights, so the site's model update would reveal the row.
 
-The training rows decide what is rare, and held-out rows are merged alike. Each column is judged alone, so a rare
-combination of frequent values stays as it is.
+The rules work on the scaled values that a model gets. So they hold whatever the schema's categories and scaling are,
+and whichever number it fills into gaps (empty cells), and for prepared data too. They never refuse a schema, because a
+refusal would tell the server that a guessed value exists.
+
+A value is rare if fewer than `min_count` training rows have it, and held-out rows are merged alike. The *core* of a
+column of numbers is the range that remains without its `min_count - 1` smallest and largest ones. Each column is judged
+alone, so a rare combination of frequent values stays as it is.
 """
 
 from __future__ import annotations
@@ -27,15 +32,21 @@ _WIDEST_CORE = 10
 _INPUT_REACH = 1
 """How far an input may lie outside the core, in widths of the core. A normal number hardly ever lies further out."""
 _LABEL_REACH = 3
-"""The same for a quantity to predict. Costs and durations have long tails, which a model should learn."""
+"""How far a regression target may lie outside the core. Costs and durations have long tails, which a model needs."""
 _GAP_TOLERANCE = 1e-5
-"""A value this close to the gap's counts as a gap. The suggested model's flag for gaps has a smaller tolerance."""
+"""A value this close to the number for gaps counts as a gap.
+
+fedbus's default model for tables detects gaps too, with a smaller tolerance. So all that it detects are covered here.
+"""
 
 
 def merge_rare_inputs(
     parts: Sequence[Values], schema: TableSchema, scaling: Scaling | None, min_count: int
 ) -> list[str]:
-    """Change vectors [n, values] in place, and return the columns that changed. The first part is that for training."""
+    """Merge the rare inputs of encoded rows in place, and return the names of the columns whose training rows changed.
+
+    `parts` has the training rows [n, values], followed by any held-out rows.
+    """
     changed = []
     for column, positions in positions_of(schema.columns):
         blocks = [part[:, positions] for part in parts]
@@ -53,12 +64,17 @@ def merge_rare_inputs(
 
 
 def merge_rare_quantities(levels: NDArray[np.int64], label: QuantityLabel, min_count: int) -> NDArray[np.int64]:
-    """Return the index of each training example's level, after merging the quantities like the numbers of an input."""
+    """Merge the rare targets of a regression like the numbers of an input.
+
+    A target is stored as an index into `label.levels`, the list of its possible values. `levels` has this index for
+    each training example, and so does the result.
+    """
+    # Standardise the targets. In a schema for sites, `low` and `high` lie `SPREAD` deviations from the mean.
     deviation = abs(label.high - label.low) / (2 * SPREAD) or 1.0
     scaled = (np.array(label.levels) - (label.low + label.high) / 2) / deviation
     quantities = scaled[levels]
     merged = _merged_numbers(quantities, np.sort(quantities), min_count, _LABEL_REACH)
-    # Merging only chooses among the quantities that occur.
+    # Each merged value is the target of some row, so take the index that this row has.
     occurring, first_rows = np.unique(quantities, return_index=True)
     return np.asarray(levels[first_rows[np.searchsorted(occurring, merged)]])
 
@@ -68,6 +84,7 @@ def without_outliers(numbers: Values, min_count: int) -> Values:
     ranked = np.sort(numbers[~np.isnan(numbers)].astype(np.float64), axis=None)
     if not len(ranked):
         return ranked
+    # In a short column, the core still covers at least the middle half.
     tail = max(1, min(min_count, len(ranked) // 4))
     return _within_reach(ranked, tail, _LABEL_REACH)
 
@@ -83,10 +100,11 @@ def _scaled(value: float, scaling: Scaling | None, positions: slice) -> NDArray[
 
 
 def merged_categories(counts: NDArray[np.intp], min_count: int) -> NDArray[np.intp]:
-    """Return the category that each one becomes. The last two counts are those of "other" and of empty cells.
+    """Return the index of the category that each one becomes, given their numbers of rows.
 
-    Rare categories join "other" if that is full then, and else the most frequent category. So a rare word ends in the
-    same place whether the schema lists it or not.
+    The last two counts are those of "other", for words that the schema does not list, and of empty cells. Rare
+    categories join "other" if they have `min_count` rows together with it, or if all are rare. Otherwise they and
+    "other" join the most frequent category. So a rare word ends in the same place whether the schema lists it or not.
     """
     other = len(counts) - 2
     is_merged = counts < min_count
@@ -99,9 +117,11 @@ def merged_categories(counts: NDArray[np.intp], min_count: int) -> NDArray[np.in
 
 def _merge_categories(blocks: Sequence[Values], unset: Values, is_set: Values, min_count: int) -> None:
     """Merge the rare categories of one-hot blocks in place. `unset` and `is_set` are what 0 and 1 are scaled to."""
+    # An empty cell sets no position, and counts as one more category after the last.
     empty = len(unset)
 
     def categories_of(block: Values) -> NDArray[np.int64]:
+        # An extreme scaling can round 0 and 1 to the same value. Such a position marks nothing.
         marks = (block == is_set) & (is_set != unset)
         return np.where(marks.any(axis=1), marks.argmax(axis=1), empty)
 
@@ -115,17 +135,20 @@ def _merge_categories(blocks: Sequence[Values], unset: Values, is_set: Values, m
 def _merge_with_gaps(columns: Sequence[Values], gap: np.float32, min_count: int, *, has_codes: bool) -> None:
     """Merge the numbers of one input in place, so that neither its gaps nor its filled cells are a rare group.
 
-    `columns` has the input's values in each part, training first. `gap` is the value that stands for an empty cell.
+    `columns` has the input's values in each part, training first. `gap` is the value that stands for an empty cell, or
+    NaN if the schema has none. `has_codes` says whether the schema also treats some numbers, such as -9, as empty.
     """
     are_gaps = [np.isclose(column, gap, rtol=_GAP_TOLERANCE, atol=_GAP_TOLERANCE) for column in columns]
     ranked = np.sort(columns[0][~are_gaps[0]])
     if len(ranked) < min_count and not np.isnan(gap):
+        # The filled cells are rare, so all cells become gaps.
         for column in columns:
             column[:] = gap
         return
     has_enough_gaps = np.count_nonzero(are_gaps[0]) >= min_count
-    # Scores should be those of the exported model, which gets the schema's gap. That is harmless if the gap is a
-    # usual number and no code can make it mark a guessed value.
+    # Rare gaps become the median. But held-out rows should keep theirs, so that scores match the exported model, which
+    # gets `gap` for empty cells. That is safe if `gap` lies within the core, and if there are no codes. With a code,
+    # the server could turn a guessed number into a gap, and see from the scores whether a row has it.
     is_usual_gap = len(ranked) >= min_count and ranked[min_count - 1] <= gap <= ranked[-min_count] and not has_codes
     for column, is_gap in zip(columns, are_gaps, strict=True):
         column[is_gap] = ranked[len(ranked) // 2]
@@ -138,9 +161,9 @@ def _merge_with_gaps(columns: Sequence[Values], gap: np.float32, min_count: int,
 def _merged_numbers(numbers: Values, ranked: Values, min_count: int, reach: float) -> Values:
     """Merge numbers as the sorted training numbers `ranked` require.
 
-    The core of a column is what remains without the `min_count - 1` smallest and largest numbers. If the scaling fits
-    the core, only distant outliers change. A narrower or shifted scaling acts as a threshold, which could pass a single
-    row. So each number then becomes the median of a full group, as it does in a column with few values.
+    If the scaling suits the column, its core contains 0 and is not too wide. Then only distant outliers change, to the
+    nearest training number within `reach`. A much narrower or shifted scaling can act as a threshold that only one row
+    exceeds. So each number then becomes the median of its group, as it does in a column with few values.
     """
     if len(ranked) < 2 * min_count or len(np.unique(ranked)) <= FEW_VALUES:
         return grouped(numbers, ranked, min_count)
@@ -168,11 +191,14 @@ def grouped(numbers: Values, ranked: Values, min_count: int) -> Values:
 
     Equal numbers are in one group, so a frequent number stays as it is, and rare ones next to it join it.
     """
-    possible_ends = np.unique(ranked, return_counts=True)[1].cumsum().tolist()
+    # A group may end only where the value changes. Each takes the first such end that gives it `min_count` numbers.
+    _, repetitions = np.unique(ranked, return_counts=True)
+    possible_ends = repetitions.cumsum().tolist()
     bounds = [0]
     while len(ranked) - bounds[-1] >= min_count:
         bounds.append(possible_ends[bisect_left(possible_ends, bounds[-1] + min_count)])
     if len(bounds) == 1:
+        # There are too few numbers for a full group, so they all form one.
         bounds.append(len(ranked))
     starts = np.array(bounds[:-1])
     ends = np.array(bounds[1:])

@@ -1,7 +1,11 @@
 """Hold a site's data, and the division of them into training data and held-out data.
 
-`reading.py` creates a `SiteSource` from files. Each example has a key, a hash of its content, which decides its side. A
-`Split` records how the keys were computed, so that a run divides the data alike after a restart.
+A site is an institution that trains on its own data, and `reading.py` creates its `SiteSource` from files. Each example
+has a key, a hash of its content, which decides its *side*: training or held out. A `Split` records how the keys were
+computed, so that a run divides the data alike after a restart.
+
+Earlier versions of fedbus chose the side by an example's position in the file. Runs that began then keep that division
+(`Split.by_position`). For them, `Split.first_keys` records which example was at each position.
 """
 
 from __future__ import annotations
@@ -33,9 +37,9 @@ from fedbus.data.tables.spellings import folded
 from fedbus.data.tables.table import Table
 
 SitePart = Table | list[ImageSource] | Examples | Texts
-"""A table, which may have texts, image files, examples that are prepared already, or texts to continue."""
+"""One of: a table (which may have texts), image files, prepared examples, or a mapping of running texts by user."""
 _NO_EXAMPLE = 0
-"""The key that stands for a row of units among the positions of an earlier version."""
+"""Placeholder in `Split.first_keys` for a row of units such as "kg", which had a position but is no example."""
 
 
 @dataclass(frozen=True)
@@ -43,10 +47,11 @@ class SiteSource:
     """A site's data, and its separate data for evaluation if it has any.
 
     Attributes:
-        findings: those that prepared data bring with them.
-        whole_table: the table with the columns that the site leaves out, from which an earlier run may take its keys.
+        findings: warnings of the data checks, if the data are a prepared dataset that has recorded some.
+        whole_table: the table before ``--without`` removed columns. An earlier run's keys may depend on those columns.
         has_unit_row: whether a row of units was removed from the top of the table. Earlier versions counted it.
-        unmapped: the data before ``--map``. They decide which rows are held out, so that a rule moves none.
+        unmapped: the data before the rules of ``--map`` rewrote them. The keys come from these data, so that a new rule
+            moves no row to the other side.
     """
 
     data: SitePart
@@ -63,7 +68,10 @@ class SiteSource:
         return Contents(self.data, find_notation(self.data, self.data.columns))
 
     def divided(self, split: Split) -> Division:
-        """Divide the data. Raise PreparationError if they are too few."""
+        """Compute the keys, and complete a new `split` with the columns and positions that later calls must reuse.
+
+        Raise PreparationError if there are too few examples to hold out one in `FIFTH`.
+        """
         if self.unmapped is not None:
             return replace(self.unmapped.divided(split), source=self)
         if self.held_out is None and not isinstance(self.data, Mapping) and len(self.data) < FIFTH:
@@ -89,7 +97,8 @@ class SiteSource:
         table = self.whole_table if part is self.data and self.whole_table else part
         wanted = {folded(name) for name in split.columns}
         names = [name for name in table.columns if folded(name) in wanted]
-        # An array that the site leaves out may have another length than the table.
+        # Keep only the key columns, because an array that the site leaves out may have another length than the table.
+        # If none of them exists any more, all columns of the part count.
         table = table.with_columns({name: table.columns[name] for name in names or part.columns})
         return row_keys(Contents(table, self.contents.notation), table.columns)
 
@@ -108,6 +117,7 @@ class Division:
             if self.split.by_position:
                 return sides_by_position(self.keys, self.split.first_keys)
             return sides_by_content(self.keys)
+        # The site has separate data for evaluation, so all examples train. Sorting by hash shuffles them.
         if self.split.by_position:
             return shuffled_positions(len(self.keys)), np.empty(0, np.int64)
         return np.argsort(self.keys, kind="stable"), np.empty(0, np.int64)
@@ -138,7 +148,10 @@ def _at(data: Table | list[ImageSource] | Examples, rows: Rows) -> SitePart:
 
 
 def label_keys(part: SitePart) -> Keys:
-    """Return the keys of labels that are not part of the examples' own keys."""
+    """Return a hash of each example's label, to add to its key so that a changed label changes the fingerprint.
+
+    Tables and running texts have no separate labels. They get a single 0, which broadcasts to all keys.
+    """
     if isinstance(part, Table | Mapping):
         return np.zeros(1, np.uint64)
     entries = part if isinstance(part, list) else part.entries

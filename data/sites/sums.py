@@ -1,7 +1,8 @@
 """Combine the summaries that several sites have sent of one column.
 
-A summary has the column's type, its sums and sums of squares, and its frequent values. These functions serve the
-merging of both inputs (`merged_columns.py`) and labels (`merged_label.py`) into a common schema.
+A site is an institution that keeps its rows. Its summary has the column's type, its sums and sums of squares, and its
+frequent values. These functions serve the merging of both inputs (`merged_columns.py`) and labels (`merged_label.py`)
+into a common schema.
 """
 
 from __future__ import annotations
@@ -15,7 +16,7 @@ from fedbus.data.tables.marks import NO, YES
 from fedbus.data.wording import listed
 
 BySite = Mapping[str, ColumnSummary]
-"""One column, as each site describes it."""
+"""The summaries of one column, by the name of the site."""
 ANSWERS = YES | NO | {"0", "1"}
 """The spellings of yes and no, in lower case."""
 _ROUNDING = 1e-14
@@ -23,7 +24,7 @@ _ROUNDING = 1e-14
 
 
 def moments(sums: Iterable[Sums]) -> tuple[float, float]:
-    """Return the mean and the deviation of all summed numbers."""
+    """Return the mean and the standard deviation of the numbers behind all sums. `Sums.summed` is their count."""
     parts = [*sums]
     count = sum(part.summed for part in parts) or 1
     mean = math.fsum(part.sum for part in parts) / count
@@ -34,7 +35,10 @@ def moments(sums: Iterable[Sums]) -> tuple[float, float]:
 
 
 def sites_by_value(columns: BySite, key: Callable[[str], str]) -> dict[str, set[str]]:
-    """Return the sites that name each value, in its usual spelling. The most frequent value comes first."""
+    """Return for each frequent value the sites that list it. The most frequent value comes first.
+
+    Spellings with the same `key`, such as "Male" and "male", are one value, which gets its most frequent spelling.
+    """
     spellings = defaultdict[str, Counter[str]](Counter)
     sites = defaultdict[str, set[str]](set)
     for site, column in columns.items():
@@ -46,9 +50,9 @@ def sites_by_value(columns: BySite, key: Callable[[str], str]) -> dict[str, set[
 
 
 def difference(columns: BySite) -> str:
-    """Describe different types or units, or return an empty text. Numbers without a unit fit those with one."""
-    has_answers = any(column.type == "yes-no" for column in columns.values())
-    types = {site: _type_of(column, has_answers=has_answers) for site, column in columns.items()}
+    """Describe how the sites disagree on a column's type or unit, or return "". A missing unit agrees with any."""
+    is_yes_no_somewhere = any(column.type == "yes-no" for column in columns.values())
+    types = {site: _type_of(column, is_yes_no_somewhere=is_yes_no_somewhere) for site, column in columns.items()}
     if len({*types.values()}) > 1:
         return f"different types ({by_value(types)})"
     units = {site: column.unit for site, column in columns.items() if column.unit}
@@ -57,11 +61,13 @@ def difference(columns: BySite) -> str:
     return ""
 
 
-def _type_of(column: ColumnSummary, *, has_answers: bool) -> str:
-    # A site cannot see that its 0 and 1, or its single word "no", are the answers of the other sites.
-    if has_answers and column.frequent and {*map(str.lower, column.frequent)} <= ANSWERS:
+def _type_of(column: ColumnSummary, *, is_yes_no_somewhere: bool) -> str:
+    """Return the type under which one site's column is compared with those of the other sites."""
+    # A site with only 0 and 1 reports numbers, and one with only "no" reports words. Both agree with a yes-no column.
+    if is_yes_no_somewhere and column.frequent and {*map(str.lower, column.frequent)} <= ANSWERS:
         return "yes-no"
     if len(column.sums) > 1:
+        # The column is an array, with sums for each position.
         return f"{len(column.sums)} numbers"
     return column.type
 

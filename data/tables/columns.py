@@ -58,7 +58,8 @@ def select_columns(
         chosen: names of the columns to take, in this order. Their content does not matter.
         without: names of columns to leave out.
         nameless: names of columns that have no name in the file. They are left out unless they are chosen.
-        values: number of values that a model takes. If it is only reached with constants and ids, these are kept.
+        values: the input width of an existing model, if any. Constants and ids are normally left out, but are kept if
+            the example has exactly this width with them.
     """
     if chosen:
         others = {name: NOT_CHOSEN for name in names if name not in chosen}
@@ -70,7 +71,8 @@ def select_columns(
             reasons[name] = NOT_WANTED
         elif name in nameless:
             reasons[name] = "it has no name"
-        # Constant pixels at the border belong to the image. An array has its parts in one column.
+        # Arrays (several axes) and series of numbers such as pixel1, pixel2, … are never judged useless. An image needs
+        # all its pixels, even the constant ones at its border.
         elif contents[name].numbers.ndim == 1 and (name not in in_series or contents[name].kind != "number"):
             reasons[name] = why_useless(name, contents[name])
     return _selection_of_width(contents, reasons, values)
@@ -89,7 +91,10 @@ def _selection_of_width(contents: Mapping[str, Content], reasons: Mapping[str, s
 
 
 def column_of_counts(columns: Sequence[Column]) -> str | None:
-    """Return the column that may count equal rows, by its name, if all others have categories."""
+    """Return the column of counts if the table looks like a frequency table, in which a row stands for many cases.
+
+    That column has a name such as "freq", and all other columns are categories.
+    """
     numbers = [column for column in columns if not isinstance(column, CategoryColumn | YesNoColumn)]
     is_count = len(numbers) == 1 < len(columns) and numbers[0].name.lower() in _COUNT_NAMES
     return numbers[0].name if is_count else None
@@ -101,6 +106,7 @@ def width_of(columns: Sequence[Column]) -> int:
 
 
 def _selection(contents: Mapping[str, Content], reasons: Mapping[str, str]) -> Selection:
+    """Divide the columns into inputs, whose reason is empty, and those that are left out."""
     return Selection(
         tuple(_describe_column(name, contents[name]) for name, reason in reasons.items() if not reason),
         tuple(LeftOutColumn(name=name, reason=reason) for name, reason in reasons.items() if reason),
@@ -119,11 +125,15 @@ def _describe_column(name: str, content: Content) -> Column:
         high = float(np.nanmax(content.numbers))
     if content.kind == "date":
         return DateColumn(name=name, first=str(np.datetime64(int(np.floor(low)), "D")))
-    return NumberColumn(name=name, low=low, high=high, width=max(1, content.numbers[:1].size), unit=content.unit)
+    numbers_per_row = max(1, content.numbers[:1].size)
+    return NumberColumn(name=name, low=low, high=high, width=numbers_per_row, unit=content.unit)
 
 
 def _categories(content: Content) -> tuple[str, ...]:
-    """Return the most frequent words of a column, sorted. Case and a full stop make no other category."""
+    """Return the most frequent words of a column, sorted.
+
+    Words that differ only in case or a final full stop are one category, which gets its most frequent spelling.
+    """
     if content.cells is None:
         return ()
     words = [as_text(value) or "" for value in content.cells.values]

@@ -2,6 +2,8 @@
 
 A column is taken without asking only if the case is clear. Otherwise a `QuestionError` proposes the likeliest columns,
 which the command prints and the dashboard offers as choices.
+
+A `Content` is a parsed column. `filled` counts its cells that are not empty, and `distinct` its different values.
 """
 
 from __future__ import annotations
@@ -45,10 +47,10 @@ def usual_label(names: Iterable[str]) -> str | None:
 def find_label(source: str, contents: Mapping[str, Content]) -> str:
     """Return the label of a table. `source` is its file name for messages, and `contents` has its parsed columns.
 
-    Evidence: a usual name. Or else only one column has classes, and it is the first or last besides the ids.
-    Limits: it is wrong about a quantity to predict beside a single category, such as sex in the first column.
+    The label is a column with a usual name. Or else it is the only column that looks like classes, if that is the first
+    or last one apart from ids. This guess is wrong for a regression table whose only category, such as sex, is there.
 
-    Raises QuestionError if neither applies.
+    Raises QuestionError if neither rule applies.
     """
     if usual := usual_label(contents):
         return usual
@@ -60,6 +62,7 @@ def find_label(source: str, contents: Mapping[str, Content]) -> str:
 
 
 def _label_question(source: str, contents: Mapping[str, Content], names: Sequence[str]) -> QuestionError:
+    """Return the error that asks for the label. `names` are the columns without ids, whose last may be one-hot."""
     choices = label_choices(contents)
     examples = [f"--label {name!r} with {_values_text(contents[name])}" for name in choices[:_SHOWN_CHOICES]]
     one_hot = class_columns(contents, names, names[-1]) if names else []
@@ -88,6 +91,7 @@ def label_choices(contents: Mapping[str, Content]) -> tuple[str, ...]:
 def _label_by_position(contents: Mapping[str, Content], names: list[str], with_classes: list[str]) -> str:
     """Return the column in the usual place of a label, which is the last one unless the file has no header."""
     last = names[-1]
+    # The columns of a file without a header were named "column 1", "column 2" and so on when it was read.
     has_header = not re.fullmatch(r"column \d+", last)
     if has_header or last in with_classes:
         return last
@@ -95,7 +99,8 @@ def _label_by_position(contents: Mapping[str, Content], names: list[str], with_c
     for name in reversed(names[-2:]):
         if contents[name].kind in ("words", "yes-no"):
             return name
-    return names[0] if with_classes == names[:1] else last
+    only_first_has_classes = with_classes == names[:1]
+    return names[0] if only_first_has_classes else last
 
 
 def _without_ids(contents: Mapping[str, Content]) -> list[str]:
@@ -147,7 +152,7 @@ def check_recurring(source: str, name: str, labels: Sequence[str], contents: Map
 
 
 def _hardly_recur(classes: int, rows: int) -> bool:
-    """Return whether most classes have a single row. In a short table, this may be chance."""
+    """Return whether classes have fewer than two rows on average. Short tables never count, since it may be chance."""
     return rows >= MANY_CLASSES and 2 * classes > rows
 
 

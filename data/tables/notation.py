@@ -20,11 +20,11 @@ from fedbus.data.wording import quoted
 
 Decimal = Literal[".", ","]
 _DECIDING_CELLS = 100
-"""Number of cells that show a decimal sign after which a column is settled. A few may be misspelt."""
+"""Cells of a column that suffice to settle its decimal sign. Their majority decides, because a few may be misspelt."""
 _CURRENCY = r"(?:[€$£¥]|EUR|USD|GBP|CHF)"
 _BLANKS = " \u00a0\u2009\u202f"
 _AMBIGUOUS_NUMBER = re.compile(rf"[-+−]?\s*{_CURRENCY}?\s*[1-9]\d{{0,2}}[.,]\d{{3}}\s*(?:%|{_CURRENCY})?")
-"""A number that may have a decimal sign, or one between thousands."""
+"""Matches a number such as 1.234, whose point or comma may be a decimal sign or may separate thousands."""
 DAY_FIRST = "day-first"
 MONTH_FIRST = "month-first"
 """Values of the option that settles the order of day and month."""
@@ -32,11 +32,13 @@ _DATE = re.compile(
     r"(?P<first>\d{1,4}|[A-Za-z]{3,9})(?P<sign>[-/.]|\.? )(?P<second>\d{1,2}|[A-Za-z]{3,9})(?P<next>[-/.]|,? )"
     r"(?P<third>\d{2,4})(?P<time>(?:T|,? )\d.*)?"
 )
+"""Matches dates such as 2024-05-31, 31.05.24 and May 31, 2024. `sign` and `next` are the two separators."""
 _MONTH = re.compile(r"\d{4}-\d{2}")
 _TIME = re.compile(
     r"(?P<gap>T|,? )\d{1,2}:\d{2}(?P<seconds>:\d{2})?(?P<fraction>\.\d+)?(?P<half> ?[AaPp][Mm])?"
     r"(?P<zone> ?(?:Z|[-+]\d{2}:?\d{2}))?"
 )
+"""Matches the time after a date. `gap` separates it from the date, and `half` is AM or PM."""
 _MAX_DATE_FORMATS = 5
 """Maximum number of notations of dates in a column. Files that were edited by hand have some."""
 _MAX_UNITS = 5
@@ -50,6 +52,7 @@ _AMOUNT = re.compile(
     r"(?P<unit>(?!(?:st|nd|rd|th|[eE]\d+|EUR|USD|GBP|CHF)$)"
     r"(?:[^\W\d_]|°)[^\s\d]*\d?(?:/\S+)?(?: [^\W\d_][^\s\d]*){0,3})?"
 )
+"""Matches a number with an optional `currency` before it, and an optional `unit` of up to four words behind it."""
 
 
 class Notation(NamedTuple):
@@ -94,6 +97,7 @@ def numbers_in(values: Sequence[Any], decimal: Decimal) -> NDArray[np.float64]:
     # pandas reads plain numbers quickly. Only the remaining texts go through the patterns.
     simple = [value if isinstance(value, int | float | str) else None for value in values]
     if decimal == ",":
+        # pandas would take a point for the decimal sign, so it gets no texts at all.
         simple = [None if isinstance(value, str) else value for value in simple]
     numbers = np.array(pandas.to_numeric(pandas.Series(simple, dtype=object), errors="coerce"), np.float64)
     # pandas reads codes such as 01234, too.
@@ -103,6 +107,7 @@ def numbers_in(values: Sequence[Any], decimal: Decimal) -> NDArray[np.float64]:
     texts = {
         index: values[index] for index in np.flatnonzero(np.isnan(numbers)).tolist() if isinstance(values[index], str)
     }
+    # A cell such as `12.50-` shows that the column writes its minus behind. Then `65-` is negative too.
     has_minus_behind = any(text.endswith("-") and decimal in text for text in texts.values())
     for index, text in texts.items():
         if match := _NUMBERS[decimal].fullmatch(_signed(text, whole=has_minus_behind)):
@@ -110,6 +115,7 @@ def numbers_in(values: Sequence[Any], decimal: Decimal) -> NDArray[np.float64]:
             whole = match["whole"] or "0"
             rest = match["rest"]
             numbers[index] = float(sign + whole.replace(match["group"] or " ", "") + rest.replace(",", "."))
+    # Models compute in float32, where larger numbers would be infinite.
     numbers[~(np.abs(numbers) <= np.finfo(np.float32).max)] = np.nan
     return numbers
 
@@ -155,6 +161,8 @@ def _find_decimal(columns: Mapping[str, Cells], *, usual: Decimal | None, commas
 
     Raises QuestionError if no cell shows it, but `1.234` may be 1234, or if columns have different signs.
     """
+    # `proofs` has a column's name and a cell for each sign that was shown. `doubts` has the name and the cells of each
+    # column that can be read both ways.
     proofs: dict[Decimal, tuple[str, str]] = {}
     doubts: list[tuple[str, Sequence[str]]] = []
     for name, cells in columns.items():
@@ -202,8 +210,9 @@ def _guess_decimal(name: str, cells_in_doubt: Sequence[str], *, commas: bool) ->
     example = next(text for text in cells_in_doubt if _AMBIGUOUS_NUMBER.fullmatch(text))
     beside = next((text for text in cells_in_doubt if not _AMBIGUOUS_NUMBER.fullmatch(text)), None)
     if commas and (beside is None or "," in example):
-        # Measurements are often written with three decimals. Among amounts with points between thousands, some would
-        # be below 1.000. A comma in quotes separates thousands.
+        # In a comma-separated file, two cases are safe. If all cells look like 1.234, they are measurements with three
+        # decimals, because among amounts in thousands, some would be below 1.000. And the comma of a quoted "1,234"
+        # separates thousands.
         return "."
     values = quoted(example) + (f" beside {quoted(beside)}" if beside else "")
     raise _question(f"{name} has {values}: is the {'point' if '.' in example else 'comma'} a decimal sign?")
@@ -227,6 +236,7 @@ def days_in(values: Sequence[Any], *, day_first: bool) -> NDArray[np.float64]:
     days = np.full(len(values), np.nan)
     texts = pandas.Series([value if isinstance(value, str) else None for value in values], dtype=object)
     left = np.flatnonzero(texts.notna())
+    # Each pass takes a format from the first cells that are still unread (`left`), and reads all cells that have it.
     for _ in range(_MAX_DATE_FORMATS):
         formats = (_date_format(texts[index], day_first) for index in left[:_MAX_DATE_FORMATS].tolist())
         format_ = next(filter(None, formats), None)
@@ -263,6 +273,7 @@ def _find_day_first(columns: Mapping[str, Cells], *, usual: bool | None) -> bool
                 # Most columns have no dates, which the first cell shows.
                 break
             if match["sign"] not in "-/" or not (match["first"] + match["second"]).isdigit() or len(match["first"]) > 2:
+                # The order is not in doubt for dates such as 31.05.2024, May 31 or 2024-05-31.
                 break
             first = int(match["first"])
             second = int(match["second"])
@@ -306,6 +317,7 @@ def _date_format(text: str, day_first: bool) -> str | None:
 
 
 def _time_format(text: str) -> str | None:
+    """Return the notation of a time for `strptime`, including the separator before it, or None for other text."""
     match = _TIME.fullmatch(text)
     if match is None:
         return None
@@ -340,6 +352,7 @@ def units_in(cells: Cells) -> tuple[str, ...]:
     """Return the units of a column, or none if a cell has anything else than a number with a unit."""
     units: set[str] = set()
     for value in cells.values:
+        # Words such as "unknown" mark a missing number.
         if isinstance(value, str) and value.lower() in NONE:
             continue
         units.add(unit_of(value) if isinstance(value, str) else "")

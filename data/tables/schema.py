@@ -3,6 +3,9 @@
 `fedbus data prepare` writes the schema of a new dataset. Every other file of the same kind of data is read with it: the
 held-out table, the tables of edge sites, a row that someone types into the dashboard, and the input of the exported
 model. So equal cells always become equal numbers.
+
+An *example* is the vector into which a row is encoded, and its *values* are the entries of this vector. A *quantity* is
+the target of a regression. *Sites* and *edge sites* keep their own tables, and the *hub* is the central server.
 """
 
 from __future__ import annotations
@@ -16,7 +19,10 @@ from fedbus.bus.schemas.values import ClassName, Frozen
 MAX_CATEGORIES = 50
 """Largest number of categories of a column. Each becomes a value of the example; rarer ones share the value "other"."""
 SPREAD = 2
-"""Deviations between the mean and `low` or `high` in a schema of several sites, which tell no extremes."""
+"""Standard deviations between the mean and `low` or `high` in a schema that was merged from the summaries of sites.
+
+Sites do not reveal their true smallest and largest numbers, because each of these belongs to a single row.
+"""
 OTHER = "other"
 """Name of the value that stands for all categories that the schema does not list.
 

@@ -1,7 +1,8 @@
 """Recognise columns that are useless as inputs of a model: ids, row numbers, constants, free text and empty ones.
 
-The rules judge a column by its name and its `Content`, the parsed cells. `fedbus data prepare` leaves out what the
-`is_` rules find, and prints the reason. The `may_be_` rules are less certain, so it keeps those columns.
+The rules judge a column by its name and its `Content`, the parsed cells. There, `filled` counts the cells that are not
+empty, and `distinct` the different values. `fedbus data prepare` leaves out what `why_useless` finds, and prints the
+reason. The `may_be_` rules are less certain, so it keeps those columns.
 """
 
 from __future__ import annotations
@@ -20,7 +21,7 @@ MANY_ROWS = 20
 CONSTANT = "the same value in all rows"
 ID = "an id"
 ROW_NUMBER = "it numbers the rows"
-"""Reasons to leave out a column that a model may take all the same."""
+"""Reasons to leave out a column. `columns.py` keeps such columns if an existing model's input width requires them."""
 UNIQUE_WORDS = "nearly every row has another word"
 """Reason to leave out a column of names or short texts."""
 PERSON_COLUMN = re.compile(
@@ -29,6 +30,7 @@ PERSON_COLUMN = re.compile(
 )
 """Names of columns that usually identify persons."""
 _ID_NAME = re.compile(r"(?is:(?:.*[\W_])?(?:id|uuid|guid))|.*[a-z](?:Id|ID)")
+"""Matches names such as id, patient_id and patientId, but not words such as "valid"."""
 _SERIAL_NAME = re.compile(
     r"(?i)(sample|case|record|serial|row|specimen|patient|subject)[\W_]*(code ?)?(number|no|nr)\W*"
 )
@@ -46,7 +48,10 @@ _FIRST_UNIX_TIME = 6e8
 _LAST_UNIX_TIME = 2.2e9
 """Seconds since 1970 in the years 1989 and 2039. A wider range would include more ordinary amounts."""
 _LONGER_FIRST_PART = 1.1
-"""A part for training is at least this many times as long as the others. Cycles, such as hours, have one length."""
+"""Least ratio of the first run of row numbers to each later one, in a table of training rows followed by test rows.
+
+The training part is the longest. This tells it from a cycle, such as the hour of the day, whose runs are equally long.
+"""
 _EQUAL_STEPS = 0.99
 """Ratio of the smallest step to the largest from which steps count as equal. Large steps may have been rounded."""
 
@@ -105,6 +110,8 @@ def _are_whole(content: Content) -> bool:
 
 def has_sentences(cells: Any) -> bool:
     """Return whether the cells of a column are sentences or longer texts, which hardly recur."""
+    # A column that is stored as numbers is no `Cells`. `cells.values` are the distinct cells, so more than half of the
+    # filled cells must differ.
     if not isinstance(cells, Cells) or 2 * len(cells.values) <= cells.filled:
         return False
     texts = [value for value in cells.values[:_PEEKED_TEXTS] if isinstance(value, str)]
@@ -114,7 +121,7 @@ def has_sentences(cells: Any) -> bool:
 def is_row_number(content: Content) -> bool:
     """Return whether a column numbers the rows.
 
-    Evidence: its whole numbers have equal steps when sorted, or count each of a few merged parts.
+    Evidence: its whole numbers have equal steps when sorted, or restart where a test table was appended.
     Limits: it misses row numbers after rows were deleted, and is wrong about a grid such as one row for each year.
     """
     if not _are_whole(content):

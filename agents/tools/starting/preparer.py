@@ -8,6 +8,9 @@ The settings move in one direction:
 4. ``resolving.py`` turns the last draft into the ``RunConfig``.
 
 Before slow work, a kind also resolves its draft on trial, so that a typing error costs no minutes.
+
+The kind depends on who holds the examples: the server, *sites* (invited institutions such as hospitals), or the
+anonymous *visitors* of a web page. In each case, a *user* is a participant that contributes one update to a round.
 """
 
 from __future__ import annotations
@@ -32,7 +35,7 @@ from fedbus.agents.tools.starting.workspace import Workspace
 
 
 class RunPreparer:
-    """Prepares requests. Those of one experiment share a preparer, which then does each piece of work once.
+    """Prepares requests. The runs of an experiment share one preparer, so that data and models are built only once.
 
     Args:
         data_folder: where the datasets of a single request are kept. By default, they are deleted by ``close``, or
@@ -60,13 +63,19 @@ class RunPreparer:
             RunFileError: a setting is unknown or has an invalid value.
             FedbusError: settings contradict each other, or data, model or labeller cannot be used.
         """
+        # A "fit" is a linear or additive model, which is solved from sums instead of being trained. If the request
+        # names such a model, this turns the setting FIT on.
         request = read_fit(request, self._workspace.note_once)
         check_visitor_sources(request)
         if request.knows_sites or request.is_for_visitors:
-            # The number of users is final here. For data on the server, it follows from their partition.
-            request = replace(request, draft=convert_counts(with_places(request.draft)))
+            # The number of users is already final: one for each site, or one for each visitor that a round admits (its
+            # "places"). So a quorum that counts updates can become a fraction now. For data on the server, this has to
+            # wait until they are partitioned.
+            draft = with_places(request.draft)
+            request = replace(request, draft=convert_counts(draft))
             if STORED_OBJECTS in request.draft:
-                # The run file of an earlier run has all settings, and its model is in the object store.
+                # The run file of an earlier run has all settings, and names a model in the object store. Nothing is
+                # left to build.
                 return resolve(request.draft, request.folder, request.origin)
         kind = self._kind_of(request)
         run = kind.prepare(request)
@@ -75,10 +84,14 @@ class RunPreparer:
         return run
 
     def fit_shared(self, request: RunRequest, *, needs_artifacts: bool = True) -> dict[str, Any]:
-        """Return the settings that the runs of an experiment share, adapted to their data, as a run file has them."""
+        """Adapt the settings that an experiment's runs share to its data, and return them as the tables of a run file.
+
+        "Fit" means "adapt" in this name. Without ``needs_artifacts``, the data are not read and no model is built.
+        """
         return self._on_server.shared_settings(request, needs_artifacts=needs_artifacts).as_tables()
 
     def _kind_of(self, request: RunRequest) -> RunKind:
+        """Choose the kind of run. ``knows_sites`` is true for a run at sites, once their names are settled."""
         if request.is_for_visitors:
             return RunWithVisitors(self._workspace)
         if not request.knows_sites:

@@ -14,7 +14,11 @@ from fedbus.agents.tools.starting.workspace import Workspace
 
 
 class RunKind(ABC):
-    """Prepares the requests for one kind of run."""
+    """Prepares the requests for one kind of run.
+
+    ``RunPreparer.prepare`` calls ``prepare`` and then ``label``. The workspace provides folders for datasets and
+    models, and its listener shows notes and progress to the person who starts the run.
+    """
 
     def __init__(self, workspace: Workspace) -> None:
         self._workspace = workspace
@@ -22,11 +26,16 @@ class RunKind(ABC):
 
     @abstractmethod
     def prepare(self, request: RunRequest) -> PreparedRun:
-        """Refuse what this kind cannot have, add its defaults, provide its model and data, and resolve the settings.
+        """Return the run with its complete, validated config, and the folders of its model and data.
+
+        An implementation refuses settings that do not apply to its kind, adds its defaults, and builds missing files.
 
         Raises:
             FedbusError: the settings cannot work for this kind, or a file or model that they name cannot be used.
         """
 
     def label(self, run: PreparedRun) -> None:  # noqa: B027
-        """Label the held-out examples that ``prepare`` has left without labels. Most kinds have none."""
+        """Label the evaluation examples that ``prepare`` has left without labels. Only data on the server have any.
+
+        This is a separate step because it can take minutes, and commands first print what the run will do.
+        """

@@ -2,6 +2,11 @@
 
 The server sees no example. So the first model follows from a *schema* (``sources.like``), which describes the sites'
 columns or classes, or it comes from *own code* (``sources.code``), of which each site has a copy.
+
+Own code is the participants' training program. Three of its optional functions matter here: ``initial`` returns the
+first model, ``load`` reads a site's data without a schema, and ``evaluate`` scores a model. If no code brings the
+model, the run needs *artifacts*: a folder with the model's exported graphs and weights. A request's ``draft`` holds the
+settings chosen so far, and *resolving* it gives the complete, validated config.
 """
 
 from __future__ import annotations
@@ -32,19 +37,20 @@ from fedbus.artifacts.manifest import load_manifest
 from fedbus.data.sites.schema_files import read_schema
 
 _OF_SERVER_DATA = (fields.EXAMPLES_PER_USER, fields.DATA, fields.HELD_OUT, fields.PARTITION, fields.EDGES)
-_SCHEMA = "write one with fedbus site schema -o schema.json, and add `sources.like=schema.json`"
+"""Settings that describe examples on the server or on its edge servers, which a run at sites does not have."""
+_SCHEMA_HINT = "write one with fedbus site schema -o schema.json, and add `sources.like=schema.json`"
 
 
 class FitAtSites(RunKind):
-    """Prepares a linear or additive model, which the server solves from the sites' sums."""
+    """Prepares a *fit*: a linear or additive model, which the server solves from sums over each site's rows."""
 
     def prepare(self, request: RunRequest) -> PreparedRun:
-        """Return the run, after writing the base model that follows from the schema."""
+        """Return the run, after writing the model for its first round, which follows from the schema alone."""
         _refuse_server_data(request)
         schema = request.source(fields.SCHEMA)
         if schema is None:
             name = request.draft.written(fields.FIT)
-            raise WrongUsageError(f"the {name} model needs a schema of the sites' tables", hint=_SCHEMA)
+            raise WrongUsageError(f"the {name} model needs a schema of the sites' tables", hint=_SCHEMA_HINT)
         dataset, _ = read_schema(schema)
         request = with_task_type(request, dataset)
         run = resolve_and_check(request.draft, request.folder, request.origin)
@@ -60,6 +66,7 @@ class TrainingAtSites(RunKind):
     def prepare(self, request: RunRequest) -> PreparedRun:
         """Return the run, after loading the first model of its code or building one for its schema."""
         _refuse_server_data(request)
+        # Sites train on all examples by default, and not only on those that the current model gets wrong.
         request = request.with_defaults(fields.TRAIN_ON.to("all"))
         code = code_of(request)
         functions: frozenset[str] = frozenset()
@@ -72,6 +79,7 @@ class TrainingAtSites(RunKind):
         run = resolve_and_check(request.draft, request.folder, request.origin)
         config = run.config
         _check_sources(sources_spec(request.draft), functions, code_has_model=bool(code) and has_own_model(request))
+        # The criterion that chooses the best round has a class name if it is a score of one class, such as its recall.
         if config.criterion.class_name and "evaluate" in functions:
             raise SettingsConflictError(f"`best_by={config.best_by}` needs counts by class, and {code} reports means")
         data_format = _data_format(request.source(fields.SCHEMA))
@@ -90,6 +98,7 @@ class TrainingAtSites(RunKind):
         return replace(run, sources=sources)
 
     def _write_own_model(self, request: RunRequest, config: RunConfig, code: str, folder: Path) -> CodeManifest:
+        """Write the first model into ``folder``, from the file ``sources.initial`` or the code's ``initial``."""
         initial = request.source(fields.INITIAL)
         with self._listener.building() as stage:
             stage("loading the first model")
@@ -106,7 +115,9 @@ class TrainingAtSites(RunKind):
         named_folder = artifacts_folder(named, request.folder) if named else None
         folder = artifacts_for(schema, request.pretrained_model, named_folder, self._listener, for_code=for_code)
         if not for_code:
+            # For fedbus's own classifier of a table, this makes the AUC the default criterion for the best round.
             draft = with_criterion(draft, schema)
+        # The artifacts now replace all sources from which they were built.
         draft = draft.without(fields.SOURCES).changed(fields.ARTIFACTS.to(folder))
         return folder, resolve_and_check(draft, origin=request.origin)
 
@@ -121,7 +132,11 @@ def _refuse_server_data(request: RunRequest) -> None:
 
 
 def _data_format(schema: Path | None) -> dict[str, Any]:
-    """Return the fields of ``RunDataset`` with which sites encode their data. Refuse a label that only a fit learns."""
+    """Return the fields of ``RunDataset`` with which sites encode their data.
+
+    Raise WrongUsageError if the label is a survival time, which the schema shows by naming an ``event`` column. Only
+    ``FitAtSites`` supports such labels.
+    """
     if schema is None:
         return {"classes": ()}
     data_format = dataset_fields(schema)
@@ -136,18 +151,21 @@ def _check_sources(spec: SourcesSpec, functions: frozenset[str], *, code_has_mod
     if not spec.code and (spec.initial or spec.python):
         raise WrongUsageError("`sources.initial` and `sources.python` are for own code", hint="add `sources.code`")
     if not (spec.code or spec.like):
-        raise WrongUsageError("a run at sites needs a schema of their data, or `sources.code`", hint=_SCHEMA)
+        raise WrongUsageError("a run at sites needs a schema of their data, or `sources.code`", hint=_SCHEMA_HINT)
     first_models = [model for model in (code_has_model, spec.model, spec.artifacts) if model]
     if len(first_models) > 1:
         raise WrongUsageError(
             "the run has two first models", hint="keep one: that of the code, `sources.model` or `sources.artifacts`"
         )
+    # Unless the code brings a model, fedbus builds one from the schema. Code that loads the data itself has no schema.
     if not code_has_model and ("load" in functions or not spec.like):
         raise WrongUsageError(
             f"{spec.code} has no function initial, which returns the first model",
             hint="add it, or pass `sources.initial=FILE`" + ("" if "load" in functions else " or `sources.like`"),
         )
     if not spec.like and "load" not in functions:
-        raise WrongUsageError(f"{spec.code} has no function load, so sites need a schema of their data", hint=_SCHEMA)
+        raise WrongUsageError(
+            f"{spec.code} has no function load, so sites need a schema of their data", hint=_SCHEMA_HINT
+        )
     if spec.like and "load" in functions:
         raise WrongUsageError(f"{spec.code} reads the data itself, and needs no schema", hint="omit `sources.like`")

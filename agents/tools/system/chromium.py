@@ -1,8 +1,9 @@
 """Set up a headless Chromium whose tabs train without user input, for ``--clients browser:N``.
 
 ``find_chromium`` tries the installed browsers with the flags that clients need, so that a broken one gives a clear
-error before a run. ``browser_clients`` returns the command for a supervisor. The browser keeps its files in its own
-profile, apart from those of the user's own Chromium.
+error before a run. ``browser_clients`` returns the command for a supervisor. Each tab is one training client, and loads
+its page from the gateway, fedbus's web server. The browser keeps its files in its own profile, apart from those of the
+user's own Chromium.
 """
 
 from __future__ import annotations
@@ -30,12 +31,12 @@ from fedbus.bus.process.files import temporary_folder, write_private
 
 START_PAGE = "start.html"
 MOST_TABS = 16
-"""Clients in one browser. Its tabs share their stored results, but also six HTTP connections to the gateway."""
+"""Most clients in one browser. Its tabs share cached results, but compete for six HTTP connections to the gateway."""
 PROGRAMS = ("chromium", "chromium-browser", "google-chrome", "google-chrome-stable", "chrome")
 UNUSED_FEATURES = ("WebUIOmniboxPopup", "WebUIOmniboxAimPopup", "SpareRendererForSitePerProcess")
 """Features that start processes for each window: two hidden pages for the address bar, and a renderer in reserve."""
 WIDE_VECTORS = "--js-flags=--wasm-revectorize"
-"""Lets Chromium join pairs of WebAssembly's 128-bit instructions, on processors with AVX2. Results keep their bits."""
+"""Lets Chromium join pairs of WebAssembly's 128-bit instructions, on processors with AVX2. No result changes."""
 FLAGS = (
     "--headless=new",
     f"--disable-features={','.join(UNUSED_FEATURES)}",
@@ -177,8 +178,8 @@ def browser_clients(
         names: names of the clients. The command is named after the first.
         gateway: URL of the gateway.
         token: token that lets the browser join.
-        profile: folder for the browser's files. It is created again at every start, with only the gateway page's
-            databases. So a browser that has crashed need not run a model's frozen layers again.
+        profile: folder for the browser's files. It is emptied at every start, except for the page's IndexedDB
+            databases. These cache the outputs of a model's frozen layers, which are slow to compute again.
         threads: number of threads that train in each tab. By default, the page measures which number is fastest.
         engine: name of the training engine. By default, the page chooses one.
 
@@ -285,6 +286,7 @@ def start_problem(program: Path, flags: Sequence[str]) -> str:
 
 
 def _reason(output: str, code: int) -> str:
+    """Return the result of ``start_problem`` for a browser that has failed with this output and exit code."""
     if "No usable sandbox" in output:
         return NO_SANDBOX
     if not output.strip():
@@ -310,6 +312,7 @@ def _holds_socket(folder: Path) -> bool:
 
 @functools.cache
 def _folder_of_this_process() -> Path:
+    """Return a temporary folder that is created at the first call, and deleted when this process exits."""
     stack = contextlib.ExitStack()
     atexit.register(stack.close)
     return stack.enter_context(temporary_folder("tabs"))

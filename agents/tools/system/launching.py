@@ -83,7 +83,10 @@ class _ForkServer:
         return await answer
 
     async def listen(self) -> None:
-        """Read the fork server's answers until it ends. The kernel then kills all processes that it has forked."""
+        """Read the fork server's output until it ends. The kernel then kills all processes that it has forked.
+
+        A line ``PID`` answers the oldest pending request. A line ``PID CODE`` reports that a process has exited.
+        """
         assert self._process.stdout is not None
         async for line in self._process.stdout:
             pid, _, code = line.decode().partition(" ")
@@ -94,6 +97,7 @@ class _ForkServer:
                 self._running[forked.pid] = forked
                 answer = self._pending.pop(0)
                 if answer.cancelled():
+                    # The caller of ``start`` has gone, so nothing would supervise this process.
                     os.killpg(forked.pid, signal.SIGKILL)
                 else:
                     answer.set_result(forked)
@@ -112,7 +116,7 @@ class Launcher:
         self._fork_server = fork_server
 
     def forget_imports(self) -> None:
-        """Stop using the fork server, because it has imported sources that have changed since."""
+        """Stop using the fork server. Call this after source files have changed, because forks would run old code."""
         self._fork_server = None
 
     async def start(self, argv: Sequence[str], environment: Mapping[str, str], log: Path) -> Child:

@@ -1,7 +1,8 @@
-"""Delete the old rounds of runs without a last round, while ``fedbus up`` runs.
+"""Delete the stored objects of the old rounds of endless runs, while ``fedbus up`` runs.
 
-A run with visitors can go on for years, and would fill the disk. ``Retention`` follows the events, and *releases* the
-objects that such a run no longer needs. The garbage collector then deletes only these.
+An endless run has no last round. The visitors of a website can train it for years, and its models and updates would
+fill the disk. So only its newest ``KEPT_ROUNDS`` rounds are sure to keep all their objects. The garbage collector feeds
+the events to ``Retention``, which *releases* the objects that such a run no longer needs. Only these are deleted here.
 """
 
 from __future__ import annotations
@@ -22,7 +23,13 @@ log = logging.getLogger(__name__)
 
 
 async def keep_pruning(settings: BusSettings, every_s: float = 300, older_than_s: float = 2 * FRESH_S) -> None:
-    """Delete what such runs no longer keep, and nothing else, until cancelled. ``settings`` need the role gc."""
+    """Delete released objects every ``every_s`` seconds, until cancelled.
+
+    Args:
+        settings: the broker's address, and a login with the role ``gc``, which may delete objects.
+        older_than_s: younger objects are spared, because an event that names them may be about to be published. This
+            must exceed ``FRESH_S``: storing an existing object again resets its age only if it is older than that.
+    """
     while True:
         await asyncio.sleep(every_s)
         try:
@@ -39,6 +46,7 @@ async def _prune(bus: Bus, every_s: float, older_than_s: float) -> None:
     collector = GarbageCollector(bus.connection, bus.objects, retention)
     endless_runs = _EndlessRuns(bus)
     while True:
+        # Objects that an earlier pass released may have been too young to delete then.
         if await endless_runs.have_advanced() or retention.released:
             for entry in await collector.expired(older_than_s, only_released=True):
                 await collector.delete(entry)
@@ -51,7 +59,9 @@ class _EndlessRuns:
     def __init__(self, bus: Bus) -> None:
         self._bus = bus
         self._last_read = 0
+        """Stream sequence of the last ``RunStarted`` event that was read."""
         self._pruned_round: dict[str, int] = {}
+        """For each endless run, the round that it has to pass before there can be more to delete."""
 
     async def have_advanced(self) -> bool:
         """Return whether a run has planned a new round since the last call, and has more rounds than it keeps."""
@@ -61,10 +71,10 @@ class _EndlessRuns:
             if isinstance(started, RunStarted) and started.config.is_endless:
                 self._pruned_round[started.run] = KEPT_ROUNDS
         has_advanced = False
-        for run, number in self._pruned_round.items():
+        for run, pruned_round in self._pruned_round.items():
             newest = await self._bus.newest(filter_of(RoundPlanned, run=run))
             plan = newest.event.data if newest else None
-            if isinstance(plan, RoundPlanned) and plan.round > number:
+            if isinstance(plan, RoundPlanned) and plan.round > pruned_round:
                 self._pruned_round[run] = plan.round
                 has_advanced = True
         return has_advanced

@@ -50,7 +50,10 @@ def untrained_statistics(graph: GraphModule) -> dict[str, Tensor]:
 
 
 def keep_variances_positive(graph: GraphModule, statistics: Collection[str]) -> None:
-    """Treat negative variances as 0, in place. The server's optimizer or its noise could make a variance negative."""
+    """Make the graph treat negative variances as 0. The server's optimizer or its noise could make a variance negative.
+
+    This changes the batch norms whose buffers are named in `statistics`, as `untrained_statistics` returns them.
+    """
     for node in list(graph.graph.nodes):
         names = _statistics_of(node)
         if names and names[1] in statistics:
@@ -81,8 +84,9 @@ def with_batch_statistics(graph: GraphModule, statistics: Collection[str]) -> Gr
             values, weight, bias, mean, variance, _training, momentum, epsilon, _cudnn = map_arg(
                 node.args, copies.__getitem__
             )
-            mean = running.get(names[0], mean)
-            variance = running.get(names[1], variance)
+            mean_name, variance_name = names
+            mean = running.get(mean_name, mean)
+            variance = running.get(variance_name, variance)
             results = new.call_function(normalise_batch, (values, weight, bias, mean, variance, momentum, epsilon))
             normalised, *updated = (new.call_function(getitem, (results, position)) for position in range(3))
             copies[node] = normalised
@@ -113,6 +117,8 @@ def normalise_batch(
     count = values.new_ones(values.shape[0]).sum() * positions
     batch_mean = values.mean(axes)
     if positions == 1:
+        # Only without spatial axes can a channel have a single value. `has_variance` is then 0, and selects the running
+        # statistics. Otherwise it is 1, and selects those of the batch.
         has_variance = (count > 1).to(values.dtype)
         batch_mean = mean + has_variance * (batch_mean - mean)
     centred = values - batch_mean.reshape(broadcast)
@@ -123,7 +129,7 @@ def normalise_batch(
     outputs = centred * (scale if weight is None else scale * weight).reshape(broadcast)
     if bias is not None:
         outputs = outputs + bias.reshape(broadcast)
-    # As in torch, the running variance is an estimate without bias, and the one above is not.
+    # As in torch, the running variance gets Bessel's correction, while the normalisation above uses the plain variance.
     unbiased = batch_variance.detach() * (count / (count - 1).clamp(min=1))
     return (
         outputs,
@@ -133,7 +139,7 @@ def normalise_batch(
 
 
 def _statistics_of(node: Node) -> list[str]:
-    """Return the names of the running mean and variance if the node is a batch norm that has them."""
+    """Return [name of the running mean, name of the running variance] for a batch norm that has them, or else []."""
     if node.target is not aten.batch_norm.default:
         return []
     names = []

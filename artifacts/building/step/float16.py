@@ -1,7 +1,10 @@
 """Convert a graph of the training step to float16 for GPUs. Its parameters stay float32.
 
 onnxruntime's converter does the work. This module tells it which nodes must stay in float32. They carry no marks, so
-they are found by what they depend on: the update, for example, is everything behind the finished gradient.
+they are found by what they depend on: the update, for example, is everything downstream of the finished gradient.
+
+A step's graph computes the model's OUTPUTS from the batch's FEATURES, then the LOSS, the gradient and NEW_PARAMETERS.
+It multiplies the loss by GRADIENT_SCALE, so that small gradients survive in float16, and divides the gradient again.
 """
 
 from __future__ import annotations
@@ -26,7 +29,7 @@ _INTEGERS = (TensorProto.INT32, TensorProto.INT64)
 
 
 def write_float16(exact: Path, path: Path) -> None:
-    """Write the model `exact` so that it computes in float16. Its inputs and outputs stay float32.
+    """Write a copy of the float32 model `exact` to `path` that computes in float16. Inputs and outputs stay float32.
 
     The loss, and the update of parameters and optimizer state, are also computed in float32 (Micikevicius et al. 2018,
     "Mixed Precision Training"). Both models share the constants in the weights file, which stay float32.
@@ -36,6 +39,7 @@ def write_float16(exact: Path, path: Path) -> None:
     model = onnx.load(exact, load_external_data=False)
     graph = model.graph
     for number, node in enumerate(graph.node):
+        # The converter takes the nodes to skip by name, so each needs a unique one.
         node.name = f"node_{number}"
         for attribute in node.attribute:
             # The converter does not convert constants that are stored as plain floats.
@@ -50,6 +54,7 @@ def write_float16(exact: Path, path: Path) -> None:
         model, keep_io_types=True, node_block_list=[node.name for node in _float32_nodes(graph)]
     )
     _read_ids_directly(converted.graph)
+    # Turn the external constants back from inputs into initializers.
     external_names = {tensor.name for tensor in external}
     replace_all(converted.graph.input, (value for value in converted.graph.input if value.name not in external_names))
     converted.graph.initializer.extend(external)
@@ -110,7 +115,7 @@ def _scaled_gradient(graph: GraphProto) -> str | None:
     ]
     if not divisions:
         return None
-    # The model itself may multiply by the same number, but only before the gradient is complete.
+    # The model itself may multiply by the same number, but only before the gradient is complete. So take the last node.
     return next((name for name in divisions[-1].input if name not in scales), None)
 
 
@@ -120,7 +125,8 @@ def _adds_at_indices(node: NodeProto) -> bool:
 
 
 def _is_over_batch(node: NodeProto, constants: Mapping[str, TensorProto]) -> bool:
-    """Return whether a node is the mean over a batch, as for batch norms. In float16, so many values are inaccurate."""
+    """Return whether a node averages over the batch, as in batch norms. Such long sums are inaccurate in float16."""
+    # The second input of ReduceMean lists the axes to reduce, and axis 0 is the batch.
     if node.op_type != "ReduceMean" or len(node.input) < 2 or node.input[1] not in constants:
         return False
     return 0 in numpy_helper.to_array(constants[node.input[1]])

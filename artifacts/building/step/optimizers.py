@@ -19,9 +19,10 @@ class UpdateInputs:
     Attributes:
         parameters: float32 [n].
         rate: the learning rate, a scalar.
-        state: the optimizer state, float32 [rows, n]. None for plain SGD.
+        state: the optimizer state, float32 [rows, n]. Momentum has one row, the velocity. AdamW has two, the first and
+            the second moment. None for plain SGD.
         step: the number of this step as a scalar, starting from 1. None for plain SGD.
-        anchor: the parameters at the beginning of the task, float32 [n]. None without a proximal term.
+        anchor: the parameters before the client's first local step, float32 [n]. None without a proximal term.
     """
 
     parameters: Tensor

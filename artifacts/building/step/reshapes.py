@@ -57,7 +57,10 @@ def _join_views(graph: Graph) -> None:
 
 
 def _keep_axes_of_products(graph: Graph) -> None:
-    """Multiply [n, m, i, k] by [n, m, k, j] directly, instead of reshaping both to [n * m, ...] first."""
+    """Multiply [n, m, i, k] by [n, m, k, j] directly, instead of reshaping both to [n * m, ...] first.
+
+    Such products occur in attention, where n is the batch size and m the number of heads.
+    """
     for node in graph.find_nodes(op="call_function", target=aten.bmm.default):
         with graph.inserting_before(node):
             left, right = (_with_axes(graph, factor) for factor in node.args)
@@ -68,7 +71,10 @@ def _keep_axes_of_products(graph: Graph) -> None:
 
 
 def _with_axes(graph: Graph, factor: Any) -> Node | None:
-    """Return a factor [n * m, ...] with its original axes [n, m, ...], or None if it was not reshaped from these."""
+    """Return a factor [n * m, ...] with its original axes [n, m, ...], or None if it was not reshaped from these.
+
+    If the factor was transposed after the reshape, add the same transposition of the original to the graph.
+    """
     source = factor.args[0] if factor.args else None
     if _is_view(factor) and len(_shape(source)) == 4 and _shape(source)[2:] == _shape(factor)[1:]:
         return source
@@ -107,15 +113,21 @@ def _treats_rows_alike(node: Any) -> bool:
     """Return whether an operator on a batch with three or more axes computes each row from that row alone."""
     source = node.args[0] if node.args else None
     if node.target is getitem:
+        # Layer norm returns a tuple. The nodes that unpack it belong to the same region.
         return isinstance(source, Node) and source.target is _NORM and _treats_rows_alike(source)
     shape = _shape(source if node.target is _NORM else node)
+    # The batch size is a symbol. A tensor whose first extent is a plain number, such as a weight, is not a batch.
     if len(shape) < 3 or shape[0].isdigit():
         return False
+    # Layer norm, softmax and reductions qualify only if they work along the last axis alone.
     if node.target is _NORM:
-        return len(node.args[1]) == 1
+        normalised_shape = node.args[1]
+        return len(normalised_shape) == 1
     if node.target is _SOFTMAX:
-        return node.args[1] in (-1, len(shape) - 1)
+        axis = node.args[1]
+        return axis in (-1, len(shape) - 1)
     if node.target in _REDUCTIONS:
+        # The arguments are (input, axes, keepdim).
         keeps_axis = node.args[2:3] == (True,)
         return list(node.args[1]) in ([-1], [len(shape) - 1]) and keeps_axis
     is_pointwise = isinstance(node.target, torch._ops.OpOverload) and torch.Tag.pointwise in node.target.tags
@@ -152,6 +164,7 @@ def _compute_on_rows(graph: Graph, region: Sequence[Any]) -> None:
             rows[value] = _add_view(graph, value, value.meta["val"].shape[-1:]) if len(_shape(value)) > 2 else value
         return rows[value]
 
+    # Add a copy of each node that works on rows. Its result has fewer axes, so the last one is now addressed as -1.
     for node in region:
         with graph.inserting_before(node):
             args = map_arg(node.args, as_rows)
@@ -163,6 +176,7 @@ def _compute_on_rows(graph: Graph, region: Sequence[Any]) -> None:
             value = node.meta["val"]
             if isinstance(value, torch.Tensor):
                 rows[node].meta["val"] = value.reshape(-1, value.shape[-1])
+    # Let users outside the region read the copies, in the original shape. The old nodes become dead code.
     for node in reversed(region):
         if isinstance(node.meta["val"], torch.Tensor) and set(node.users) - members:
             with graph.inserting_before(node):
@@ -171,6 +185,7 @@ def _compute_on_rows(graph: Graph, region: Sequence[Any]) -> None:
 
 
 def _add_view(graph: Graph, value: Node, extents: Sequence[int]) -> Node:
+    """Add a node that reshapes a value to [-1, *extents], and return it."""
     view = graph.call_function(aten.reshape.default, (value, [-1, *extents]))
     view.meta["val"] = value.meta["val"].reshape(-1, *extents)
     return view

@@ -44,7 +44,10 @@ Otherwise small gradients would become zero in float16 (`float16.py`). Multiplyi
 in float32.
 """
 _EXACT_MASKS = get_decompositions([torch.ops.aten.threshold_backward, torch.ops.aten.hardtanh_backward])
-"""Gradients that select values. Those in `decompositions` multiply by 0 or 1 instead, which is faster."""
+"""Decompositions of the gradients of ReLU and hardtanh that select values, for `BuildOptions.exact_masks`.
+
+The default ones in `decompositions` multiply by 0 or 1 instead. That is faster, but turns a masked infinity into NaN.
+"""
 
 
 @dataclass(frozen=True)
@@ -82,7 +85,10 @@ class FlatLayout:
 
 @dataclass(frozen=True)
 class Traced:
-    """A traced program, the names of its inputs and outputs, and the names that its constants have in the model."""
+    """A traced program with the names of its inputs and outputs.
+
+    `constants` maps the name of each frozen tensor in the program to its name in the model.
+    """
 
     program: ExportedProgram
     inputs: Sequence[str]
@@ -126,14 +132,16 @@ def trace_step(
     """Trace a training step as a program.
 
     Its arguments are (features, targets, parameters, rate, state, step, anchor) and its results (loss, outputs,
-    parameters, state), as ``graph_names.py`` describes them. Those that the optimizer does not need are left out.
+    parameters, state). `rate` is the learning rate, `state` and `step` are the optimizer's vectors and step count, and
+    `anchor` has the parameters towards which FedProx pulls. Those that the optimizer does not need are left out.
+    `example` is a batch of features, and `targets` are its targets.
     """
     flat = torch.zeros(layout.count)
-    rows = STATE_ROWS[options.optimizer]
+    state_rows = STATE_ROWS[options.optimizer]
     # The keys are names of the graph's inputs, and also those of the fields of `UpdateInputs`.
     optional = {}
-    if rows:
-        optional[names.STATE] = torch.zeros(rows, len(flat))
+    if state_rows:
+        optional[names.STATE] = torch.zeros(state_rows, len(flat))
         optional[names.STEP] = torch.tensor(1.0)
     if options.proximal:
         optional[names.ANCHOR] = flat.clone()
@@ -142,12 +150,13 @@ def trace_step(
     in_training = with_batch_statistics(model, layout.statistics) if layout.statistics else model
 
     def step(features: Tensor, targets: Tensor, parameters: Tensor, rate: Tensor, *rest: Tensor) -> tuple[Tensor, ...]:
+        # `rest` has the optional inputs of the optimizer, followed by the frozen tensors.
         extra = rest[: len(optional)]
         constants = rest[len(optional) :]
         tensors = {name: part.detach() for name, part in layout.tensors(parameters).items()}
         with_gradient = [part.requires_grad_() for name, part in tensors.items() if name not in layout.statistics]
-        state = {**tensors, **dict(zip(frozen, constants, strict=True))}
-        results = torch.func.functional_call(in_training, state, (features,))
+        model_tensors = {**tensors, **dict(zip(frozen, constants, strict=True))}
+        results = torch.func.functional_call(in_training, model_tensors, (features,))
         outputs, *statistics = results if layout.statistics else (results,)
         value = loss(outputs, targets)
         gradients = torch.autograd.grad(
@@ -161,6 +170,8 @@ def trace_step(
 
     inputs = (example, targets, flat, torch.tensor(0.1), *optional.values())
     table = {**decompositions(), **_EXACT_MASKS} if options.exact_masks else decompositions()
+    # The step is traced twice. `_decompose` records the backward pass as plain operators, and `export` turns the result
+    # into a program. In both, only the first two arguments, features and targets, have a batch axis.
     # Constants are passed as arguments, because tracing cannot mix real tensors with tensors of a symbolic batch size.
     with _without_fused_kernels():
         graph = _decompose(step, [*inputs, *frozen.values()], batched=2, table=table)
@@ -171,9 +182,10 @@ def trace_step(
         program = export(whole, inputs, dynamic_shapes={"given": (batched, batched, *(None for _ in inputs[2:]))})
     input_names = [names.FEATURES, names.TARGETS, names.PARAMETERS, names.RATE, *optional]
     output_names = [names.LOSS, names.OUTPUTS, names.NEW_PARAMETERS]
-    if rows:
+    if state_rows:
         output_names.append(names.NEW_STATE)
-    # The other constants are not part of the model, so the weights file does not contain them.
+    # `zip` stops after the frozen tensors. The lifted constants that follow are not part of the model, so the weights
+    # file does not contain them.
     return Traced(program, input_names, output_names, dict(zip(whole.names, frozen, strict=False)))
 
 
@@ -211,6 +223,7 @@ def _lift_constants(graph: GraphModule) -> dict[str, Tensor]:
         graph.graph.erase_node(node)
     for name in constants:
         delattr(graph, name)
+    # Tracing inserts this copy for tensors that the function creates from literals. An argument needs none.
     for node in graph.graph.find_nodes(op="call_function", target=torch.ops.aten.lift_fresh_copy.default):
         node.replace_all_uses_with(node.args[0])
     return constants
@@ -230,6 +243,7 @@ def _decompose(
     for position, tensor in enumerate(arguments):
         sizes = [DimDynamic.STATIC] * tensor.ndim
         if position < batched:
+            # DUCK gives axes of equal size the same symbol.
             sizes[0] = DimDynamic.DUCK
         context: Any = StatelessSymbolicContext(dynamic_sizes=sizes)
         fakes.append(mode.from_tensor(tensor, source=ConstantSource(f"given_{position}"), symbolic_context=context))
@@ -239,6 +253,8 @@ def _decompose(
 
 
 class _Prediction(torch.nn.Module):
+    """The model as a function of its features and of the flat vector of trained parameters."""
+
     def __init__(self, model: GraphModule, layout: FlatLayout) -> None:
         super().__init__()
         self.model = model

@@ -33,7 +33,11 @@ def check_training_files(
 
     This checks the files of the whole model and, if they exist, those of the separate backbone and trained part. Raises
     SelfCheckError when a difference is too large.
+
+    `paths` are the files by their role, which is their key in the manifest. `named` are the parameters of `model`, by
+    their names in the manifest.
     """
+    # The "prefix" is the frozen backbone. Without its file, the trainer runs the graphs of the whole model.
     whole = {role: path for role, path in paths.items() if role != "prefix_model"}
     initial = np.fromfile(paths[TRAINABLE], "<f4").astype(np.float32)
     variants = (whole, paths) if manifest.prefix else (whole,)
@@ -78,7 +82,7 @@ def check_artifacts(
     trainer.load_parameters(perturbed)
     trainer.train_step(pixels, labels)
     difference = (perturbed.astype(np.float64) - trainer.parameters()) / _PROBE_RATE - expected
-    # Python's max would ignore a NaN.
+    # Take the error of the worst tensor. Unlike Python's max, `np.max` keeps a NaN, which then fails the check.
     largest = float(np.max([np.linalg.norm(difference[tensor.span]) for tensor in trainer.manifest.trainable]))
     # Relative to the whole gradient, because that of some tensors is zero, such as the bias of attention's keys.
     gradient_error = largest / max(float(np.linalg.norm(expected)), 1e-9)

@@ -1,4 +1,12 @@
-/** The frame around every view of the dashboard. view.tsx chooses what it contains. */
+/**
+ * The frame around every view of the dashboard. view.tsx chooses what it contains.
+ *
+ * `Model` is the state of the dashboard, and not a trained model. The frame depends on these parts of it:
+ * - `link` is the connection to the gateway, fedbus's web server. A report that was opened as a file has none.
+ * - `tab` lets this browser tab take part in training. It is null without a gateway.
+ * - `sweep` is set if the page shows the folder of a sweep, a series of runs with varied settings.
+ * - `comparable` lists the runs that a comparison can include.
+ */
 import type { JSX } from 'preact';
 import { useEffect, useState } from 'preact/hooks';
 import { ModelContext, useModel } from './context';
@@ -22,17 +30,17 @@ export function App({ model }: { model: Model }): JSX.Element {
           <span>fedbus</span>
         </Link>
         <nav aria-label="Main">
-          {model.sweep !== null && <Tab to={{ view: 'sweep' }}>Sweep</Tab>}
-          <Tab to={{ view: 'runs' }}>Runs</Tab>
+          {model.sweep !== null && <NavLink to={{ view: 'sweep' }}>Sweep</NavLink>}
+          <NavLink to={{ view: 'runs' }}>Runs</NavLink>
           {(model.sweep === null || model.comparable.length > 1) && (
-            <Tab to={{ view: 'compare', runs: run === null ? [] : [run] }}>Compare</Tab>
+            <NavLink to={{ view: 'compare', runs: run === null ? [] : [run] }}>Compare</NavLink>
           )}
-          {model.tab !== null && <Tab to={{ view: 'train' }}>Take part</Tab>}
+          {model.tab !== null && <NavLink to={{ view: 'train' }}>Take part</NavLink>}
         </nav>
-        {model.sweep === null && <TabChip />}
+        {model.sweep === null && <StatusChip />}
       </header>
       <main id="main" tabIndex={-1}>
-        <LinkBanner />
+        <ConnectionBanner />
         <DropZone />
         <View route={model.route} />
       </main>
@@ -59,16 +67,17 @@ const Logo = (): JSX.Element => (
   </svg>
 );
 
-/** Return the tab of the header that a view belongs to. */
-function tabOf(view: Route['view']): Route['view'] {
+/** Return the view whose link in the header is highlighted while `view` is shown. */
+function sectionOf(view: Route['view']): Route['view'] {
+  // The page "Your own examples" belongs to "Take part".
   if (view === 'own') return 'train';
   return ['compare', 'sweep', 'train'].includes(view) ? view : 'runs';
 }
 
-function Tab({ to, children }: { to: Route; children: string }): JSX.Element {
+function NavLink({ to, children }: { to: Route; children: string }): JSX.Element {
   const { route } = useModel();
   return (
-    <Link to={to} aria-current={tabOf(route.view) === tabOf(to.view) ? 'page' : undefined}>
+    <Link to={to} aria-current={sectionOf(route.view) === sectionOf(to.view) ? 'page' : undefined}>
       {children}
     </Link>
   );
@@ -87,6 +96,7 @@ function DropZone(): JSX.Element | null {
       hover(event);
       const files = [...(event.dataTransfer?.files ?? [])];
       if (files.length === 0) return;
+      // The current view can claim dropped files, such as data to upload. Otherwise, they are recordings of runs.
       if (model.onDroppedFiles !== null) model.onDroppedFiles(files, event.dataTransfer!);
       else void model.openFiles(files);
     };
@@ -101,7 +111,7 @@ function DropZone(): JSX.Element | null {
 }
 
 /** A banner above every view if the gateway denies access, is unreachable or does not respond. */
-function LinkBanner(): JSX.Element | null {
+function ConnectionBanner(): JSX.Element | null {
   const { link } = useModel();
   if (link.state === 'refused') return <Refused code={link.code} problem={link.problem} />;
   if (link.state !== 'lost') return null;
@@ -154,10 +164,11 @@ const LINK_TEXTS: Readonly<Record<GatewayLink['state'], string>> = {
 };
 
 /** The status in the header: the training progress of this tab, or the connection to the gateway. */
-function TabChip(): JSX.Element {
+function StatusChip(): JSX.Element {
   const { tab, link } = useModel();
   const participation = tab?.participation ?? null;
   if (participation !== null && participation.state !== 'idle') {
+    // `current` is the training task in progress, or null between tasks.
     const { current } = participation.view;
     const share = current?.stage === 'uploading' ? 1 : (current?.progress?.share ?? 0);
     return (

@@ -15,7 +15,10 @@ export function useModel(): Model {
   return model;
 }
 
-/** Pass dropped files to `onFiles` instead of opening them as recordings, unless it is null. `key` renews `onFiles`. */
+/**
+ * While the calling component is mounted, pass files that are dropped on the page to `onFiles`. With null, they are
+ * opened as recordings of runs, which is the default. A new `onFiles` takes effect only when `key` changes.
+ */
 export function useDroppedFiles(onFiles: Model['onDroppedFiles'], key: unknown): void {
   const model = useModel();
   useEffect(() => {

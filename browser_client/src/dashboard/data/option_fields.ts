@@ -1,6 +1,7 @@
 /**
  * Chooses the options that the form offers for reading uploaded data, such as the label column or the decimal sign.
- * They depend on the gateway's summary of the data. options.tsx draws them.
+ * They depend on the summary that the gateway, fedbus's web server, returns after reading the data. If the data are
+ * ambiguous, the gateway returns a question that names the deciding option. options.tsx draws the fields.
  */
 import { type DataSummary, SMALL_MODEL } from '../../schemas/generated/uploads';
 
@@ -71,6 +72,7 @@ const TEXTS: Readonly<Record<string, readonly [string, string]>> = {
   labeller: ['Labels', 'Who says what each photo shows: the names of the folders, or another model.'],
 };
 
+/** Create the field of an option. Texts in `VALUES` take precedence over those in `choices`. */
 const fieldFor = (
   name: string,
   choices: OptionField['choices'],
@@ -91,8 +93,10 @@ const fieldFor = (
 /** Return the options that fit these data, as far as they are known. */
 export function fieldsFor(summary: DataSummary | null): readonly OptionField[] {
   if (summary === null) return [];
+  // The summary names a label column only if the examples are the rows of a table.
   const fields = summary.label === '' ? fieldsOfExamples(summary) : fieldsOfRows(summary);
   const split = fieldFor('split', [AUTOMATIC_CHOICE, ...asChoices(['by-user', 'within-users'])]);
+  // Whole users can be held out only if the data say who owns each example. `owners` counts these people or groups.
   return summary.owners > 0 ? [...fields, split] : fields;
 }
 
@@ -142,19 +146,25 @@ function fieldsOfRows(summary: DataSummary): readonly OptionField[] {
 /** Return the options for images and texts, which may come from folders or from a table. */
 function fieldsOfExamples({ kind, source_columns: names, photos }: DataSummary): readonly OptionField[] {
   const columns = [AUTOMATIC_CHOICE, ...asChoices(names)];
+  // Only texts or images from a table have source columns. For folders, the folder names give the classes instead.
   if (names.length > 0) return ['label', 'text', 'user'].map((name) => fieldFor(name, columns));
   const levels = fieldFor('classes_from', [AUTOMATIC_CHOICE, ...LEVELS]);
+  // Windows are pieces of running text, for a language model.
   if (kind === 'texts' || kind === 'windows')
     return [levels, fieldFor('read_as', [AUTOMATIC_CHOICE, ['text', 'texts to continue']])];
   if (kind !== 'images') return [];
-  const choices = photos && [
+  // `photos` is set for photos that were uploaded in the dashboard. It lists the models and label sources on offer.
+  const photoFields = photos && [
     fieldFor('model', asChoices(photos.models), { found: photos.model }),
     fieldFor('labeller', asChoices(photos.labellers), { found: photos.labeller }),
   ];
-  return [...(choices ?? []), levels];
+  return [...(photoFields ?? []), levels];
 }
 
-/** Add the option that the gateway asks about to `fields`, or give it the choices that the question names. */
+/**
+ * Return `fields` with the option that the gateway asks about, whose name is `asked` ('' without a question).
+ * If that field exists already, the question's `choices` replace its own, unless the question has none.
+ */
 export function asking(
   fields: readonly OptionField[],
   asked: string,
