@@ -1,7 +1,12 @@
 """The aggregator agent: adds a round's updates, closes the round and publishes its model.
 
-``RoundAggregation`` makes the decisions. The base class ``LiveAgent`` calls ``take`` with each event, and ``decide``
-once it has caught up with the stream. Its ``aggregate`` carries out a decision with ``add_updates`` and ``publish``.
+``RoundAggregation`` makes the decisions. The base class ``LiveAgent`` follows the broker's stream of events, and calls
+the public methods of ``Aggregator``: ``begin`` once, ``take`` with each event, and ``decide`` after new events or at
+the time that ``due`` returns. The inherited ``aggregate`` carries out a decision with ``add_updates``, ``publish`` and
+``report``.
+
+The agent ``is_live`` once it has read the events that existed at its start. Its ``_follower.may_decide`` only if it has
+also read back every event that it has published itself, because its state would otherwise be out of date.
 """
 
 from __future__ import annotations
@@ -63,7 +68,7 @@ class Aggregator(LiveAgent):
         self._changed: dict[RoundAggregation, Event] = {}
         """The rounds with new events since the last decision, each with its latest event."""
         self._causes: dict[RoundAggregation, Event] = {}
-        """The latest event of rounds whose decision is being made, or has to wait until more updates are added."""
+        """The latest event of each round whose decision is pending. The resulting event names it as its cause."""
         self._warned: WeakSet[RoundAggregation] = WeakSet()
         """The rounds for which a missing strategy was logged."""
 
@@ -106,13 +111,15 @@ class Aggregator(LiveAgent):
         for aggregation, event in run.deliveries(stored):
             if not aggregation.is_over:
                 self._open.setdefault(aggregation, stored.time)
+            # An update that counts is a sign of progress, and progress can extend the round's deadline.
             if isinstance(aggregation.fold(event), PendingUpdate):
                 crash_point("aggregator.received")
                 aggregation.state.has_progress = True
             self._changed[aggregation] = event.event
         if isinstance(data, RoundPlanned | RoundExtended):
             self._watch_period(data.run)
-        # An asynchronous round has few updates, and it is not known beforehand which ones.
+        # Several aggregators can split the work of a newly planned round. An asynchronous round is not split, because
+        # it has few updates, and it is not known beforehand which ones.
         if isinstance(data, RoundPlanned) and self.is_live and run.started.config.asynchronous is None:
             self._updates.begin(run.rounds[data.round])
 
@@ -126,7 +133,8 @@ class Aggregator(LiveAgent):
         if self.is_live:
             self._progress.wait_for(run)
         else:
-            # The messages so far were sent before this aggregator started. A round must not fail for lack of them.
+            # Progress messages are not stored, so this aggregator has missed those from before its start. It assumes
+            # progress, so that no round fails only because of a restart.
             self._note_progress(run)
 
     def _note_progress(self, run: str) -> None:
@@ -168,7 +176,7 @@ class Aggregator(LiveAgent):
                 log.warning(text, missing.message, missing.code, missing.hint, extra=_log_fields(aggregation.state))
 
     async def add_updates(self, aggregation: RoundAggregation) -> bool:
-        """Add the updates that count, alone or together with other aggregators."""
+        """Add the updates that count, alone or with other aggregators. Return False if the decision has to wait."""
         if is_ready := await self._updates.add_all(aggregation):
             self._causes.pop(aggregation, None)
         return is_ready
@@ -176,7 +184,8 @@ class Aggregator(LiveAgent):
     async def _add(self, aggregation: RoundAggregation, updates: Sequence[PendingUpdate], on_batch: OnBatch) -> bool:
         """Add these updates, and reject those with missing or invalid bytes.
 
-        Returns False if a rejection was published. The caller then has to wait until it is read from the stream.
+        After each batch, ``on_batch`` gets the stream position of its last update. The result is False if a rejection
+        was published. The caller then has to wait until that event is read back from the stream.
         """
 
         async def add_batch(batch: Sequence[FetchedUpdate]) -> bool:
@@ -203,7 +212,7 @@ class Aggregator(LiveAgent):
 
     def report(self, aggregation: RoundAggregation, error: FedbusError) -> None:
         """Log the error because of which a round fails."""
-        # The rows are the cause of a failed fit, so its traceback would tell nothing.
+        # A statistical model that cannot be fitted to the users' rows is no fault of the code, and needs no traceback.
         is_explained = isinstance(error, FitFailedError) and error.__cause__ is None
         if isinstance(error, StrategyBrokenError) and not is_explained:
             log.error("%s", error.message, exc_info=error, extra=_log_fields(aggregation.state))

@@ -1,4 +1,7 @@
-"""Measure how fast this machine computes. A native client reports that, and the gateway distributes tasks by it."""
+"""Measure how fast this machine computes.
+
+A native (Python) client reports the speed to the gateway, which takes it into account when it distributes tasks.
+"""
 
 from __future__ import annotations
 
@@ -24,7 +27,7 @@ _WINDOW_S = 0.1
 def measure_gflops(threads: int) -> float:
     """Return how fast onnxruntime multiplies matrices with this many threads, in GFLOP/s.
 
-    Training mostly consists of that. The browser client measures the same.
+    Training mostly consists of such products. The browser client runs the same test, so the speeds are comparable.
     """
     from fedbus.artifacts.engines.sessions import InferenceSession, ort
 

@@ -1,7 +1,8 @@
-"""The settings of a native client, from the environment.
+"""The settings of a native client, which trains in Python instead of a browser. They come from the environment.
 
-Its *demands* limit the client to protected runs, in which updates are masked. A *pin* is the name and public key of a
-helper, one of the parties that hold the keys of the masks.
+In a *protected* run, clients hide their updates under masks, which *helpers* remove only from a round's sum. Other runs
+are *plain*. A client's *demands* limit it to protected runs that meet its conditions. A *pin* is the name and public
+key of a helper that a run must have.
 """
 
 from __future__ import annotations
@@ -22,6 +23,7 @@ from fedbus.bus.schemas.values import NAME_PATTERN
 REFUSED_RUN = "not training for the run"
 """Start of the log line in which a client gives its reason to refuse a run. ``fedbus client`` prints these lines."""
 _PIN = re.compile(NAME_PATTERN.pattern + ":[A-Za-z0-9_-]{43}")
+"""``NAME:KEY``. A key of 32 bytes takes 43 characters in URL-safe base64."""
 
 
 class ClientSettings(BaseSettings):
@@ -59,6 +61,7 @@ class DemandSettings(BaseSettings):
     min_users: int = Field(
         default=0, ge=0, description="native clients train only for runs whose sums have at least this many users"
     )
+    # "Compared with zeros" defines the neighbouring case of the differential privacy: the user's updates are all zero.
     max_epsilon: float | None = Field(
         default=None,
         gt=0,
@@ -101,6 +104,7 @@ def read_demands(**options: Any) -> DemandSettings:
     try:
         return DemandSettings(**set_options)
     except ValidationError as error:
+        # The description is like "helpers.0: problem". Name the option or variable that the value came from instead.
         path, _, problem = describe_error(error).partition(": ")
         field = path.partition(".")[0]
         option = "--helper" if field == "helpers" else f"--{field.replace('_', '-')}"

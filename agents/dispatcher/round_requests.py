@@ -24,6 +24,9 @@ log = logging.getLogger(__name__)
 class RoundRequests:
     """Collects the invalid ``round.started`` events, until ``reject_invalid`` is called.
 
+    The dispatcher starts reading the stream at the oldest open run. So it can meet requests of runs whose start it has
+    not read. Only a later ``run.finished`` shows that these were valid, which is why the rejection is a separate step.
+
     Attributes:
         finished: a sentence on how the run ended, for each run that finished while the dispatcher followed it.
     """
@@ -54,7 +57,7 @@ class RoundRequests:
                 self._unexplained.pop(data.run, None)
 
     async def reject_invalid(self) -> None:
-        """Make the collected requests dead letters."""
+        """Copy the collected requests to the queue of dead letters, each with its reason."""
         rejected = self._rejected
         self._rejected = []
         unexplained = self._unexplained

@@ -1,6 +1,10 @@
 """The evaluator agent: scores each round's model and the base model on the run's held-out examples.
 
-Sites keep their held-out examples. Each scores the models itself, and the evaluator pools the sums that they send.
+In a run at *sites*, such as hospitals, the server has no held-out examples. Each site scores the models on its own, and
+*answers* with a ``user.evaluated`` event. The evaluator pools the sums in these answers.
+
+The base model counts as round 0. An evaluation's *details* are a stored object with the results by class. A
+``crash_point`` does nothing, unless a test asks to kill the process there.
 """
 
 from __future__ import annotations
@@ -79,7 +83,7 @@ class Evaluator:
         self._base: OrderedDict[str, ModelScores] = OrderedDict()
 
     async def handle(self, stored: Stored) -> None:
-        """Evaluate the model of a ``run.started`` or ``model.published``, and publish ``model.evaluated``."""
+        """Evaluate a base model or a round's model, or pool the sites' answers. Publish ``model.evaluated``."""
         crash_point("evaluator.received")
         match stored.event.data:
             case RunStarted() as started:
@@ -140,7 +144,7 @@ class Evaluator:
         return answers
 
     async def give_up(self, stored: Stored, reason: str) -> None:
-        """Publish ``evaluation.failed``, so that the run does not wait for this evaluation."""
+        """Publish ``evaluation.failed`` after the last attempt, so that the run does not wait for this evaluation."""
         match stored.event.data:
             case RunStarted() as started:
                 failed = EvaluationFailed(
@@ -172,6 +176,7 @@ class Evaluator:
         return self._started[run]
 
     async def _evaluate(self, started: RunStarted, number: int, model: Ref) -> ModelEvaluated:
+        """Score a model, store the details, and return the event that compares it with the base model."""
         scorer = await self._scorer(started)
         base = await self._published_base_scores(started.run)
         if base is None:
@@ -203,7 +208,8 @@ class Evaluator:
             return None
         try:
             details = EvaluationDetails.model_validate_json(await self._bus.objects.get(evaluated.details))
-            # In round 0, the updated model is the base model. Only it has the results on the report half.
+            # In round 0, both results belong to the base model. The second is more complete, because details have the
+            # results by class on half of the examples only for the updated model.
             _, updated = scores_in(evaluated, details)
             _keep(self._base, run, updated, RUNS_KEPT)
             return self._base[run]
@@ -255,6 +261,7 @@ class Evaluator:
 
 
 def _keep(kept: OrderedDict[K, V], key: K, value: V, most: int) -> None:
+    """Add a value to a cache, and drop the oldest ones beyond ``most``."""
     kept[key] = value
     while len(kept) > most:
         kept.popitem(last=False)

@@ -1,7 +1,8 @@
 """Pack the npm package ``fedbus-client`` from the built dashboard.
 
-The build writes the package's description, types and licences to the folder ``package``. The scripts and binaries stay
-beside the dashboard, which needs the same binaries. ``files`` in ``package.json`` names them.
+With this package, other websites train and use a run's model. The dashboard's build writes the package's description,
+types and licences to its subfolder ``package``. The scripts and binaries stay one level up, because the dashboard needs
+the same binaries. ``files`` in ``package.json`` names them, and this module collects them from both places.
 """
 
 from __future__ import annotations
@@ -68,15 +69,15 @@ class ClientPackage:
             ClientNotBuiltError: a file is missing.
         """
         folder = self._dashboard / FOLDER
-        beside = {name: self._dashboard / name for name in self.files if not (folder / name).exists()}
-        missing = [name for name, path in beside.items() if not path.is_file()]
+        shared = {name: self._dashboard / name for name in self.files if not (folder / name).exists()}
+        missing = [name for name, path in shared.items() if not path.is_file()]
         if not self._manifest:
             missing = [MANIFEST]
         if missing:
             raise ClientNotBuiltError(f"{NAME} is not built: {missing[0]} is missing", hint="run `make setup`")
         within = {path.relative_to(folder).as_posix(): path for path in folder.rglob("*") if path.is_file()}
         manifest = json.dumps(self._manifest | {"version": self.version}, indent=2, ensure_ascii=False)
-        contents = {name: path.read_bytes() for name, path in (within | beside).items()}
+        contents = {name: path.read_bytes() for name, path in (within | shared).items()}
         contents[MANIFEST] = f"{manifest}\n".encode()
         return contents
 

@@ -6,6 +6,9 @@ effects, with the help of ``Spool`` for the files of uploads and of ``CommitPipe
 
 At its start, the gateway follows the broker's stream of events from the oldest open run on. It reads the runs that
 finished earlier in the background, which is called *recall*.
+
+A *lease* is the right of one client to work on one task. A gateway can also run at an *edge*, a location that stores
+the examples of some users itself and assigns only their tasks.
 """
 
 from __future__ import annotations
@@ -66,7 +69,7 @@ class _Connection:
     """The I/O side of a connection. ``ClientSession`` is the core's side.
 
     Attributes:
-        origin: the origin that the client's token must name, if any.
+        origin: the client's website, if the gateway does not allow it in general. The token then has to name it.
         resumed: set when the next frame of the connection may be processed. ``receive`` then checks whether the
             last frame is still being processed (``ClientSession.busy``).
         stack: closing it removes the callback for the end of the client's token.
@@ -85,6 +88,7 @@ class CoreDriver:
     Attributes:
         runs: the core's state of all runs.
         documents: reads the datasets and manifests of runs.
+        seats: which process uses each site's token. Only one may do so at a time.
         open_runs_changed: is set, and replaced by a new event, when a run has started or finished.
     """
 
@@ -132,6 +136,8 @@ class CoreDriver:
             opening.callback(self._stop)
             self._start_cancellable(self._follow())
             self._start_cancellable(self._tick())
+            # The gateway's heartbeats report its clients: the connected ones, those refused as too old, and those that
+            # get no tasks of a run. The free space on the spool's disk is watched too.
             opening.enter_context(in_heartbeats(CLIENTS, lambda: len(self.core.clients)))
             opening.enter_context(in_heartbeats(OUTDATED, lambda: len(self.core.presence.outdated)))
             opening.enter_context(in_heartbeats(LEFT_OUT, self.core.left_out))
@@ -337,6 +343,8 @@ class CoreDriver:
             if grant.site is not None:
                 hello = hello.model_copy(update={"client": grant.site})
             elif grant.run is not None or hello.visitor:
+                # A token for a single run is public. Events show only the pseudonym, so nobody can copy the client's
+                # name from them and replace its connection.
                 hello = hello.model_copy(update={"client": self._signer.pseudonym(hello.client, grant.name)})
             # The client may hold leases from another gateway process. Their signatures show that they are genuine.
             may_bring = self.core.pool.may_bring
@@ -365,6 +373,8 @@ class CoreDriver:
             else:
                 elsewhere.append(delivery)
         await gather_or_cancel(delivery.ack(noted=False) for delivery in elsewhere)
+        # Some clients accept a task's objects together with the task, which needs them in memory. Load them only for
+        # the runs that a client is waiting for.
         if any(connection.takes_objects for _, connection in self.core.clients):
             with suppress(TimeoutError):
                 async with asyncio.timeout(PREFETCH_S):
@@ -393,6 +403,7 @@ class CoreDriver:
                     await self.bus.publish_live(progress)
                 except Exception:
                     log.exception("could not publish progress", extra={"run": progress.run})
+            # A rejection with ``written=False`` is not to be published. It matches no case, and counts as a success.
             case effects.PublishRejection(rejected, written=True):
                 try:
                     await self.bus.publish(rejected)
@@ -417,7 +428,8 @@ class CoreDriver:
 async def _answer_broker(effect: effects.AckTask | effects.ReturnTask | effects.ExtendAckWait) -> None:
     match effect:
         case effects.AckTask(EventDelivery() as delivery):
-            # If the acknowledgement is lost, the broker delivers the task again, and the core sees that it is over.
+            # This waits for no confirmation. If the acknowledgement is lost, the broker delivers the task again, and
+            # the core sees that it is over.
             await delivery.ack(noted=False)
         case effects.ReturnTask(EventDelivery() as delivery, delay_s):
             await delivery.nak(delay_s)

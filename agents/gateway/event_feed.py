@@ -1,4 +1,9 @@
-"""``GET /runs/<run>/events``: a run's events and live progress as Server-Sent Events, which clients can resume."""
+"""``GET /runs/<run>/events``: a run's events and live progress as Server-Sent Events, which clients can resume.
+
+An event's ID is its *sequence*, the position in the broker's stream. The message ``caught-up`` separates the stored
+events from new ones. The reader's token was checked before, and ``scope[GRANT]`` has its rights. The token of a site, a
+researcher or a helper (a party in secure aggregation) opens only the runs in which its holder takes part.
+"""
 
 from __future__ import annotations
 
@@ -108,6 +113,7 @@ class EventFeed:
     async def _feed(
         self, run: str, since: int, scope: Scope, token_ended: asyncio.Event, receive: Receive, send: Send
     ) -> None:
+        """Stream the response's body until the reader disconnects, its token ends or the gateway stops."""
         queue: asyncio.Queue[str] = asyncio.Queue(CAPACITY)
         async with (
             background(self._queue_events(run, since, scope, queue)),
@@ -121,15 +127,18 @@ class EventFeed:
             finally:
                 for end in ends:
                     end.cancel()
+        # End the response properly if the reader is still connected.
         if not disconnected.done() or disconnected.cancelled():
             await send({"type": "http.response.body", "body": b"", "more_body": False})
 
     async def _queue_events(self, run: str, since: int, scope: Scope, queue: asyncio.Queue[str]) -> None:
+        """Queue the events that the token may see, and record in the audit trail which data of sites they contain."""
         grant: Grant = scope[GRANT]
         # Sites and helpers of early versions reject unknown fields, so they get events without those.
         is_reduced = bool(grant.site or grant.helper) and has_first_revision(scope)
         site_data = self._driver.runs.site_data
-        # The gateway may not have read a finished run yet, and the feed may begin after its first event.
+        # The index needs the run's start to recognise its sites. The gateway may not have read that of a finished run
+        # yet, and the feed may begin after it.
         if started := await self._driver.documents.start_of(run):
             site_data.fold(started)
         async with self._bus.follow(events_of(run), after=since) as items:
@@ -139,11 +148,13 @@ class EventFeed:
                     continue
                 if not grant.sees(item.event.data):
                     continue
-                # The reader may request the event's objects next. The gateway must know by then which ones are secret.
+                # The reader may download the event's objects next. So wait until the gateway has read the event too,
+                # and knows which of them it must not hand out.
                 await self._driver.reached(item.sequence, within_s=LAG_S)
                 await self._driver.access_log.read(grant, site_data.in_event(item.event.data))
                 body = item.event.to_json()
                 text = first_vocabulary().reduce_event(body) if is_reduced else body.decode()
+                # None stands for an event that the early version cannot read at all.
                 if text is not None:
                     await queue.put(f"id: {item.sequence}\ndata: {text}\n\n")
 
@@ -156,6 +167,7 @@ class EventFeed:
 
 
 async def _write(queue: asyncio.Queue[str], send: Send) -> None:
+    """Send all queued messages in one piece, or a comment if the feed is quiet."""
     # After a lost connection the browser waits 2,000 ms before it reconnects.
     await send({"type": "http.response.body", "body": b"retry: 2000\n\n", "more_body": True})
     while True:

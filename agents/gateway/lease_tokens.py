@@ -44,10 +44,11 @@ class LeaseSigner:
         return hmac.new(self._secret, text, hashlib.sha256).hexdigest()[:SIGNATURE_CHARACTERS]
 
     def pseudonym(self, client: str, token: str) -> str:
-        """Return the name under which all gateways know a client of a token for one run.
+        """Return the name under which all gateways know a client with a public token, such as a website's visitor.
 
-        Everybody may have such a token, and read the names of clients in the run's events. The pseudonym does not
-        reveal the name with which one could replace the client. Nor can the client take a name of another token.
+        Anybody can have that token and read the run's events, and a new connection replaces an older one of the same
+        name. So events show only this pseudonym, from which nobody can derive the name that the client connects with.
+        The pseudonym also depends on the token, so a client cannot take the name of another token's client.
         """
         return f"visitor-{self.sign(client, token, 'name')[:PSEUDONYM_CHARACTERS]}"
 

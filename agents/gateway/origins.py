@@ -25,7 +25,7 @@ _NAME = re.compile(r"[a-z0-9_-]+(\.[a-z0-9_-]+)*\.?")
 
 
 def usable_origins(entries: Iterable[str]) -> set[str]:
-    """Return the origins of these entries, and log those that have none. Earlier versions started with any entry."""
+    """Return the origins of these entries. An invalid one is only logged, because earlier versions accepted it."""
     origins = set()
     for entry in entries:
         try:
@@ -64,7 +64,7 @@ def as_origin(text: str) -> str:
 
 
 def page_origin(text: str) -> str:
-    """Return the origin that a token names for a page's address. Unlike ``as_origin``, refuse what is probably a typo.
+    """Return the origin of the website for which a token is created. Unlike ``as_origin``, refuse probable typos.
 
     Raises:
         ValueError: the text is not the address of one website with http or https.
@@ -85,6 +85,7 @@ def page_origin(text: str) -> str:
 
 
 def _is_pattern(text: str) -> bool:
+    """Return whether the host has a wildcard, as in ``*.example.com``."""
     without_scheme = text.split("://", 1)[-1]
     host = without_scheme.partition("/")[0]
     return EVERY_ORIGIN in host

@@ -1,7 +1,8 @@
 """Adapt responses to sites and helpers that run an earlier version of fedbus.
 
-They are upgraded separately from the gateway, and state the *revision* of their messages as ``?revision=``. Those of
-the first revision state none, and reject unknown fields. ``client_protocol.vocabulary`` removes what they do not know.
+Sites (data owners) and helpers (parties in secure aggregation) are upgraded separately from the gateway. They state the
+*revision* of their messages as ``?revision=``. Those of the first revision state none, and reject unknown fields.
+``first_vocabulary`` lists the fields that they know. Later revisions skip unknown fields themselves.
 """
 
 from __future__ import annotations
@@ -14,7 +15,7 @@ from fedbus.agents.core.client_protocol.vocabulary import FIRST_REVISION, first_
 
 
 def has_first_revision(scope: Scope) -> bool:
-    """Return whether the site or helper that sent a request rejects all that later versions have added."""
+    """Return whether a request comes from a site or helper of the first revision."""
     revision = QueryParams(scope.get("query_string", b"")).get("revision")
     return revision in (None, str(FIRST_REVISION))
 
@@ -24,4 +25,5 @@ def readable_json(message: BaseModel, scope: Scope) -> str:
     text = message.model_dump_json()
     if not has_first_revision(scope):
         return text
+    # A message that cannot be reduced to the known fields is sent as it is.
     return first_vocabulary().reduce_json(name_of(type(message)), text) or text

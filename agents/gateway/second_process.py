@@ -1,6 +1,7 @@
 """Refuse the requests of a second process with a site's token, while the first one is alive.
 
-The process that uses a token is the *holder* of that token's *seat*. It names itself with a random ID in each request.
+A *site* is an institution that trains on its own data, and two processes must not send updates in its name. The process
+that uses a token is the *holder* of that token's *seat*. It names itself with a random ID in each request.
 
 An open connection is no sign of life, because a machine can lose its power. So the newcomer's request waits until the
 first process gives a sign of life, or until its silence has freed the seat.
@@ -41,6 +42,7 @@ def for_first_process(driver: CoreDriver, handler: Handler) -> Handler:
             holder = driver.seats.holder(grant, time.monotonic())
             if holder is None or _is_of(holder, request):
                 break
+            # The holder has sent something well after this request arrived, so it is alive.
             if holder.heard_at > arrival + IN_FLIGHT_S:
                 return await _refuse(driver, request)
             if time.monotonic() > arrival + WAIT_S:
@@ -62,7 +64,9 @@ def _is_of(holder: Holder, request: Request) -> bool:
     """Return whether a request comes from the process that has the seat."""
     if process := process_of(request.scope):
         return process == holder.process
-    # A site of an early version sends no ID. But only a new process asks for its runs without knowing any list.
+    # A site of an early version sends no ID, so it can only match a holder without one. A running process polls its
+    # list of runs with ``known``, the digest of the last list. A GET without that comes from a process that has just
+    # started.
     is_new = request.method == "GET" and "known" not in request.query_params
     return not holder.process and not is_new
 

@@ -1,6 +1,7 @@
 """``GET /runs/<run>/model``: the references with which a page on another website loads a run's model.
 
-``ModelInUse`` follows from the run's events which round's model that is.
+That is not always the newest model, because a worse one can be withheld and the operator can go back to an earlier one.
+``ModelInUse`` derives the choice from the run's ``CHOICE_EVENTS``. The gateway keeps one up to date for each open run.
 """
 
 from __future__ import annotations
@@ -43,7 +44,7 @@ class ModelPath:
         return await self._read(run)
 
     async def _read(self, run: str) -> SharedModel | None:
-        """Read a run that is finished, or too new for this gateway."""
+        """Read the events of a run that is finished, or that this gateway has not seen yet. Return None if unknown."""
         bus = self._driver.bus
         if not NAME_PATTERN.fullmatch(run):
             return None

@@ -3,6 +3,9 @@
 An upload can be too large for memory, and a temporary object in the broker would send its bytes there twice. The length
 of an upload's file is the offset at which the client resumes. Each upload belongs to a *lease*, the right of one client
 to work on one task.
+
+``open`` and ``write`` return an error of the disk instead of raising it, because the gateway passes either result on to
+its protocol logic. ``upload.progress.size`` is the size that the client has announced for the whole upload.
 """
 
 from __future__ import annotations
@@ -146,6 +149,7 @@ class Spool:
 
 
 def _write(file: BinaryIO, offset: int, chunk: memoryview) -> None:
+    """Write the whole chunk. The file is unbuffered, so one call may write only a part."""
     file.seek(offset)
     while chunk:
         written = file.write(chunk)

@@ -38,7 +38,8 @@ class PendingHandshakes:
     connection may not be evicted yet, the new one waits.
 
     Args:
-        min_hold_s: seconds before a connection may be evicted, unless its address has more than the new one's.
+        min_hold_s: seconds for which a connection is safe from eviction, so that it can send its ``hello``. This does
+            not apply if its address has more pending connections than that of the new one.
     """
 
     def __init__(self, limit: int, min_hold_s: float) -> None:
@@ -46,6 +47,7 @@ class PendingHandshakes:
         self._min_hold_s = min_hold_s
         self._pending: AddressQueue[asyncio.Event] = AddressQueue()
         self._locks: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
+        """The new connections of one address wait in line, so that only one of them competes for a slot."""
 
     async def enter(self, address: str) -> asyncio.Event:
         """Wait for a slot, and return an event that is set when the connection is evicted."""
@@ -88,7 +90,9 @@ class ClientSocket:
         try:
             await socket.accept()
             outbox = Outbox()
+            # A page from a website that the operator has not listed needs a token that names its origin.
             connection = self._driver.connect(outbox, address, self._origins.unlisted_origin(socket.headers))
+            # A site sends a random ID of its process, by which the gateway detects a second one with the same token.
             connection.process = process_of(socket.scope)
             async with background(_write(socket, outbox, connection)):
                 if await self._handshake(socket, connection, evicted):
@@ -110,7 +114,8 @@ class ClientSocket:
             timeout_s = self._driver.core.presence.timeout_s(connection)
             await asyncio.wait({reading, leaving}, timeout=timeout_s, return_when=asyncio.FIRST_COMPLETED)
             if evicted.is_set():
-                # A hello that has arrived still counts, and so does one whose token is being checked.
+                # Before the eviction, read a hello that has already arrived, and wait while its token is being checked
+                # (``busy``). The client may still be welcomed.
                 await deliver_received_frames()
                 while connection.busy and not reading.done():
                     await asyncio.wait({reading}, timeout=MIN_HOLD_S)
@@ -144,11 +149,13 @@ class ClientSocket:
             frame = event.get("text")
             if frame is None:
                 frame = event.get("bytes") or b""
+            # The driver returns a pause if the client exceeds its rate limit.
             if wait_s := await self._driver.receive(connection, frame):
                 await asyncio.sleep(wait_s)
         return True
 
     async def _close_silent(self, socket: WebSocket, connection: ClientSession) -> None:
+        """Queue the close of a connection that has timed out, and give the client ``CLOSE_S`` to confirm it."""
         self._driver.timed_out(connection)
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(CLOSE_S):
@@ -157,12 +164,14 @@ class ClientSocket:
 
 
 async def _write(socket: WebSocket, outbox: Outbox, connection: ClientSession) -> None:
+    """Send the queued messages, until the outbox returns a reason to close the connection."""
     while True:
         messages = await outbox.next()
         try:
             if isinstance(messages, CloseReason):
                 await socket.close(messages.code, messages.reason)
                 return
+            # A client can declare that it accepts several messages in one frame, as a JSON array.
             several = connection.hello is not None and connection.hello.several
             # Sites of early versions reject unknown fields, so they get messages without those.
             is_reduced = connection.site is not None and has_first_revision(socket.scope)
@@ -175,4 +184,5 @@ async def _write(socket: WebSocket, outbox: Outbox, connection: ClientSession) -
                     await socket.send_text(readable)
         except RuntimeError as error:
             # The WebSocket library has closed the connection itself, because of an invalid or too large frame.
+            # 1006 is the code of an abnormal closure.
             raise WebSocketDisconnect(1006) from error

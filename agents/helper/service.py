@@ -1,4 +1,4 @@
-"""The main loop of a helper, the party that holds the keys of the masks in protected runs.
+"""The main loop of a helper, a party in secure aggregation: it removes the clients' masks from each round's sum.
 
 It asks the gateway for the runs that name it, by long polling, and starts ``follow_run`` for each. The polling and each
 run have their own connection, which is opened again whenever the gateway was away.
@@ -35,7 +35,7 @@ log = logging.getLogger(__name__)
 
 
 class Helper:
-    """A helper, whose caller has locked its folder.
+    """A helper. The caller must have locked ``folder``, in which the helper stores its keys for each run.
 
     Args:
         find: returns the gateway's address and the helper's token. It is called for each attempt to connect.
@@ -52,7 +52,7 @@ class Helper:
         self._waiting: list[str] = []
         self._was_connected = False
         self._unchecked = {run for run in stored_runs(folder.path).values() if NAME_PATTERN.fullmatch(run)}
-        """Runs in the folder that may have finished while the helper was not running."""
+        """Runs in the folder that may have ended while the helper was off. Following them once deletes their keys."""
 
     async def serve(self) -> None:
         """Help in all runs that name this helper, until cancelled.
@@ -68,6 +68,7 @@ class Helper:
             raise_first(failures)
 
     async def _find_runs(self, group: asyncio.TaskGroup) -> None:
+        """Poll the list of runs for ever, start following the new ones, and reconnect after errors."""
         retries = Retries()
         refusals = 0
         while True:
@@ -101,7 +102,11 @@ class Helper:
                 await retries.pause(f"cannot use {url}: {error.message}")
 
     def _is_refusal(self, error: RequestRefusedError | GatewayUnreachableError) -> bool:
-        """Return whether an error denies access. That of another server counts only if the address has never worked."""
+        """Return whether an error means that the helper's token is refused.
+
+        A ``ForeignAnswerError`` comes from something other than the gateway, such as a proxy. If the address has worked
+        before, the gateway is probably only restarting, so that answer does not count.
+        """
         if isinstance(error, ForeignAnswerError) and not self._was_connected:
             return error.status in (HTTPStatus.UNAUTHORIZED, HTTPStatus.FORBIDDEN)
         return isinstance(error, RequestRefusedError) and error.concerns_token
@@ -115,6 +120,7 @@ class Helper:
             group.create_task(self._follow(group, run))
 
     async def _follow(self, group: asyncio.TaskGroup, run: str) -> None:
+        """Help in one run until it ends, across lost connections. Then let a waiting run take its turn."""
         retries = Retries(run)
         while True:
             try:
@@ -127,14 +133,20 @@ class Helper:
                 await retries.pause(f"cannot use {self._folder.path}: {error.strerror}")
         self._followed.discard(run)
         self._start_waiting(group)
-        # ``follow_run`` has deleted the folder of the run that this gateway has under the name, if any.
-        for place, name in stored_runs(self._folder.path).items():
+        # ``follow_run`` has deleted the folder of the finished run. One that remains under the same name belongs to a
+        # run that this gateway does not know, and which may still need its keys.
+        for run_folder, name in stored_runs(self._folder.path).items():
             if name == run:
-                log.warning("this gateway does not have the run of %s; delete that folder if the run is over", place)
+                log.warning(
+                    "this gateway does not have the run of %s; delete that folder if the run is over", run_folder
+                )
 
 
 async def until_needed(address: Address, name: str) -> None:
-    """Return when an open run names this helper, or when a helper would have a problem to report."""
+    """Wait until it is worth starting the process of the operator's own helper.
+
+    That is when an open run names it, or when there is a problem with certificates, which that process will report.
+    """
     while True:
         try:
             async with connected(address, name) as gateway:

@@ -1,4 +1,8 @@
-"""What differs between the commands that label: option names in error messages, and callbacks for progress."""
+"""Describe the command for which a language model's API labels images.
+
+Runs and ``fedbus data labels run`` share the labelling code, but name their options differently. With this context, an
+error message names the option that the user can actually change.
+"""
 
 from __future__ import annotations
 

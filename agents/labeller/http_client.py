@@ -39,6 +39,7 @@ class _LimitedStream(httpx2.AsyncByteStream):
 
 
 async def _limit_size(response: httpx2.Response) -> None:
+    """Wrap a response's body in the limit. httpx calls this hook before it reads or decompresses the body."""
     assert isinstance(response.stream, httpx2.AsyncByteStream)
     encoded = response.headers.get("content-encoding", "identity") != "identity"
     response.stream = _LimitedStream(response.stream, MOST_COMPRESSED_BYTES if encoded else MOST_RESPONSE_BYTES)

@@ -1,4 +1,9 @@
-"""Label images or a prepared dataset without a run, for ``fedbus data labels run``, the demo and uploads."""
+"""Label images or a prepared dataset without a run, for ``fedbus data labels run``, the demo and uploads.
+
+A *provider* gives an *answer* in free text for each image, which is then matched to a class. The provider ``recorded``
+reads earlier answers from a file, ``model`` runs an image classifier on this machine, and ``truth`` keeps the dataset's
+own labels. Otherwise, a language model's paid API answers, and a cache keeps its answers.
+"""
 
 from __future__ import annotations
 
@@ -76,6 +81,7 @@ async def _answers(
     settings: LabellerSettings,
     on_answers: Callable[[int], None],
 ) -> list[Answer]:
+    """Return the provider's answer for each image, in the order of the images."""
     if spec.provider == "recorded":
         return read_recorded(settings.labels_file).about(images, f"the {len(images)} images")
     if spec.provider == "model":
@@ -129,6 +135,7 @@ async def label_dataset(
     if not labels:
         raise NothingLabelledError(f"no image of {folder} got a label", hint=why_unlabelled(spec, settings))
     write_labels(dataset, labels, dataset.classes, drop_unlabelled=drop_unlabelled)
+    # Not every provider reports its answers, so complete the progress here.
     if done < total:
         progress(total, total)
     return len(labels)

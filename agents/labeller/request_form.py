@@ -1,4 +1,8 @@
-"""Adapt the parameters of requests to the server. A parameter that the server refused is not sent again."""
+"""Adapt the requests for image labels to an OpenAI-compatible server, by learning from its refusals.
+
+Such servers differ in the parameters, the answer formats and the number of images that they accept. A reasoning model
+also needs a *reserve*: tokens for its thinking, in addition to those of the answer.
+"""
 
 from __future__ import annotations
 
@@ -23,6 +27,7 @@ _LIMITS = ("max_completion_tokens", "max_tokens")
 """Names of the token limit: OpenAI's present one, and the older one, which some local servers need."""
 Format = Literal["json_schema", "json_object"] | None
 _FORMATS: tuple[Format, ...] = ("json_schema", "json_object", None)
+"""The formats of an answer, the strictest first. Each refusal moves on to the next one."""
 log = logging.getLogger(__name__)
 
 
@@ -111,6 +116,7 @@ class RequestForm:
         before = (self._format, self._limit_name, len(self._parameters))
         if name == "response_format":
             tried = sent[name]["type"]
+            # Take the format after the refused one, unless a parallel request has already moved further.
             self._format = _FORMATS[max(_FORMATS.index(tried) + 1, _FORMATS.index(self._format))]
         elif name in _LIMITS:
             if self._limit_name == name:

@@ -8,8 +8,9 @@ PACKAGES = Path(__file__).resolve().parents[2]
 """Folder with the packages: the root of a checkout, or the package ``fedbus`` in site-packages."""
 
 DEFAULT_ARTIFACTS = PACKAGES / "artifacts" / "default"
+"""Folder of the default model's *artifacts*: the files with which clients run and train it."""
 NAMED_ARTIFACTS = {"perceptron": PACKAGES / "artifacts" / "perceptron"}
-"""Further models, by the name that ``--artifacts`` takes if no folder has it."""
+"""Further bundled models. ``--artifacts`` accepts these names, unless a folder of the same name exists."""
 DEFAULT_USERS_DATA = PACKAGES / "data" / "fashion_mnist" / "users"
 DEFAULT_HELD_OUT_DATA = PACKAGES / "data" / "fashion_mnist" / "held_out"
 

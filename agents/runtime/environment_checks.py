@@ -32,7 +32,8 @@ Less similar names are assumed to belong to other programs."""
 def settings_classes() -> tuple[type[BaseSettings], ...]:
     """Return all settings classes of the bus and of the ``settings`` modules of the agents.
 
-    This function imports every module named ``settings``, because the agents' packages do not import each other.
+    A class is found only once its module is imported. The agents' packages do not import each other, so this function
+    imports every module named ``settings``.
     """
     agents = Path(__file__).parents[1]
     files = [*agents.glob("*/settings.py"), *agents.glob("tools/*/settings.py")]
@@ -42,7 +43,7 @@ def settings_classes() -> tuple[type[BaseSettings], ...]:
 
 
 def check_environment() -> None:
-    """Check the environment variables of all processes.
+    """Check this environment against all settings classes, including those that only child processes will use.
 
     Raises:
         SettingsError: a variable has an invalid value.
@@ -62,6 +63,7 @@ def wrong_setting(error: ValueError) -> SettingsError | None:
 
 
 def _invalid_variable(error: ValueError) -> str | None:
+    """Return "VARIABLE: problem" if the error comes from a settings class, whose name pydantic gives as ``title``."""
     by_name = {settings.__name__: settings for settings in settings_classes()}
     if isinstance(error, ValidationError) and error.title in by_name:
         path, _, problem = describe_error(error).partition(": ")

@@ -1,10 +1,12 @@
 """Send the HTTP requests of a site or a helper, and tell the gateway's answers from those of a proxy.
 
-Sites and helpers run unattended for months. While a gateway restarts, the proxy in front of it can answer
-with any status: 404, a redirection to a login, or a maintenance page with 200. So a response counts only if it has the
-form in which the gateway writes it. Every other one means that the gateway is away, and the caller tries again.
+Sites (data owners) and helpers (parties in secure aggregation) run unattended for months. While a gateway restarts, the
+proxy in front of it can answer with any status: 404, a redirection to a login, or a maintenance page with 200. So a
+response counts only if it has the form in which the gateway writes it. Every other one means that the gateway is away,
+and the caller tries again.
 
-A gateway can also be of a later version. What this version does not know of its messages is left out.
+A gateway can also be of a later version. Requests state the ``REVISION`` of the messages that this version knows, and
+``own_vocabulary`` removes any unknown fields from a response.
 """
 
 from __future__ import annotations
@@ -48,6 +50,7 @@ SHOWN_CHARACTERS = 400
 """Characters of a refusal that an error quotes."""
 _MAX_MESSAGE_BYTES = 2 * MAX_EVENT_BYTES
 _EVENT = re.compile(rb"id: (\d{1,15})\ndata: (.*)")
+"""An event in the feed. The groups are its position in the broker's stream, and its JSON."""
 _RECEIPTS = (b"published\n", b"stored\n")
 """The bodies with which the gateway confirms a message."""
 _REFUSALS: dict[int, str] = {
@@ -115,7 +118,7 @@ class FeedEvent(NamedTuple):
 
 
 class Retries:
-    """Logs failures and waits after them."""
+    """Waits after failures, with an exponential backoff. A reason that repeats is logged only now and then."""
 
     def __init__(self, run: str | None = None) -> None:
         self._log = ThrottledLog(lambda line: log.warning("%s; trying again", line, extra={"run": run}))
@@ -123,7 +126,7 @@ class Retries:
         self._began = time.monotonic()
 
     async def pause(self, reason: str) -> None:
-        """Wait before the next attempt. The pauses start again after an attempt that lasted long."""
+        """Wait before the next attempt. An attempt that lasted long was connected, so it resets the backoff."""
         if time.monotonic() - self._began > LONGEST_PAUSE_S:
             self._pause_s = FIRST_PAUSE_S
             self._log.over()
@@ -172,21 +175,25 @@ class GatewayConnection:
         return listed
 
     async def events(self, run: str, *, since: int = 0) -> AsyncGenerator[FeedEvent | None, None]:
-        """Yield a run's events after ``since``: the stored ones, then None, then new ones. Only an error ends this."""
+        """Yield a run's events after the stream position ``since``, until an error ends the feed.
+
+        A single None marks the end of the stored events. Those after it are new.
+        """
         skipped = ThrottledLog(lambda line: log.warning("%s: %s", run, line, extra={"run": run}))
         async with self._request("GET", f"/runs/{run}/events", {"wait": "0", "since": str(since)}) as response:
             async for message in _feed_messages(response):
                 if message.startswith(b"event: caught-up\n"):
                     yield None
                 elif (parts := _EVENT.fullmatch(message)) is not None:
+                    sequence, body = parts.groups()
                     try:
-                        event = _parse_event(parts[2])
+                        event = _parse_event(body)
                     except MalformedEventError as error:
                         skipped.waits(f"skipped an event; is the gateway newer? {error.message[:SHOWN_CHARACTERS]}")
                         continue
                     if event.data.run == run:
                         # The feed does not have the broker's time, and no rule of a site or helper uses it.
-                        yield FeedEvent(Stored(int(parts[1]), datetime.now(UTC), event), len(message))
+                        yield FeedEvent(Stored(int(sequence), datetime.now(UTC), event), len(message))
         raise GatewayUnreachableError("the gateway has closed the feed of events")
 
     async def get(self, path: str, query: Mapping[str, str]) -> bytes:
@@ -198,7 +205,7 @@ class GatewayConnection:
         return body
 
     async def post(self, path: str, body: bytes, media_type: str, query: Mapping[str, str]) -> None:
-        """Send a message, and return if the gateway has it."""
+        """Send a message, and raise an error unless the gateway confirms it."""
         async with self._request("POST", path, query, content=body, headers={"Content-Type": media_type}) as response:
             if await _beginning(response, MAX_REFUSAL_BYTES) not in _RECEIPTS:
                 raise ForeignAnswerError(response.status_code, "it does not confirm the message")
@@ -207,7 +214,7 @@ class GatewayConnection:
     async def _request(
         self, method: str, path: str, query: Mapping[str, str], **options: Any
     ) -> AsyncIterator[httpx.Response]:
-        # A receipt has no revisions, and earlier gateways refuse an unknown parameter of a message.
+        # A POST states no revision. Its response never changes, and earlier gateways refuse unknown parameters there.
         if method == "GET":
             query = {**query, "revision": str(REVISION)}
         try:
@@ -219,7 +226,7 @@ class GatewayConnection:
 
 
 async def check_status(response: httpx.Response) -> None:
-    """Return if a streamed response has a status of success.
+    """Raise the fitting error unless a streamed response has a status of success.
 
     Raises:
         RequestRefusedError: the gateway itself refuses the request.
@@ -261,6 +268,7 @@ def http_client(address: Address) -> httpx.AsyncClient:
 
 
 def _parse_list(kind: type[M], body: bytes) -> M:
+    """Parse a list of runs. If that fails, try again without the fields that a later version has added."""
     with contextlib.suppress(ValueError):
         return kind.model_validate_json(body)
     try:

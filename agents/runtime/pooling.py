@@ -2,6 +2,10 @@
 
 Each site scores the model on its own held-out examples and sends sums, such as a confusion matrix. Their total gives
 the scores of all examples together. A site that trains with its own code sends only means, such as its loss.
+
+Events call a site a *user*. Its *answer* is a ``user.evaluated`` event, with either its sums or the ``problem`` that
+prevented them. ``PooledSums.scores`` returns the full results by class, or None if there are only means, and
+``PooledSums.score`` works in both cases. The *criterion* is the measure that selects the run's best round.
 """
 
 from __future__ import annotations
@@ -26,7 +30,8 @@ def score_of_sums(config: RunConfig, classes: tuple[str, ...], sums: UserSums) -
     """Return the score that follows from the sums of one user."""
     pool = PooledSums(scored_classes(config.kind, classes), [sums])
     if scores := pool.scores():
-        return with_training(scores.for_criterion(config.criterion, classes)[0], pool.training)
+        score, _halves = scores.for_criterion(config.criterion, classes)
+        return with_training(score, pool.training)
     return pool.score()
 
 
@@ -41,7 +46,7 @@ async def pooled_evaluation(
 
     Args:
         classes: those of the run's dataset.
-        of_base, answers: the event of each real user of the run, for round 0 and for this round.
+        of_base, answers: the answer of each site of the run, for the base model and for this round's model.
 
     Raises:
         ObjectMissingError, ObjectCorruptError: a user's sums are lost.
@@ -66,6 +71,7 @@ async def pooled_evaluation(
         event = event.model_copy(update={"users": users, "updated": with_training(event.updated, updated.training)})
     else:
         event = evaluation_of_means(started, number, model, base, updated, users)
+    # In a fit, which is a regression that is solved from sums, the sites also compare predicted and observed outcomes.
     return event.model_copy(update={"calibration": pooled_calibration(updated.calibration)}) if config.fit else event
 
 
@@ -91,7 +97,11 @@ def _failure(answer: UserEvaluated, lack: str, events: Sequence[UserEvaluated]) 
 
 
 def _has_only_later_scores(of_base: Sequence[UserEvaluated]) -> bool:
-    """Return whether a user scores only trained models. The rounds then have an empty base score."""
+    """Return whether a site's lack of a base score is no reason to fail. The rounds then have an empty base score.
+
+    The site's code may fail on an untrained model or have no ``evaluate``, or the site may score only the last model to
+    save its privacy budget.
+    """
     return any(event.problem in ("code_failed", "no_evaluate", "last_only") for event in of_base)
 
 
@@ -117,12 +127,14 @@ def evaluation_of_means(
 def _criterion_for(config: RunConfig, base: Score, score: Score) -> Criterion:
     """Return the run's criterion, or the closest one that its own code reports."""
     criterion = config.criterion
+    # An explicit choice such as ``min:rmse`` or ``recall:fraud`` is never replaced.
     if criterion.direction or criterion.class_name:
         return criterion
-    # An accuracy in percent does not fit the field of the accuracy, so it is among the named means.
+    # An accuracy in percent exceeds the range of its field, so it is stored in ``metrics``. ``max:accuracy`` finds it.
     if criterion.is_at_most_one and (criterion.measure in base.metrics or criterion.measure in score.metrics):
         return Criterion(criterion.measure, direction="max")
-    # The code of a language model reports no accuracy. A target has to keep its measure.
+    # Some code, such as that of a language model, reports only a loss, which then decides. That is not possible with a
+    # target (``stop_at``), whose number refers to the original measure.
     by_loss = Criterion("loss")
     if criterion.value(score) is None and by_loss.value(score) is not None and config.stop_at is None:
         return by_loss
@@ -130,5 +142,5 @@ def _criterion_for(config: RunConfig, base: Score, score: Score) -> Criterion:
 
 
 def scored_classes(kind: str, classes: Sequence[str]) -> int:
-    """Return the number of rows in the confusion matrix of a task type with these classes or levels."""
+    """Return the size of the confusion matrix. The levels of a numeric label are grouped into a few ranges for it."""
     return min(MAX_RANGES, len(classes)) if traits_of(kind).quantity else len(classes)

@@ -1,8 +1,10 @@
 """Check the tokens that clients present to the gateway, and end their grants when they expire or are revoked.
 
 A ``TokenRecord`` is what the broker stores about a token, with a digest in place of its secret. A ``Grant`` contains
-the rights of a valid token. Wrong tokens do not lock out their address, because honest clients can share it, for
-example behind a proxy.
+the rights of a valid token, and is shared by all connections that use it. Besides the stored tokens, there are up to
+three fixed ones from the gateway's settings.
+
+An IP address that sends wrong tokens is not locked out, because honest clients can share it, such as behind a proxy.
 """
 
 from __future__ import annotations
@@ -34,7 +36,7 @@ class AccessTable:
     Args:
         join_token: a token for training that never expires; empty for none.
         operators_token: a token for administration that never expires; empty for none.
-        helpers_token: a token for the operator's helper that never expires; empty for none.
+        helpers_token: a token that never expires, for the operator's own helper in secure aggregation; empty for none.
         open_without: allow everything without a token until the operator creates one. This has no effect if there is a
             ``join_token``. Tokens that fedbus commands create for themselves do not end the free access, because that
             would lock out every client.
@@ -53,7 +55,9 @@ class AccessTable:
         self._open = Grant(OPEN, "admin") if open_without and not join_token else None
         self._records: dict[str, TokenRecord] = {}
         self._learned: dict[str, TokenRecord] = {}
+        """The records from ``learn`` that no ``update`` has contained yet, by token ID."""
         self._grants: dict[str, Grant] = {}
+        """The grants of the stored tokens that clients have presented, by token ID."""
 
     @property
     def is_open(self) -> bool:
@@ -64,6 +68,7 @@ class AccessTable:
         """Return the token's grant.
 
         Args:
+            role: the role that the request needs. ``work`` accepts a token for training, or that of a site.
             after_failures: many wrong tokens came from the same address. Then the gateway's own join token is refused
                 if it is short enough to guess. Tokens that the operator created cannot be guessed.
 
@@ -103,6 +108,7 @@ class AccessTable:
             self._apply(now)
 
     def _apply(self, now: datetime) -> None:
+        """End the grants that changed records make invalid, including the access without a token."""
         if self._open is not None and not self.is_open:
             self._end(self._open, "a join token is required now")
         self.expire(now)
@@ -137,6 +143,7 @@ class AccessTable:
         if (ended := record.ended(now)) is not None:
             raise AccessRefusedError("token", ended)
         rate_limit = TokenBucket(record.limits.bytes_per_s)
+        # A site's grant is named after the site, so that the name stays the same when the site gets a new token.
         name = holder_of(record.site) if record.site else record.id
         grant = Grant(
             name,
@@ -152,5 +159,6 @@ class AccessTable:
         return self._grants.setdefault(record.id, grant)
 
     def _end(self, grant: Grant, reason: str) -> None:
+        """Notify the connections that use a grant that it has ended."""
         for callback in list(grant.on_end):
             callback(reason)

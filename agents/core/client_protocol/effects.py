@@ -7,6 +7,8 @@ no result of the other effects.
 
 Results may arrive in any order, and also after the connection has closed. If the gateway stops, some effects get no
 result. ``CheckToken`` may also get none if its connection has closed.
+
+A *lease* is the right of one client to work on one task. A *sequence* is an event's position in the broker's stream.
 """
 
 from __future__ import annotations
@@ -129,7 +131,8 @@ class PublishProgress:
 class AwaitSequence:
     """Wait, with a timeout, until the gateway has read the stream up to ``sequence``.
 
-    The core then processes ``begin`` again, the first message of an update, and ``data``, the bytes in the same frame.
+    A client can send an update before this gateway has read the plan of its round. After the wait, the core processes
+    the frame again: ``begin`` is the update's first message, and ``data`` has any bytes that came with it.
     """
 
     connection: ClientSession
@@ -144,6 +147,8 @@ class CommitUpdate:
 
     Attributes:
         cause: the event that assigned the task; None if the broker has not delivered it to this process.
+        expected: the size, limits and base model that the update is checked against.
+        seals: for a masked update, the seed of each mask, encrypted for the helper that will remove it.
     """
 
     upload: Upload
@@ -168,6 +173,7 @@ class CommitUpdate:
             state=state,
             seals=self.seals,
         )
+        # A run with masked updates does not publish how long a task took, because that depends on the data.
         return event.model_copy(update={"times": protection_of(self.expected.config).public(lease.times(now))})
 
 

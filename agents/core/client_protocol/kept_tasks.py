@@ -1,4 +1,4 @@
-"""Tasks that the gateway fetched on its way to others, and keeps for a short time.
+"""Keep for a short time the tasks that the gateway had to fetch in order to reach those of another run.
 
 The broker has one queue for all runs. For a client that takes only some runs, the gateway has to fetch the tasks of
 other runs first. If it returned them at once, the broker would deliver them again before the wanted ones. If it
@@ -19,19 +19,18 @@ from fedbus.agents.core.client_protocol.leases import TaskKey
 RETURN_EVERY_S = 0.25
 """Seconds between two returns of kept tasks to the broker."""
 RETURNED_AT_ONCE = 64
-"""Maximum number of tasks of one run in each return. The gateway fetches many more in that time, so it gets ahead."""
+"""Maximum number of tasks of one run in each return.
+
+The gateway fetches many more between two returns, so it still reaches the wanted tasks behind the returned ones."""
 
 
 class KeptTasks:
-    """The kept tasks of each run, oldest first.
-
-    Attributes:
-        return_at: the time of the next return to the broker; infinite while no task is kept.
-    """
+    """The kept tasks of each run, oldest first. A task's key is its run, round and user."""
 
     def __init__(self) -> None:
         self._of_runs: dict[str, OrderedDict[TaskKey, TaskDelivery]] = {}
         self.return_at = inf
+        """The time of the next return to the broker; infinite while no task is kept."""
 
     def __len__(self) -> int:
         return sum(map(len, self._of_runs.values()))
@@ -63,7 +62,7 @@ class KeptTasks:
             self.return_at = inf
 
     def hand_out(self, take: Callable[[TaskDelivery], bool]) -> None:
-        """Pass each run's tasks to ``take``, until it returns False for one. The tasks before that one are removed."""
+        """Offer each run's tasks to ``take``, and remove those that it accepts. At a False, go on to the next run."""
         for tasks in list(self._of_runs.values()):
             while tasks:
                 key, delivery = next(iter(tasks.items()))

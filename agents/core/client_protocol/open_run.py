@@ -1,4 +1,9 @@
-"""Follow the events of one open run, to know for which of its tasks the gateway still accepts an update."""
+"""Follow the events of one open run, to know for which of its tasks the gateway still accepts an update.
+
+A task belongs to a *user*, the owner of some examples, and any suitable *client* trains it. In a run with *visitors*,
+the clients are the browsers of a website's anonymous visitors. Its tasks are *places* that any visitor may fill with an
+update, so the gateway limits how many of them one visitor or one network gets.
+"""
 
 from __future__ import annotations
 
@@ -24,7 +29,7 @@ from fedbus.bus.schemas.payload import Payload
 from fedbus.bus.schemas.values import Ref
 
 Ended = TaskKey | tuple[str, int] | tuple[str]
-"""The key of a task, a round or a run that is over. Everything in it is over, too."""
+"""A task (run, round, user), a round (run, round) or a run that is over, with all its tasks."""
 
 
 @dataclass
@@ -36,9 +41,10 @@ class RoundUpdates:
         submitted: users whose update was submitted.
         clients: the clients that submitted them, each with its users.
         per_visitor: the most places that one visitor may fill.
-        networks, per_address: the visitors of each network who have filled a place at this gateway, and their limit.
-        refused: users whose task was abandoned.
-        rejections: names of the attempts whose rejection was published, by user. Each lease of a task is an attempt.
+        networks: the visitors who have filled a place at this gateway, by IP network. ``places.py`` adds them.
+        per_address: the most visitors that may come from one network.
+        refused: users whose task was abandoned, because no client can do it.
+        rejections: the attempts whose rejection was published, by user. An attempt is one client's try at a task.
     """
 
     plan: RoundPlanned | None = None
@@ -62,9 +68,16 @@ class RoundUpdates:
 
 @dataclass
 class OpenRunState:
-    """A run that has not finished. ``needed`` holds the digests of the objects that its clients download.
+    """A run that has not finished.
 
-    ``planned`` is the number of its latest round with a plan.
+    Attributes:
+        protection: the rules that differ between runs with and without masked updates.
+        classes: the number of classes, or None if the run's dataset could not be read.
+        has_methods: whether its tasks need a training method that clients of earlier versions lack.
+        needed: the digests of the objects that its clients download.
+        artifacts: the manifest of the model's files.
+        planned: the number of its latest round with a plan.
+        joined: the signed statement of each helper that has joined. Helpers remove the masks from a round's sum.
     """
 
     config: RunConfig
@@ -79,7 +92,7 @@ class OpenRunState:
 
     @property
     def statements(self) -> dict[str, SignedStatement | None] | None:
-        """The statement of each helper that has joined, or None in a plain run."""
+        """Each helper's statement, which is None until it joins. A run without helpers has None instead of a dict."""
         return {name: self.joined.get(name) for name in self.protection.helpers} or None
 
     @property
@@ -99,7 +112,8 @@ class OpenRunState:
                 round_.submitted.add(data.user)
                 round_.clients.setdefault(data.client, set()).add(data.user)
                 return data.run, data.round, data.user
-            # The aggregator can also reject an update that is already in the stream. The gateway ignores that.
+            # Only rejections by gateways matter here. The aggregator rejects updates that are already in the stream,
+            # and their tasks have ended with the submission.
             case UpdateRejected() if not is_attempt_of_stream(data.attempt):
                 round_ = self.rounds[data.round]
                 round_.rejections[data.user].add(data.attempt)

@@ -2,7 +2,8 @@
 
 A client works on each task under a *lease*, which outlasts a lost connection so that the client can resume it.
 
-This module does no I/O itself. It queues *effects*, such as ``CheckToken``, which the gateway performs.
+This module does no I/O itself. It queues *effects*, such as ``CheckToken``, which the gateway performs. Meanwhile a
+connection can be marked ``busy``, so that the gateway does not read its next frame.
 """
 
 from __future__ import annotations
@@ -105,7 +106,7 @@ class Presence:
             self._pool.take_back(connection.client)
 
     def refuse_unable(self, now: float) -> None:
-        """Disconnect the clients that do not know the methods of runs, and give their tasks to others."""
+        """Disconnect the clients that are too old for a run's training method, and give their tasks to others."""
         for name, connection in self._clients:
             reason = why_unable(connection.hello) if connection.hello else None
             if reason is not None:
@@ -113,7 +114,10 @@ class Presence:
                 self._pool.take_back(name)
 
     def refuse_without_class_sums(self, connection: ClientSession, now: float) -> None:
-        """Disconnect a client that would wait for ever, and tell its owner why."""
+        """Disconnect a client that is too old to send class sums, if all its runs need them instead of trained updates.
+
+        The client would otherwise wait for a task for ever, without any message.
+        """
         self.refuse(connection, self._outdated(connection.client, _NO_CLASS_SUMS), now)
 
     def _outdated(self, client: str, reason: str) -> ProtocolError:
@@ -129,7 +133,7 @@ class Presence:
         The gateway then calls ``admit`` or ``turned_away``.
 
         Args:
-            has_methods: whether an open run has a method that clients of earlier versions lack.
+            has_methods: whether an open run has a training method, such as FedProx, that earlier clients lack.
 
         Raises:
             ProtocolError: ``twice`` for a second ``hello``, ``version`` for an incompatible client.
@@ -138,6 +142,7 @@ class Presence:
             raise ProtocolError("twice", "send hello only once")
         if hello.protocol != PROTOCOL_VERSION:
             raise ProtocolError("version", f"this gateway supports protocol version {PROTOCOL_VERSION}")
+        # An *outdated* client is too old for every task, and an *unable* one only for those with such a method.
         reason = why_outdated(hello)
         if reason is None and has_methods:
             reason = why_unable(hello)
@@ -171,16 +176,18 @@ class Presence:
     def _join(
         self, connection: ClientSession, hello: Hello, grant: Grant, now: float, brought: Iterable[LeaseRecord]
     ) -> None:
+        """Register the client, resume its leases and send ``welcome``. Raise ProtocolError if it may not join."""
         limits = self._limits
         name = hello.client
         older = self._clients.get(name)
         if older and older.grant:
-            tokens = {older.grant.name}
+            reserved_by = {older.grant.name}
         else:
-            tokens = {lease.record.token for lease in self._pool.leases.of_client(name)}
-        # While a client is connected or has leases, its name is reserved for its token. Without a token, clients cannot
-        # reserve their name. A site's name is always its own.
-        if tokens - {grant.name, OPEN} and grant.site is None:
+            reserved_by = {lease.record.token for lease in self._pool.leases.of_client(name)}
+        # While a client is connected or has leases, its name is reserved for its token. ``OPEN`` is the grant of
+        # clients without a token, and reserves nothing. A site's name is part of its token, so a site always gets that
+        # name.
+        if reserved_by - {grant.name, OPEN} and grant.site is None:
             raise ProtocolError("name_taken", "a client with another token has this name")
         if older is not None and self._is_another_device(older, connection, hello, now):
             raise ProtocolError("away", "a client at another address has this name and is active")
@@ -219,6 +226,7 @@ class Presence:
         Close the connection if the error is fatal, or if the client has reached ``Limits.max_errors``.
         """
         meaning = ERRORS[error.code]
+        # Only some kinds of errors count towards the limit.
         if meaning.counts:
             connection.errors += 1
         message = ErrorMessage(code=error.code, message=error.message[:MAX_SHORT_TEXT], lease=lease, upload=upload)

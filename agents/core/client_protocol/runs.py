@@ -5,6 +5,10 @@ clients may not download, such as held-out examples. A *sequence* is the positio
 
 At its start, the gateway skips the events before the oldest open run. It reads the main events of finished runs later,
 in the background (``recall``). Until that is complete, only the objects that open runs need are known not to be secret.
+
+Besides ordinary clients, there are *sites*, which are invited institutions with their own examples, and *visitors*, the
+browsers on a website. In some runs, clients send *class sums*, the summed features of each class, instead of training.
+A ``TaskKey`` is the run, round and user of a task.
 """
 
 from __future__ import annotations
@@ -57,8 +61,8 @@ class Runs:
         of_sites: the runs that name each site, open or finished.
         site_data: which events and objects have data of sites.
         secret_sums: which objects have class sums.
-        attendance: what the sites of each open run still owe, if it has any.
-        models: the model that the pages of each open run use.
+        attendance: for each open run with sites, which messages of the sites are still missing.
+        models: for each open run, the model that web pages get for their predictions.
     """
 
     def __init__(self) -> None:
@@ -70,6 +74,7 @@ class Runs:
         self.site_data = SiteDataIndex()
         self.secret_sums = SecretSums()
         self._owners: dict[str, str] = {}
+        """The researcher who has started a run, by run."""
         self.attendance: dict[str, Attendance] = {}
         self.models: dict[str, ModelInUse] = {}
         self._deleted: set[str] = set()
@@ -136,10 +141,12 @@ class Runs:
             self._keep_facts(data, dataset)
         if isinstance(data, RunDeleted):
             self._deleted.add(data.run)
+        # ``summary.sequence`` is that of the run's start, and 0 until it is read. Only events after the start count.
         if isinstance(data, RunStarted) or 0 < summary.sequence < stored.sequence:
             summary.fold(stored)
 
     def _keep_facts(self, started: RunStarted, dataset: RunDataset | None) -> None:
+        """Store what has to be known about a run even after it has finished."""
         self._facts.setdefault(started.run, RunFacts.of(started.config, dataset))
         if started.owner:
             self._owners[started.run] = started.owner
@@ -176,7 +183,10 @@ class Runs:
         return {name for name, run in self._open.items() if run.has_methods}
 
     def protection_of(self, name: str) -> Protection:
-        """Return the protection of an open run, or else the strictest: a task can arrive before its run's start."""
+        """Return an open run's rules on masking updates.
+
+        A task can arrive before its run's start was read, so any other run gets the strictest rules.
+        """
         return self._open[name].protection if name in self._open else STRICTEST_PROTECTION
 
     def admits(self, client: ClientSession, run: str) -> bool:
@@ -184,17 +194,22 @@ class Runs:
         return self._is_meant_for(client, run) and not self._lacks_class_sums(client, run)
 
     def needs_class_sums(self, client: ClientSession) -> bool:
-        """Return whether a client cannot send class sums, although all open runs that it could join have them."""
+        """Return whether a client cannot send class sums, although all open runs that it could join need them."""
         if client.can_sum_classes:
             return False
         meant = [run for run in self._open if self._is_meant_for(client, run)]
         return bool(meant) and all(self._lacks_class_sums(client, run) for run in meant)
 
     def _lacks_class_sums(self, client: ClientSession, run: str) -> bool:
-        # Nobody else can do a site's task. The site declines it, and so tells the operator why.
+        # A site gets its task in any case, because nobody else can do it. If it declines, the operator sees its reason.
         return not client.can_sum_classes and client.site is None and self._facts_of(run).has_class_sums
 
     def _is_meant_for(self, client: ClientSession, run: str) -> bool:
+        """Return whether a client is of the kind that a run takes.
+
+        It must be able to mask if the run needs that. Visitors get only runs for visitors, and other clients never do.
+        A client is barred from a run that it has refused, or that its token does not open.
+        """
         is_able = self.protection_of(run).admits(can_mask=client.can_mask)
         if client.is_visitor != self._facts_of(run).has_visitors:
             return False
@@ -224,10 +239,12 @@ class Runs:
         return tuple(run for run in owned if run not in self._deleted)
 
     def is_for(self, site: str | None, run: str) -> bool:
-        """Return whether a run can have tasks for this site, or with None for other clients. An unread one can."""
+        """Return whether a run can have tasks for this site, or for clients that are not sites if ``site`` is None."""
         if run not in self._open:
+            # The run's start may not have been read yet.
             return True
         config = self._open[run].config
+        # Each site is one user, so only further users leave tasks for other clients.
         return site in config.sites if site else config.users > len(config.sites)
 
     # Secret objects
@@ -243,10 +260,10 @@ class Runs:
             return False
         if any(sha256 in run.needed for run in self._open.values()):
             return False
-        return secret or None
+        return True if secret else None
 
     def _mark_secret(self, started: RunStarted, dataset: RunDataset | None) -> None:
-        """Hide the held-out and trusted examples, the true labels and the dataset document.
+        """Hide the held-out examples, the operator's own (``trusted``) ones, the true labels and the dataset document.
 
         The document contains the digests of the others, with which a client could confirm a guess of their content.
         """
@@ -282,6 +299,7 @@ class Runs:
             summary = self._summaries.get(name)
             if summary is not None and summary.finished is not None:
                 return f"the run is {summary.status}"
+            # A task from before ``after`` belongs to a finished run. A later one may be of a run that is not read yet.
             return "the run is over" if sequence <= self.after else None
         round_ = self._round(name, number)
         if round_.over:
@@ -331,6 +349,7 @@ class Runs:
     def needed(self, task: TaskAssigned) -> list[Ref]:
         """Return the objects that a client downloads for the task, first those that all tasks of the round share."""
         plan = self._round(task.run, task.round).plan
+        # Clients need the server's state only with SCAFFOLD, where it is the global control variate.
         control = plan.server_state if plan and self._open[task.run].config.strategy == SCAFFOLD else None
         refs = (task.spec, plan.base_model if plan else None, control, task.shard, task.state)
         return [ref for ref in refs if ref is not None]

@@ -1,4 +1,8 @@
-"""Track which events and objects contain data of a single site, so that the audit trail can record who reads them."""
+"""Track which events and objects contain data of a single site, so that the audit trail can record who reads them.
+
+A *site* is an institution, such as a hospital, that trains on its own examples. Events name it as their ``user``, and
+refer to larger data, such as an update, as *objects* in the broker's store.
+"""
 
 from __future__ import annotations
 
@@ -11,7 +15,7 @@ from fedbus.bus.schemas.payload import Payload
 
 
 class SiteData(NamedTuple):
-    """One kind of data of a site, such as its scores in a run."""
+    """One ``kind`` of a site's data, such as its ``counts``, ``scores`` or ``updates`` in a run."""
 
     site: str
     run: str | None
@@ -27,13 +31,14 @@ class SiteDataIndex:
         self._objects = defaultdict[str, set[SiteData]](set)
 
     def fold(self, data: Payload) -> None:
-        """Take an event. That may be repeated, but a run's start has to come first."""
+        """Index an event. Passing one twice does no harm, but a run's start has to come before its other events."""
         if isinstance(data, RunStarted) and data.config.sites:
             self.sites_of[data.run] = data.config.sites
         elif isinstance(data, UpdateSubmitted | UserEvaluated) and self.in_event(data):
             kind = "updates" if isinstance(data, UpdateSubmitted) else "scores"
             for reference in references(data):
-                # Small updates share an object, whose name is not the digest of the update.
+                # Several small updates can be stored in one object. A reader can then ask for the digest of the update
+                # or for that of the whole object, which is in its name.
                 for digest in (reference.ref.sha256, reference.ref.name.removeprefix("sha256-")):
                     self._objects[digest].add(SiteData(data.user, data.run, kind))
 
@@ -48,7 +53,7 @@ class SiteDataIndex:
         return [SiteData(data.user, data.run, "scores" if isinstance(data, UserEvaluated) else "counts")]
 
     def in_object(self, sha256: str) -> list[SiteData]:
-        """Return what an object contains."""
+        """Return the data of sites in the object with this digest."""
         return list(self._objects.get(sha256, ()))
 
 

@@ -1,7 +1,10 @@
 """Check what a client uploads for a task.
 
 ``Progression`` applies to each chunk of an upload, and ``validate_upload`` to the complete upload. The run's
-``Protection`` decides what can be checked.
+``Protection`` decides what can be checked, because the values of a masked update are hidden. Such an update comes with
+*seals*: the seeds of its masks, encrypted for the helpers that remove the masks from the round's sum.
+
+In some runs, the update is followed by the user's *state*, a vector for the next task, such as a personal model.
 """
 
 from __future__ import annotations
@@ -62,10 +65,10 @@ def validate_upload(
     """Check a complete upload, and divide it into its parts.
 
     The object store checks the announced digest ``sha256`` of an upload without a state, because it hashes the bytes
-    anyway. With a state, the digest is checked here.
+    anyway. An upload with a state is split before it is stored, so the digest of the whole is checked here.
 
     Raises:
-        UpdateRefusedError: ``digest``, ``seal``, or as in ``check_metrics``, ``check_values`` and ``check_state``.
+        UpdateRefusedError: the digest is wrong, or the seals, metrics, values or state are invalid.
     """
     view = np.frombuffer(data, np.uint8).data
     has_state = expected.config.keeps_user_state

@@ -14,16 +14,19 @@ import numpy as np
 from fedbus.agents.core.fits.interface import Floats
 
 _SLICE_BITS = 20
-"""Bits of the whole numbers into which a product splits its factors. A float64 holds 8,192 of their products."""
+"""Bits of the whole numbers into which ``product`` splits its factors.
+
+A product of two has 40 bits, so a sum of up to 2**13 = 8,192 products is exact in the 53 bits of a float64."""
 _SLICES = 3
 """Slices of a factor. Together they have more than the 53 bits of a float64."""
 _SMALL_SIZE = 96
 """Up to this size, eliminating one column at a time is faster than splitting a matrix."""
 _SMALLEST_PIVOT = 1e-10
-"""Share of a column's square that the earlier columns must leave unexplained. Less is the rounding of the sums."""
+"""Smallest pivot, as a share of its diagonal element. A smaller one is only rounding, so the matrix is singular."""
 _SIGN_STEPS = 22
+"""Iterations of ``positive_part``. Each decides the sign of eigenvalues that are about 1.5 times closer to 0."""
 _UNDECIDED = 3e-5
-"""After so many steps of ``positive_part``, an eigenvalue can still be this share of the matrix's norm below 0."""
+"""After these iterations, an eigenvalue can still be this share of the matrix's norm below 0. So as much is added."""
 
 
 class SingularError(Exception):
@@ -55,10 +58,12 @@ def quadratic(matrix: Floats, vector: Floats) -> float:
 
 
 def product(left: Floats, right: Floats) -> Floats:
-    """Return ``left @ right``."""
+    """Return ``left @ right``. BLAS only multiplies slices of whole numbers, so its order of adding does not matter."""
     left_slices, left_scales = _sliced(left)
     right_slices, right_scales = _sliced(right.T)
     total = np.zeros((len(left), right.shape[1]))
+    # Slices i and j contribute with the weight 2**(-_SLICE_BITS * (i + j)). Add them by depth i + j, the smallest
+    # weight first. Pairs of a greater depth are below the precision of a float64.
     for depth in reversed(range(_SLICES)):
         total /= 2**_SLICE_BITS
         for index in range(depth + 1):
@@ -91,14 +96,16 @@ def inverse_factor(matrix: Floats) -> Floats:
 
 
 def _inverse_factor(matrix: Floats, smallest_pivots: Floats, offset: int) -> Floats:
-    """Do the work of ``inverse_factor``. ``offset`` is the matrix's first column in the whole one."""
+    """Compute ``inverse_factor`` by halves. ``offset`` is this block's first column in the whole matrix."""
     if len(matrix) <= _SMALL_SIZE:
         return _eliminated(matrix, smallest_pivots, offset)
+    # If the factor is [[A, 0], [C, B]], its inverse is [[A⁻¹, 0], [-B⁻¹ C A⁻¹, B⁻¹]]. Here, ``upper`` is A⁻¹,
+    # ``coupling`` is C, and ``lower`` is B⁻¹.
     half = len(matrix) // 2
     upper = _inverse_factor(matrix[:half, :half], smallest_pivots, offset)
     coupling = product(matrix[half:, :half], upper.T)
-    unexplained = matrix[half:, half:] - product(coupling, coupling.T)
-    lower = _inverse_factor(unexplained, smallest_pivots, offset + half)
+    schur_complement = matrix[half:, half:] - product(coupling, coupling.T)
+    lower = _inverse_factor(schur_complement, smallest_pivots, offset + half)
     corner = -product(lower, product(coupling, upper))
     return np.block([[upper, np.zeros_like(corner.T)], [corner, lower]])
 
@@ -112,6 +119,7 @@ def _eliminated(matrix: Floats, smallest_pivots: Floats, offset: int) -> Floats:
         if not pivot > smallest_pivots[offset + index]:
             raise SingularError(offset + index)
         both[index] /= math.sqrt(pivot)
+        # The columns before these are done, and in those after them the pivot's row is still 0.
         changing = slice(index + 1, size + index + 1)
         both[index + 1 :, changing] -= both[index, index + 1 : size, None] * both[index, changing]
     return both[:, size:]
@@ -126,5 +134,6 @@ def positive_part(symmetric: Floats) -> Floats:
     signs = symmetric / norm
     for _ in range(_SIGN_STEPS):
         signs = (3 * signs - product(signs, product(signs, signs))) / 2
+    # sign(M) M has the absolute eigenvalues of M, so the negative ones cancel in the sum.
     positive = (symmetric + product(signs, symmetric)) / 2
     return (positive + positive.T) / 2 + _UNDECIDED * norm * np.eye(len(symmetric))

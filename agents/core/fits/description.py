@@ -1,8 +1,13 @@
-"""Describe rows by counts and sums. Each update begins with them, so the aggregator notices when the rows change.
+"""Describe the rows of a table by counts and sums, for a regression that is fitted from the sums of several owners.
 
-An *owner* is a site or a simulated user. A site has *rules* that protect rare values: it may merge them with frequent
-ones, or send nothing. The sums count the owners that did so, and the report mentions it. Numbers are standardised with
-the schema's centre and spread, and a *gap* is a missing value.
+Each update begins with this description, so the aggregator notices when the rows change. The report shows it too.
+
+An *owner* is a site or a simulated user. A site has privacy *rules* that protect rare values: it may merge them with
+frequent ones, or send nothing. The sums count the owners that did so, and the report mentions it.
+
+The ``Study`` lists the variables: the inputs, the label, and for survival times a last one that is 1 for an event. A
+variable has either *levels* (categories) or numbers, which are standardised with the schema's centre and spread. A
+*gap* is a missing value. If the model has curves, numbers are also counted on a fixed *grid*, to place their knots.
 """
 
 from __future__ import annotations
@@ -36,7 +41,7 @@ class Totals(NamedTuple):
     Attributes:
         refusing: owners whose rules forbid this step. The round's other sums are useless then.
         abstaining: owners whose rules allow no sums, because they have too few rows.
-        coarsening: owners whose rules may have skipped a knot in this step.
+        coarsening: owners whose rules may have skipped a knot of a curve in this step.
         incomplete: rows that are left out because of a gap.
     """
 
@@ -80,7 +85,7 @@ class Tally(NamedTuple):
 
     @property
     def is_flag(self) -> bool:
-        """Whether all numbers are 0 or 1, as far as sums show that."""
+        """Whether all numbers seem to be 0 or 1. Such numbers with the mean p have the variance p (1 - p)."""
         variance = self.deviation * self.deviation * (self.filled - 1) / max(1, self.filled)
         tolerance = _FLAG_TOLERANCE * min(1, _SMALL_VARIANCE_FACTOR * variance)
         has_such_variance = abs(variance - self.mean * (1 - self.mean)) < tolerance
@@ -98,7 +103,7 @@ class Tally(NamedTuple):
 
 
 _SINGLE_SUMS = len(Tally._fields) - 2
-"""The fields of a ``Tally`` between its variable and its counts."""
+"""The number of scalar fields of a ``Tally``, which are all but ``variable`` and ``counts``."""
 
 
 def count_lengths(study: Study, *, has_grids: bool) -> list[int]:
@@ -137,12 +142,12 @@ class Description:
 
     def packed(self) -> Floats:
         """Return the totals, and then the sums of each variable."""
-        of_variables = [np.append(tally[1:-1], tally.counts) for tally in self.tallies]
+        of_variables = [np.append(single_sums, counts) for _, *single_sums, counts in self.tallies]
         return np.concatenate([self.totals, *of_variables])
 
     @property
     def digest(self) -> str:
-        """A text that changes with the rows. An owner that has none to add may come and go."""
+        """A hash that changes with the rows. It omits the counts of owners, so one without rows may join or leave."""
         sums = [np.append([tally.filled, tally.total, tally.squares], tally.counts) for tally in self.tallies]
         return hashlib.sha256(np.concatenate(sums).astype("<f8").tobytes()).hexdigest()
 
@@ -159,15 +164,17 @@ class Description:
     @property
     def events(self) -> int:
         """The number of events in a study of survival times."""
-        return round(self.tallies[len(self.study.inputs) + 1].total)
+        event = self.tallies[len(self.study.inputs) + 1]
+        return round(event.total)
 
     def for_report(self) -> RowsDescription:
-        """Return the table that a paper begins with."""
+        """Return the baseline characteristics ("Table 1" of a medical paper), with the outcome before the inputs."""
         tallies = (*self.tallies[len(self.inputs) :], *self.inputs)
         lines = tuple(line for tally in tallies for line in self._lines(tally))
         return RowsDescription(rows=self.totals.rows, incomplete=self.totals.incomplete, lines=lines)
 
     def _lines(self, tally: Tally) -> Iterator[Characteristic]:
+        """Yield a variable's lines in that table: one for each level or one for its numbers, and one for any gaps."""
         variable = tally.variable
         column = variable.name[:LONGEST_NAME]
         if variable.levels:

@@ -23,7 +23,9 @@ Examples = TypeVar("Examples", contravariant=True)
 UNIT = 2.0**32
 """The integer that stands for 1. Sums of standardised values then have nine decimals."""
 LARGEST_TOTAL = 2.0**30
-"""Largest magnitude of a sum over all owners. It leaves one of the 64 bits free, by which a wrong total shows."""
+"""Largest magnitude of a sum over all owners.
+
+In fixed point it is 2**62, half the range of an int64. So a total beyond it can be recognised as wrong."""
 
 
 class FitFailedError(StrategyBrokenError):
@@ -45,7 +47,14 @@ class SumsTooLargeError(FedbusError):
 
 
 class Solved(NamedTuple):
-    """The next model of a fit, with the number of sums that it asks for, or else with the result."""
+    """The outcome of one round of a fit.
+
+    Attributes:
+        model: the next model.
+        sums: how many numbers each owner has to send for that model, if the fit goes on.
+        result: the final estimates, once the fit has ended.
+        begins_again: whether the owners' rows have changed, so that the earlier steps are void.
+    """
 
     model: bytes
     sums: int = 0
@@ -54,10 +63,13 @@ class Solved(NamedTuple):
 
 
 class Fit(Protocol[Examples]):
-    """A pair of functions without side effects. A model has all that the fit keeps between two rounds."""
+    """The two sides of a fit: each owner calls ``sums``, and the aggregator calls ``solve`` with their total.
+
+    Neither has side effects. The serialised model contains all that the fit keeps between two rounds.
+    """
 
     def sums(self, examples: Examples, model: bytes) -> Floats:
-        """Return what an owner answers to a model."""
+        """Return the sums over an owner's examples that this model asks for."""
 
     def solve(self, total: Floats, model: bytes, absent: Sequence[str]) -> Solved:
         """Return the next model, with the same bits on every processor. Raise FitFailedError if the fit fails.
@@ -69,7 +81,7 @@ class Fit(Protocol[Examples]):
 
 
 def as_integers(sums: Floats, owners: int) -> Integers:
-    """Return one owner's sums in fixed point. Raise SumsTooLargeError if the total of so many could overflow."""
+    """Return one owner's sums in fixed point. Raise SumsTooLargeError if the total of all ``owners`` could overflow."""
     if not (np.abs(sums) <= LARGEST_TOTAL / owners).all():
         raise SumsTooLargeError("a sum over the rows is too large", hint="look for a huge number, such as 99999999")
     return np.rint(sums * UNIT).astype(np.int64)

@@ -2,6 +2,9 @@
 
 A *fit* solves a regression by Newton's method, with one step in each round. The ``Study`` names its variables, and the
 ``Basis`` the columns of its design matrix. Sites download the model and answer it with sums over their rows.
+
+A *term* of the basis has the columns of one input: ``Levels`` for categories, and for a number a ``Slope`` in a linear
+model or a ``Curve`` in an additive one. The fit begins a new *attempt* whenever the sites' rows have changed.
 """
 
 from __future__ import annotations
@@ -32,6 +35,8 @@ class Origin(Frozen):
 
     coefficients: tuple[float, ...]
     deviance: float
+    # The gradient and Hessian over all sites. A site subtracts the share of its held-out rows, and solves for a model
+    # that has not seen them, so that it can score that model fairly.
     derivatives: tuple[float, ...] = ()
 
 
@@ -67,15 +72,19 @@ class TableModel(Frozen):
 
     @model_validator(mode="after")
     def _fits_its_study(self) -> Self:
-        """Refuse terms that a site's rules do not expect. Two curves over one input could differ in a single row."""
+        """Refuse a model whose basis does not match its study. Each input may have one term, of the expected kind.
+
+        This protects a site from a hostile server. With two nearly equal curves over one input, the difference between
+        their sums could come from a single row, and reveal its values.
+        """
         if self.noisy is not None:
             self.noisy.check(self.study)
         if self.basis is None:
             return self
         if not 0 < len(self.coefficients) == self.basis.width * self.study.outputs:
             raise ValueError("the basis has another number of coefficients")
-        of_numbers = Slope if self.fit == "linear" else Curve
-        unused = {index: Levels if variable.levels else of_numbers for index, variable in enumerate(self.study.inputs)}
+        numeric = Slope if self.fit == "linear" else Curve
+        unused = {index: Levels if variable.levels else numeric for index, variable in enumerate(self.study.inputs)}
         for term in self.basis.terms:
             if unused.pop(term.input, None) is not type(term):
                 raise ValueError(f"input {term.input} has two terms, or one of the wrong kind")
@@ -91,11 +100,11 @@ class TableModel(Frozen):
         return self.model_copy(update={"coefficients": tuple(coefficients.tolist())})
 
     def halfway_to(self, origin: Origin) -> TableModel:
-        """Return the model after half of its last step."""
+        """Return the model after half of its last step, for the step halving of Newton's method."""
         return self.with_vector((self.vector + np.array(origin.coefficients)) / 2)
 
     def predictors(self, rows: Rows) -> Floats:
-        """Return the linear predictors [outputs, n]. That of a quantity is standardised."""
+        """Return the linear predictors [outputs, n]. For a numeric label, they are in standardised units."""
         if self.basis is None:
             return np.zeros((self.study.outputs, len(rows)))
         return self.basis.predictors(rows, self.vector)

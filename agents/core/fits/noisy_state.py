@@ -1,8 +1,11 @@
-"""Define what a fit with noise keeps in its model. Sites read it, so its limits keep all their arithmetic finite.
+"""Define what a fit with noise keeps in its model from one round to the next.
 
 Such a fit is a regression whose sites add noise to their sums, for the differential privacy of each row. Its first
 rounds find a histogram of each variable. The later ones measure a Hessian, and then a series of gradients. A *gap* is a
-missing value.
+missing value, a *quantity* is a numeric label, and *knots* are the points between which a feature is linear.
+
+Sites get this state from a server that they need not trust. So it is validated before they touch their rows: an
+overflow or an error that only certain rows cause would reveal these rows, in spite of the noise.
 """
 
 from __future__ import annotations
@@ -18,7 +21,7 @@ from fedbus.agents.core.schemas.fits import MAX_COEFFICIENTS
 from fedbus.bus.schemas.values import Frozen
 
 LARGEST_NUMBER = 1e40
-"""Above float32, to which the readers of tables limit a cell."""
+"""Limit of knots and centres. It is above the largest float32, and so above every cell that a table can have."""
 LARGEST_FACTOR = 1e6
 """Far above any honest feature or coefficient."""
 Number = Annotated[float, Field(ge=-LARGEST_NUMBER, le=LARGEST_NUMBER)]
@@ -26,7 +29,8 @@ Factor = Annotated[float, Field(ge=-LARGEST_FACTOR, le=LARGEST_FACTOR)]
 
 
 def _ascending(knots: tuple[float, ...]) -> tuple[float, ...]:
-    # In a list without order, the search for one row's place would depend on the row before it.
+    # numpy's binary search starts from its previous result. With unsorted knots, one row could thus change the interval
+    # of the next ones, and move the sums by more than the noise hides.
     if any(low >= high for low, high in pairwise(knots)):
         raise ValueError("knots ascend")
     return knots
@@ -74,11 +78,12 @@ class Predictor(Frozen):
     coefficients: tuple[Factor, ...] = Field(max_length=MAX_COEFFICIENTS)
     centre: Number = 0.0
     reach: float = Field(default=1.0, ge=1 / LARGEST_NUMBER, le=LARGEST_NUMBER)
+    # A row's share of the Hessian is bounded for privacy. Scaling it up to that bound makes the noise relatively small.
     hessian_scale: float = Field(ge=1 / LARGEST_FACTOR, le=LARGEST_FACTOR)
 
     @property
     def width(self) -> int:
-        """The number of features."""
+        """The number of features, including the constant."""
         return 1 + sum(len(features.values) for features in self.features)
 
 
@@ -96,6 +101,7 @@ class Gradient(Frozen):
     values: tuple[float, ...]
     noise: float
     squares: float
+    # 1, unless the gradient comes from another set of sites than the Hessian, and so from another number of rows.
     enlarged: float
 
 
@@ -129,6 +135,7 @@ class NoisyState(Frozen):
         if len(self.histograms) != len(study.variables):
             raise ValueError("each variable has one histogram")
         if self.stage < COUNT_ROUNDS:
+            # The predictor exists only after the rounds of histograms.
             return
         predictor = self.predictor
         if predictor is None or len(predictor.coefficients) != predictor.width * study.outputs:

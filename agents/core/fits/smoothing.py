@@ -1,7 +1,11 @@
 """Penalise the terms of an additive model, and choose the weights of the penalties from the pooled sums.
 
-All curves share one penalty on their bends and one on their slopes. All categories share a third, and all flags for
-gaps a fourth. The weights follow Wood and Fasiolo, A generalized Fellner-Schall method (Biometrics 73, 2017).
+Each input has one *term* in the model: a piecewise linear curve whose coefficients are its heights at the *knots*, or a
+coefficient for each *level* of a category. A curve can have one more, a *flag* for missing values (*gaps*).
+
+A penalty is a matrix S that adds ``weight * βᵀ S β`` to the loss. All curves share one penalty on their bends and one
+on their slopes. All categories share a third, and all flags a fourth. The weights follow Wood and Fasiolo, A
+generalized Fellner-Schall method (Biometrics 73, 2017).
 """
 
 from __future__ import annotations
@@ -34,12 +38,13 @@ class _Block(NamedTuple):
     size: int
 
     def penalties(self) -> dict[str, Floats]:
+        """Return the block's matrices by name: second and first differences for a curve, or else a ridge."""
         identity = np.eye(self.size)
         if self.kind != "knots":
             return {self.kind: identity}
         slopes = np.diff(identity, 1, axis=0)
         bends = np.diff(identity, 2, axis=0)
-        # The second part penalises the mean height of the curve, which only the intercept should have.
+        # The added constant penalises the square of the curve's mean height, which belongs in the intercept.
         return {"bends": bends.T @ bends, "slopes": slopes.T @ slopes + 1 / self.size**2}
 
 
@@ -72,7 +77,8 @@ class Penalties:
             span = slice(first, first + block.size)
             for name, matrix in block.penalties().items():
                 of_one_output[name][span, span] = matrix
-        # This penalises each class's distance from the mean of all, so the reference class changes no prediction.
+        # Each class but the first, the reference, has an output. This penalises each class's distance from the mean of
+        # all classes, so the choice of the reference changes no prediction. The factor 2 makes it 1 for one output.
         between_outputs = 2 * (np.eye(outputs) - 1 / (outputs + 1))
         self._matrices = {
             name: np.kron(between_outputs, matrix).astype(np.float64) for name, matrix in of_one_output.items()
@@ -84,10 +90,16 @@ class Penalties:
         return _weighted(self._matrices, weights)
 
     def updated(self, weights: Weights, coefficients: Floats, covariance: Floats, variance: float) -> dict[str, float]:
-        """Return better weights, given the solution with these. ``variance`` is that of the errors, or else 1."""
+        """Return better weights, by one Fellner-Schall step.
+
+        Args:
+            coefficients, covariance: the solution with the present ``weights``, and its inverse penalised Hessian.
+            variance: that of the residuals for a numeric label, or else 1.
+        """
         without_data = self._prior_traces(weights)
         updated = {}
         for name, matrix in self._matrices.items():
+            # The new weight is the degrees of freedom that the data use under this penalty, per unit of βᵀ S β.
             freedom = weights[name] * (without_data[name] - trace_with(covariance, matrix))
             weight = variance * freedom / (quadratic(matrix, coefficients) + _TINY)
             updated[name] = min(max(weight, _LIGHTEST), _HEAVIEST)

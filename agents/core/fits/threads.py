@@ -1,4 +1,4 @@
-"""Keep the matrix products of a fit on one thread."""
+"""Keep the matrix products on one thread while a regression is fitted."""
 
 from __future__ import annotations
 
@@ -8,12 +8,12 @@ from functools import cache
 
 from threadpoolctl import ThreadpoolController
 
-# Finding the loaded libraries takes milliseconds.
+# The controller is created once, because its search for the loaded libraries takes milliseconds.
 _controller = cache(ThreadpoolController)
 
 
 @contextmanager
 def one_thread() -> Iterator[None]:
-    """Limit BLAS. A fit has many small products, whose threads wait for each other whenever a core is busy."""
+    """Limit BLAS to one thread. For many small products, threads mostly wait for each other if a core is busy."""
     with _controller().limit(limits=1, user_api="blas"):
         yield

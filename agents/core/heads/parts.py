@@ -1,7 +1,9 @@
 """Keep class sums as parts that can be taken out again. A part is one class of one update, or of one masked round.
 
-*Class sums* are the counts and the summed features of examples for each class. With the round and the sender of each
-part, the operator can remove what a hostile visitor has sent.
+*Class sums* are the counts and the summed features of examples for each class, from which the server solves for a
+linear classifier. The anonymous visitors of a website send them. With the round and the sender of each part, the
+operator can remove what a hostile visitor has sent. If updates are masked, the server sees only a round's total, so its
+parts have no sender.
 """
 
 from __future__ import annotations
@@ -24,8 +26,11 @@ _UNIT = 2**14
 def part_type(features: int) -> np.dtype[np.void]:
     """Return the type of a part.
 
-    ``length`` and ``mean`` are means over its ``count`` examples. It weighs as ``weight`` examples, which only the gate
-    makes fewer.
+    A part stands for ``count`` examples of the class ``label``. ``mean`` is the mean of their feature vectors, each
+    scaled to length 1, in fixed point. ``length`` is the update's mean length of these vectors before the scaling.
+
+    The defences in ``gate.py`` can lower the part's ``weight`` below its count. They also decide whether it
+    ``is_doubted``, and so left out, because the operator's own examples contradict its label.
     """
     return np.dtype(
         [
@@ -68,19 +73,20 @@ def means_of(parts: Parts) -> Floats:
 def total_of(parts: Parts, classes: int) -> ClassSums:
     """Return the sums of parts, with a Gram matrix as if each example were the mean of its part.
 
-    The scatter within a part is unknown. That between the parts of a class has the same shape, and takes its place.
+    Visitors send no Gram matrix, so the covariance of the examples within a part is unknown. The means of a class's
+    parts vary in the same directions as its examples, so their covariance stands in for it.
     """
     means = means_of(parts)
     counts = parts["weight"].astype(np.float64)
     sums = means * counts[:, None]
     by_class = np.zeros((classes, means.shape[1]))
     np.add.at(by_class, parts["label"], sums)
-    # A visitor can claim any length, and would otherwise make the shown percentages meaningless.
+    # The length scales the classifier's probabilities. A visitor can claim any length, so the median is used.
     usual_length = float(np.median(parts["length"])) if len(parts) else 0.0
     return ClassSums(
         counts=np.bincount(parts["label"], counts, minlength=classes).astype(np.float64),
         by_class=by_class,
         length=usual_length * math.fsum(counts),
-        # Adding 0 makes every zero positive, in whatever order the processor has added.
+        # Adding 0.0 turns -0.0 into 0.0. The sign of a zero depends on the processor, and a replay compares bytes.
         gram=means.T @ sums + 0.0,
     )

@@ -1,6 +1,7 @@
 """Match the answers of a labeller to the classes of a model, without guessing between two classes.
 
-A class name may list synonyms ("tabby, tabby cat"). An answer is compared in this order:
+A *labeller*, such as a language model, names the content of an image in free text. A class name may list synonyms
+("tabby, tabby cat"). An answer is compared in this order:
 
 1. with the class names,
 2. with synonyms, ignoring case, punctuation and articles,
@@ -108,7 +109,7 @@ class LabelMatcher:
     def __init__(self, classes: Sequence[str], *, threshold: float = DEFAULT_THRESHOLD) -> None:
         self.classes = tuple(classes)
         self._threshold = threshold
-        # Each table has the indices of the classes by a way to write them.
+        # Each table maps a spelling to the indices of the classes that have it.
         self._by_name: defaultdict[str, set[int]] = defaultdict(set)
         self._by_synonym: defaultdict[str, set[int]] = defaultdict(set)
         self._by_plural: defaultdict[str, set[int]] = defaultdict(set)
@@ -149,8 +150,8 @@ class LabelMatcher:
         if key in self._by_synonym:
             return self._by_synonym[key]
         # "Wine glasses" matches the class "wine glass", but "dark glass" must not match the class "dark glasses".
-        whole = [plural for plural in _plurals_of_name(key) if plural.split()[-1] not in PLURAL_ONLY]
-        return self._by_plural.get(key, set()).union(*(self._by_synonym.get(plural, ()) for plural in whole))
+        plurals = [plural for plural in _plurals_of_name(key) if plural.split()[-1] not in PLURAL_ONLY]
+        return self._by_plural.get(key, set()).union(*(self._by_synonym.get(plural, ()) for plural in plurals))
 
     def _named_parts(self, text: str) -> list[int]:
         """Return the classes that the parts of "tabby cat, tabby" or "cat or dog" match, if every part matches one.
@@ -173,12 +174,14 @@ class LabelMatcher:
             score_cutoff=self._threshold / 100,
             limit=None,
         )
-        # Synonyms that differ only in singular or plural were matched before, or mean something else.
-        others = {_sorted_words(plural) for plural in _plurals_of_name(key)}
-        names = (name for name, _, _ in similar if name not in others)
+        # A true singular or plural has already matched in ``_named``. Any that is left has another meaning, such as
+        # "eyeglass" and "eyeglasses", and must not match as a typo.
+        plurals = {_sorted_words(plural) for plural in _plurals_of_name(key)}
+        names = (name for name, _, _ in similar if name not in plurals)
         return _classes(self._by_sorted_words, (name for name in names if key not in _plurals_of_name(name)))
 
     def _candidates(self, key: str) -> tuple[int, ...]:
+        """Return the classes to suggest for a rejected answer, best first. Sharing some words is enough."""
         if not key:
             return ()
         similar = process.extract(
@@ -186,7 +189,7 @@ class LabelMatcher:
             self._by_spelling.keys(),
             scorer=fuzz.token_set_ratio,
             score_cutoff=_CANDIDATE_SCORE,
-            limit=2 * _MAX_CANDIDATES,
+            limit=2 * _MAX_CANDIDATES,  # A class can be found twice, in the singular and in the plural.
         )
         return tuple(_classes(self._by_spelling, (name for name, _, _ in similar))[:_MAX_CANDIDATES])
 
@@ -256,9 +259,11 @@ def _sorted_words(key: str) -> str:
 
 
 def _classes(spellings: Mapping[str, set[int]], names: Iterable[str]) -> list[int]:
+    """Return the classes that have these spellings, each once and in the order of ``names``."""
     return list(dict.fromkeys(index for name in names for index in sorted(spellings[name])))
 
 
 def _one_of(classes: Iterable[int], how: Literal["exact", "synonym", "fuzzy"]) -> Matched | Ambiguous:
+    """Return a match for one class, or else ``Ambiguous``. A list is a ranking and keeps its order; a set is sorted."""
     indices = tuple(classes) if isinstance(classes, list) else tuple(sorted(classes))
     return Matched(indices[0], how) if len(indices) == 1 else Ambiguous(indices)

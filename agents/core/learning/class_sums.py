@@ -49,7 +49,8 @@ class ClassSums:
         counts: the number of examples in each class, [classes].
         by_class: the sum of each class, [classes, features].
         length: the sum of the lengths before the scaling.
-        gram: the sum of the outer products, [features, features]. Only owners of many examples send it.
+        gram: the sum of the outer products, [features, features], or None. It is large, so only users with many
+            examples send it.
     """
 
     counts: Floats
@@ -70,7 +71,7 @@ class ClassSums:
 
     @classmethod
     def read(cls, values: Floats, shape: HeadShape) -> ClassSums:
-        """Return the sums that ``values`` has written."""
+        """Unpack the flat array that the method ``values`` returns. Its size shows whether it has a Gram matrix."""
         end = shape.sums(with_gram=False)
         counts, by_class, (length,), triangle = np.split(values, [shape.classes, end - 1, end])
         gram = _symmetric(triangle, shape.features) if triangle.size else None
@@ -93,7 +94,11 @@ class ClassSums:
         return int(self.counts.sum())
 
     def check(self, most_examples: int) -> None:
-        """Raise ImpossibleSumsError unless up to so many examples can have these sums."""
+        """Raise ImpossibleSumsError unless up to ``most_examples`` examples can have these sums.
+
+        This limits a hostile client. Each example has length 1, so it adds at most 1 to the length of its class's sum
+        and to any value of the Gram matrix.
+        """
         if (self.counts < 0).any() or (self.counts % 1).any() or self.examples > most_examples:
             raise ImpossibleSumsError(f"the counts of the classes are not those of up to {most_examples} examples")
         if (lengths_of(self.by_class) > _ROUNDING * self.counts).any():
@@ -122,6 +127,7 @@ def unit_rows(rows: Floats) -> Floats:
 
 
 def _symmetric(triangle: Floats, size: int) -> Floats:
+    """Return the symmetric matrix with this upper triangle."""
     matrix = np.zeros((size, size))
     matrix[np.triu_indices(size)] = triangle
     return matrix + np.triu(matrix, 1).T

@@ -1,6 +1,8 @@
 """Compute the features of a user's examples, which are the inputs of the trainable layers.
 
-The results of frozen layers are remembered, because the same examples come again in every round.
+The results of frozen layers are remembered, because the same examples come again in every round. An *engine* is the
+library that runs the model. ``Copies`` stands for augmented examples that are the same in every task: its ``key``
+identifies them, and ``make`` computes them only if their features are not stored yet.
 """
 
 from __future__ import annotations
@@ -15,7 +17,7 @@ from fedbus.agents.core.learning.interfaces import Batch, Copies, Engine, Predic
 from fedbus.agents.core.learning.task_type import TaskType
 
 _KEPT_VALUES = 1 << 24
-"""Largest number of values in the model's inputs of a user that are kept during a task: 64 MB as float32."""
+"""Largest number of input values that are converted at once, and kept without frozen layers: 64 MB as float32."""
 
 
 class FeatureStore(Protocol):
@@ -43,7 +45,7 @@ class FrozenLayers(NamedTuple):
 
 
 class RememberedFeatures:
-    """An engine that does not compute the features of an example again. See ``Engine``.
+    """Wraps an ``Engine``, and caches the results of its ``features``. The other methods are passed through.
 
     Each example is computed alone, so that its result does not depend on the others in a batch.
 
@@ -58,7 +60,7 @@ class RememberedFeatures:
         self.predict = engine.predict
         self.train_step = engine.train_step
         self.parameters = engine.parameters
-        self.train_summed = getattr(engine, "train_summed", None)
+        self.train_summed = getattr(engine, "train_summed", None)  # Only some engines have this method.
         self.has_frozen_layers = frozen is not None
 
     def features(self, inputs: Tensor, /) -> Tensor:
@@ -68,6 +70,7 @@ class RememberedFeatures:
         return np.concatenate([self._of_example(inputs[start : start + 1]) for start in range(len(inputs))])
 
     def _of_example(self, example: Tensor) -> Tensor:
+        """Return the features of one example, with the hash of its values as the key."""
         return self.recall(Copies(hashlib.sha256(np.ascontiguousarray(example).data).digest(), lambda: example))
 
     def recall(self, copies: Copies, /) -> Tensor:
@@ -80,6 +83,7 @@ class RememberedFeatures:
         inputs = copies.make()
         compute = self._engine.features
         if copies.are_thinned:
+            # To save time, an engine with this method looks at only half of an image's patches.
             compute = getattr(self._engine, "thinned_features", compute)
         features = np.concatenate([compute(inputs[start : start + 1]) for start in range(len(inputs))])
         self._frozen.store.keep(key, features.tobytes())
@@ -89,9 +93,9 @@ class RememberedFeatures:
 class UserFeatures:
     """The inputs of the trainable layers for a user's examples.
 
-    They are computed once if they take little memory, or if the layers before them are frozen. Otherwise they are the
-    model's inputs, which can take several times the memory of the examples. Each batch is converted again
-    when it is needed.
+    They are computed once and kept (``are_kept``) if they take little memory, or if frozen layers compute them. Without
+    frozen layers, they are simply the model's inputs, which can take several times the memory of the stored examples.
+    So for many examples, each batch is converted again when it is needed.
     """
 
     def __init__(self, task_type: TaskType, engine: Predictor, examples: Tensor) -> None:
@@ -99,14 +103,16 @@ class UserFeatures:
         self._engine = engine
         self._examples = examples
         self.count = len(examples)
-        size = max(1, _KEPT_VALUES // examples[0].size) if len(examples) else 1
-        parts = (task_type.inputs(examples[start : start + size]) for start in range(0, len(examples), size))
+        part_size = max(1, _KEPT_VALUES // examples[0].size) if len(examples) else 1
+        parts = (task_type.inputs(examples[start : start + part_size]) for start in range(0, len(examples), part_size))
         first = next(parts, np.zeros(0, np.float32))
         computed = engine.features(first) if len(examples) else first
         # An engine returns its argument if the model has no frozen layers.
-        self.are_kept = len(examples) <= size or computed is not first
+        self.are_kept = len(examples) <= part_size or computed is not first
         if self.are_kept:
-            self._kept = np.concatenate([computed, *map(engine.features, parts)]) if len(examples) > size else computed
+            self._kept = (
+                np.concatenate([computed, *map(engine.features, parts)]) if len(examples) > part_size else computed
+            )
 
     def at(self, indices: NDArray[np.int64] | slice) -> Tensor:
         """Return the features of the examples at the indices."""
@@ -115,10 +121,10 @@ class UserFeatures:
     def of(self, batch: Batch) -> Tensor:
         """Return the features of a batch: those of the user's own examples, then those of the augmented copies."""
         own = self.at(batch.own)
-        made = batch.made
-        if isinstance(made, Copies):
-            return np.concatenate([own, _features_of(self._engine, made)])
-        return np.concatenate([own, self._engine.features(made)]) if len(made) else own
+        augmented = batch.made
+        if isinstance(augmented, Copies):
+            return np.concatenate([own, _features_of(self._engine, augmented)])
+        return np.concatenate([own, self._engine.features(augmented)]) if len(augmented) else own
 
 
 def _features_of(engine: Predictor, copies: Copies) -> Tensor:

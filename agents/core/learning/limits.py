@@ -26,7 +26,9 @@ In experiments with the default task, a model whose parameters were off by this 
 within this limit. A model that was off by a hundred times as much could not.
 """
 OUTLIER_NORM = 100.0
-"""The multiple of a round's usual L2 norm above which an update is left out. No smaller norm is ever left out."""
+"""The multiple of a round's usual L2 norm above which an update is left out.
+
+The usual norm counts as at least 1, so an update with a norm up to this number always stays."""
 
 
 class NonFiniteUpdateError(FedbusError):
@@ -67,6 +69,7 @@ def value_bound(updates: int, weight: int) -> float:
         updates: the largest possible number of updates.
         weight: the largest possible weight of one update.
     """
+    # Each unit of weight gets an equal share of the signed 64-bit range, rounded down to a float32.
     # The margin of 2**-20 covers the rounding of each update, and that of adding up magnitudes as floats.
     share = 2.0 ** (63 - FRACTION_BITS) * (1 - 2.0**-20) / (updates * max(1, weight))
     return min(LARGEST_VALUE, float(np.nextafter(np.float32(share), np.float32(0))))
@@ -110,9 +113,9 @@ def median_limit(norms: Iterable[float], multiple: float) -> float | None:
 def outliers_among(updates: Mapping[int, tuple[float, int]]) -> tuple[int, ...]:
     """Return the sorted keys of the updates that are absurdly larger than the others of their round.
 
-    The usual norm is the median, but at least 1, because most users may have nothing to learn. Of two middle values,
-    the smaller one counts, so that one of two updates can be left out. A user with more examples than the median user
-    takes more steps, so the limit of their update is higher in proportion.
+    The usual norm is the median, but at least 1. Otherwise a normal update would be an outlier in a round in which most
+    users have nothing to learn. Of two middle values, the smaller one counts, so that one of two updates can be left
+    out. A user with more examples than the median user takes more steps, so their limit is higher in proportion.
 
     Args:
         updates: the L2 norm and the number of examples of each update.
@@ -140,6 +143,7 @@ def round_limit(norms: Iterable[float], most: float | None, multiple: float | No
     if multiple is None:
         return most
     fixed = math.inf if most is None else most
+    # The median is that of the norms after clipping to the fixed limit.
     limit = median_limit([min(fixed, norm) for norm in norms], multiple)
     return most if limit is None else min(fixed, limit)
 

@@ -2,6 +2,9 @@
 
 A classifier's scores are accuracy, cross-entropy, the confusion matrix and the measures of ``class_measures.py``.
 A model that estimates a *quantity*, which is a numeric label, has R² and the mean absolute error instead.
+
+The examples are also scored in two *halves*. The *selection* half chooses a run's best round, and the *report* half
+measures that round's model without the bias of this choice.
 """
 
 from __future__ import annotations
@@ -28,8 +31,10 @@ MIN_EXAMPLES = 20
 MAX_LOSS = LARGEST_LOSS
 """Upper limit for the cross-entropy of one example in nats, so that a diverged model still has a finite loss."""
 _SATURATED_LOSS = 25.0
-"""Loss of an example from which the AUC ranks log-odds, which take longer. Probabilities round to 1 at log-odds of 37.
-Such a tie changes an AUC only if one of its examples is in another class, and then has a loss of that size."""
+"""If any example has such a loss, the AUC ranks log-odds instead of probabilities, although that takes longer.
+
+Probabilities round to 1 from log-odds of about 37 on, which causes false ties. A tie changes an AUC only if one of the
+tied examples belongs to another class. That example is then confidently wrong, so its loss exceeds this limit."""
 _LOWEST_LOGIT = -2.0 * float(np.finfo(np.float32).max)
 """Replaces NaN and infinite logits. It is lower than every finite float32."""
 Indices = NDArray[np.int64]
@@ -102,7 +107,7 @@ class GoodnessOfFit(NamedTuple):
     mean_absolute_error: float
 
     def score(self, loss: float) -> Score:
-        """Return the score with this loss. Its ``accuracy`` stays within 0 and 1, as the schema of events promises."""
+        """Return the score with R² as its ``accuracy``. That field allows only 0 to 1, so a negative R² has its own."""
         negative = self.r2 if self.r2 < 0 else None
         return Score(
             accuracy=max(0.0, self.r2), loss=loss, mean_absolute_error=self.mean_absolute_error, negative_r2=negative
@@ -113,12 +118,15 @@ class GoodnessOfFit(NamedTuple):
 class ModelScores:
     """The scores of a model on labelled examples: the results by class, and the mean loss.
 
-    ``fit`` is present if the model estimates a quantity. The classes are then ranges of the quantity. ``backdoor`` is
-    that of ``Score``. ``halves`` has the scores on each half of the examples, if there are enough, and
-    ``measures_of_halves`` their results by class, which no event stores. The details store ``report_half``.
-
-    ``by_probability`` has the scores of earlier versions of fedbus if their AUC can differ. Only replays need it.
-    Only the scores of a fit have a ``calibration``.
+    Attributes:
+        fit: R² and the mean error, only if the model estimates a quantity. The classes are then ranges of its values.
+        backdoor: in a run with a backdoor attack, the share of patched images that get the attacker's class.
+        halves: the scores on each half of the examples, if there are enough examples.
+        measures_of_halves: the results by class on the selection half and on the report half. No event stores them.
+        report_half: the second of these, to be stored in the evaluation's details. None with very many classes.
+        by_probability: if the AUC ranked log-odds, the scores from ranking probabilities instead. Earlier versions
+            always did that, so replays of their runs need these scores.
+        calibration: predicted against observed outcomes in groups, only for a regression that is fitted from sums.
     """
 
     by_class: ClassScores
@@ -147,7 +155,8 @@ class ModelScores:
     def for_criterion(self, criterion: Criterion, classes: Sequence[str]) -> tuple[Score, Halves | None]:
         """Return the scores on all examples and on the halves, with the value for the criterion's class if it has one.
 
-        ``classes`` are the names of the model's classes.
+        The criterion selects the best round, and can name a class, as in ``recall:fraud``. ``classes`` are the names of
+        the model's classes.
         """
         if self.fit is not None or not criterion.class_name or criterion.class_name not in classes:
             return self.score, self.halves
@@ -178,7 +187,7 @@ def scores(logits: NDArray[np.float32], labels: NDArray[np.int64]) -> ModelScore
 def _scores(
     predicted: Indices, example_losses: NDArray[np.float64], ranked: NDArray[np.float64], labels: NDArray[np.int64]
 ) -> ModelScores:
-    """Return the scores for the results of ``_softmax``. ``ranked`` [n, classes] has the order of the probabilities."""
+    """Return the scores on all examples and on the halves. The AUC orders the examples by ``ranked`` [n, classes]."""
     classes = ranked.shape[1]
     halves = halves_of(len(labels)) or ()
     auc, *auc_of_parts = aucs(ranked, labels, halves or [np.arange(len(labels))])
@@ -208,6 +217,7 @@ def _counts(labels: Indices, predicted: Indices, classes: int) -> Counts:
 
 
 def _classifier_score(counts: Counts, by_class: ClassMeasures, loss: float, backdoor: float | None = None) -> Score:
+    """Return a score with the measures that follow from the counts, such as accuracy, and the means over classes."""
     counted = {key: measure.formula(counts) for key, measure in MEASURES.items() if measure.formula}
     return Score(loss=loss, backdoor=backdoor, **counted, **by_class.means())
 
@@ -230,7 +240,8 @@ def scores_of_counts(
 
 def losses(logits: NDArray[np.float32], labels: NDArray[np.int64]) -> NDArray[np.float64]:
     """Return each example's cross-entropy in nats, without label smoothing, of logits [n, classes] for labels [n]."""
-    return _softmax(logits, labels)[1]
+    _, example_losses, _ = _softmax(logits, labels)
+    return example_losses
 
 
 def _softmax(

@@ -1,5 +1,9 @@
 """Attack one user's update and the sums of its round, and describe what came out.
 
+The attack tries to rebuild the user's images from the change of the first linear layer, and to guess the user's classes
+from the bias of the last layer (the *head*). ``METHOD_NOTES`` explains how a picture is judged. In a *protected* run,
+the server has only masked updates and their sum. In a *plain* run, it has each update.
+
 The command ``fedbus audit-privacy`` and the dashboard show the same ``Audit``, with the same words.
 """
 
@@ -116,7 +120,8 @@ class Evidence:
         sources: the user's upload, the sum of the round, and the sum with noise.
         images, labels: the user's labelled images, and their class indices.
         strangers: images that no user trains on.
-        rates: the sum of the learning rates of the user's steps.
+        rates: the sum of the learning rates of the user's steps. It bounds how far label smoothing can raise a bias.
+        settings, notes: lines for the audit, to which ``audit_of`` adds its own.
     """
 
     run: str
@@ -141,12 +146,16 @@ def audit_of(evidence: Evidence) -> Audit:
     layer = first_layer(manifest)
     attacked = [_attack(source, evidence) for source in evidence.sources]
     scored = [of_user for of_user, _ in attacked if of_user]
+    # A baseline compares a true image with the mean image, so it is the same for every source.
     baselines = [match.baseline for match in scored[0]] if scored else []
     shown = _best_rebuilt(scored)
     columns = [_column(source, *matches, shown) for source, matches in zip(evidence.sources, attacked, strict=True)]
-    upload = evidence.sources[0].values
+    upload_source, _, _ = evidence.sources
+    upload = upload_source.values
+    # Training raises the bias only of classes that the user has. A masked upload shows nothing of that.
     raised = None if evidence.is_protected or upload is None else raised_classes(upload, manifest, evidence.rates)
-    # The sums of a plain run are only computed for comparison. The verdict is about what the server has.
+    # The verdict is about what the server has. In a plain run, that is the upload in the first column, and the sums are
+    # only computed for comparison.
     seen = columns if evidence.is_protected else columns[:1]
     has_pixels = any(column.has_leak for column in seen)
     verdict = [_pixels_verdict(evidence, seen) if layer else _NO_LAYER_VERDICT, _labels_verdict(evidence, raised)]
@@ -216,21 +225,22 @@ def _are_mostly_right(guessed: Sequence[int], labels: Sequence[int]) -> bool:
 
 
 def _column(source: Source, of_user: Sequence[Match], strangers: Sequence[Match], shown: Sequence[int]) -> AuditColumn:
+    """Summarise the attack on one source. Matches with the strangers' images show how many occur by chance."""
     if not of_user:
         return AuditColumn(title=source.title, origin=source.origin)
     rebuilt, traces = (sum(match.finding == finding for match in of_user) for finding in ("rebuilt", "traces"))
-    usual = _median([match.correlation for match in strangers])
+    of_strangers = _median([match.correlation for match in strangers])
     false_alarms = sum(match.finding != "no match" for match in strangers)
     has_leak = rebuilt > 0 or exceeds_chance(traces, len(of_user), false_alarms, len(strangers))
-    some = f", traces of {traces}" if traces else ""
+    traces_text = f", traces of {traces}" if traces else ""
     if traces and not has_leak:
-        some += " (may be chance)"
+        traces_text += " (may be chance)"
     return AuditColumn(
         title=source.title,
         origin=source.origin,
         has_leak=has_leak,
-        result=f"{rebuilt} of {len(of_user)} rebuilt{some}",
-        control=f"median of strangers: {usual:.2f}; {false_alarms} of {len(strangers):,} match",
+        result=f"{rebuilt} of {len(of_user)} rebuilt{traces_text}",
+        control=f"median of strangers: {of_strangers:.2f}; {false_alarms} of {len(strangers):,} match",
         pictures=tuple(
             AuditPicture(
                 correlation=round(of_user[index].correlation, 3),
@@ -242,7 +252,7 @@ def _column(source: Source, of_user: Sequence[Match], strangers: Sequence[Match]
         rebuilt=rebuilt,
         traces=traces,
         correlation=_median([match.correlation for match in of_user]),
-        strangers=usual,
+        strangers=of_strangers,
         false_alarms=false_alarms,
     )
 
@@ -260,6 +270,7 @@ def _pixels_verdict(evidence: Evidence, seen: Sequence[AuditColumn]) -> str:
 
 
 def _labels_verdict(evidence: Evidence, raised: Sequence[int] | None) -> str:
+    """Describe how well the classes with a ``raised`` bias match the user's true ones."""
     if not raised:
         return ""
     names = ", ".join(evidence.manifest.model.classes[index] for index in raised[:MAX_NAMED_CLASSES])

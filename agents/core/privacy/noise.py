@@ -35,7 +35,7 @@ def discrete_gaussian(random_bytes: RandomBytes, sigma: int, count: int) -> _Num
     done = 0
     sampler = _Sampler(random_bytes, sigma)
     while sigma and done < count:
-        # Nearly half of the proposals are accepted.
+        # Nearly half of the proposals are accepted, so 9/4 of the missing values and a few more are usually enough.
         drawn = sampler.gaussian(min(_AT_ONCE, 64 + (count - done) * 9 // 4))[: count - done]
         values[done : done + len(drawn)] = drawn
         done += len(drawn)
@@ -43,7 +43,11 @@ def discrete_gaussian(random_bytes: RandomBytes, sigma: int, count: int) -> _Num
 
 
 class _Sampler:
-    """Draws integers and the outcomes of biased coins. A coin is True with the stated probability."""
+    """Draws integers and the outcomes of biased coins. A coin is True with the stated probability.
+
+    Each proposed value has its own coins. A ``coins`` function gets the indices of the values that are still undecided,
+    and returns one fresh toss for each.
+    """
 
     def __init__(self, random_bytes: RandomBytes, sigma: int) -> None:
         self._random_bytes = random_bytes
@@ -72,6 +76,7 @@ class _Sampler:
 
     def _laplace(self, proposals: int) -> _Numbers:
         """Return at most so many integers. The probability of x is proportional to ``exp(-|x| / sigma)``."""
+        # Draw |x| modulo sigma first: a uniform number that is kept with the probability exp(-low / sigma).
         low = self._below(self._sigma, proposals)
         values = low[self._exp(proposals, lambda indices: self._ratio(low[indices]))]
         growing = np.arange(len(values))
@@ -80,12 +85,16 @@ class _Sampler:
             growing = growing[self._exp(len(growing), lambda indices: np.ones(len(indices), np.bool_))]
             values[growing] += self._sigma
         is_negative = self._below(2, len(values)) == 1
-        # Otherwise, 0 would be twice as likely as it should.
+        # Drop the negative zeros, because 0 would otherwise be twice as likely as it should be.
         signed: _Numbers = np.where(is_negative, -values, values)[~(is_negative & (values == 0))]
         return signed
 
     def _exp(self, count: int, coins: Callable[[_Numbers], _Flags]) -> _Flags:
-        """Toss coins with the probabilities ``exp(-p)``. ``coins`` tosses those with p at the given indices."""
+        """Toss coins with the probabilities ``exp(-p)``, given ``coins`` with the probabilities p from 0 to 1.
+
+        A toss survives step k with the probability p / k. So it ends at an odd step with the probability
+        1 - p + p²/2! - …, which is the series of ``exp(-p)``.
+        """
         result = np.empty(count, np.bool_)
         going = np.arange(count)
         step = 1
@@ -99,7 +108,7 @@ class _Sampler:
 
     @staticmethod
     def _repeat(accepted: _Flags, times: _Numbers, coins: Callable[[_Numbers], _Flags]) -> None:
-        """Toss the coin of each accepted value so many times. It stays accepted if all outcomes are True."""
+        """Toss the coin of each accepted value so many ``times``, and clear its flag in ``accepted`` at any False."""
         going = np.flatnonzero(accepted)
         done = 0
         while len(going := going[times[going] > done]):
@@ -118,15 +127,15 @@ class _Sampler:
 
     def _below(self, limit: int, count: int) -> _Numbers:
         """Return uniform integers from 0 to ``limit - 1``. Larger ones are drawn again, so there is no bias."""
-        bits = (1 << (limit - 1).bit_length()) - 1
+        mask = (1 << (limit - 1).bit_length()) - 1
         kind = np.dtype("<u1" if limit <= 256 else "<i8")
         values = np.empty(count, np.int64)
         done = 0
         while done < count:
             # Draw as many as will probably be needed, and a few more.
-            proposals = (count - done) * (bits + 1) // limit + 8
+            proposals = (count - done) * (mask + 1) // limit + 8
             drawn = np.frombuffer(self._random_bytes(kind.itemsize * proposals), kind)
-            drawn = drawn & bits
+            drawn = drawn & mask
             drawn = drawn[drawn <= limit - 1][: count - done]
             values[done : done + len(drawn)] = drawn
             done += len(drawn)

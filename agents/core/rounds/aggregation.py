@@ -2,6 +2,9 @@
 
 ``RoundAggregation`` joins two parts. ``RoundState`` decides from the events which updates count, and ``RoundSum`` holds
 the values of those updates. This module does no I/O. A ``Driver`` loads the objects and publishes the results.
+
+A *sequence* is an event's position in the broker's stream, and identifies an update. If a run masks its updates, each
+of its *helpers* has to send the sum of its masks before the model can be computed.
 """
 
 from __future__ import annotations
@@ -69,10 +72,11 @@ class RoundAggregation:
         self._config = started.config
         self._sum: RoundSum | None = None
         self._failure: RoundError | None = None
+        """An error that ends the round for good. In contrast, a ``_problem`` is only one of this machine."""
 
     @property
     def sum(self) -> RoundSum:
-        """The updates that were added. Readers that only follow the events never create it, nor the strategy."""
+        """The updates that were added. It is created on first use, so that mere readers of events load no strategy."""
         if self._sum is None:
             self._sum = protection_of(self._config).new_sum(self._started, self.state, self._strategy_or_error)
         return self._sum
@@ -82,7 +86,7 @@ class RoundAggregation:
         verdict = self.state.fold(stored)
         has_just_closed = stored.event.data is self.state.closed
         if has_just_closed and any(pending.capped_weight for pending in self.state.counted.values()):
-            # The updates were added with the weights that their users had declared, so all are added again.
+            # Closing has capped some weights. The sum has the weights that the users declared, so it is built again.
             self.release()
         return verdict
 
@@ -168,6 +172,7 @@ class RoundAggregation:
         state = self.state
         if self.is_over:
             return None
+        # Without its strategy, an open round fails. A closed one keeps its updates and waits: see ``waits_for``.
         if self._problem and state.open:
             return RoundFailed(run=state.run, round=state.round, reason=self._problem[:MAX_SHORT_TEXT])
         if self._failure is not None and state.plan is not None:
@@ -181,7 +186,7 @@ class RoundAggregation:
     def _can_make_model(self) -> bool:
         if not self.state.closed or self._problem:
             return False
-        # A masked round also needs the answer of every helper.
+        # This is None only while a masked round still waits for a helper's sum.
         return self.sum.helper_sums is not None
 
     def _failed_event(self, error: RoundError) -> RoundFailed:
@@ -194,7 +199,10 @@ class RoundAggregation:
 
     @property
     def earlier_models(self) -> dict[Ref, float]:
-        """The models that ``made`` needs for the running statistics of stale updates, each with its updates' share."""
+        """The earlier models that stale updates were trained from, each with the share of these updates in the mean.
+
+        In an asynchronous run, ``made`` needs them to correct the running statistics of batch normalisation.
+        """
         if not self._started.batch_norms or self._config.asynchronous is None:
             return {}
         base = self.required_plan().base_model
@@ -207,7 +215,7 @@ class RoundAggregation:
                 continue
             # All models of a run have the same size and bucket, so the digest is enough to refer to one.
             model = base.model_copy(update={"name": f"sha256-{digest}", "sha256": digest})
-            scale = self.sum.scale_of(pending)
+            scale = self.sum.scale_of(pending)  # The discount for the update's staleness.
             factor = 1.0 if scale is None else float(scale)
             shares[model] = shares.get(model, 0.0) + factor * pending.weight / total_weight
         return shares
@@ -240,9 +248,11 @@ class RoundAggregation:
             StrategyBrokenError: the strategy failed. The round gets no model, and ``decide`` returns ``round.failed``.
         """
         name = self._config.strategy
+        # A run that was forked from another one continues the numbers of its rounds.
         number = round_since_origin(self._started, self.state.round)
         try:
             if isinstance(self.sum, IntegerSum):
+                # These updates are exact statistics of the examples. The model is solved from them, without a step.
                 return self.sum.solve(parent, before, sums)
             accumulator = self.sum.finish(sums)
             return server_update(
@@ -271,7 +281,13 @@ class RoundAggregation:
         fit: FitProgress | None = None,
         head: HeadCounts | None = None,
     ) -> ModelPublished:
-        """Return the event that publishes ``model`` as the result of this round."""
+        """Return the event that publishes ``model`` as the result of this round.
+
+        Args:
+            negative_variances: how many variances of batch normalisation came out negative, and kept their old value.
+            fit: the progress of a regression that is fitted from sums, if the run is one.
+            head: the counts of a classifier that is solved from class sums, if the run has one.
+        """
         state = self.state
         plan = self.required_plan()
         return ModelPublished(
@@ -310,7 +326,8 @@ class RoundAggregation:
     def without(self, pending: PendingUpdate, data: Buffer) -> Iterator[None]:
         """Leave an update of a closed round out until the end of the block.
 
-        Add the ``wanted`` updates again before ``made``. A mean subtracts the update, so it keeps the others.
+        Inside the block, add the ``wanted`` updates before calling ``made``. A mean can subtract the one update, but
+        other accumulators need all the remaining ones again.
         """
         with self.state.without(pending), self.sum.without(pending, data):
             yield
@@ -331,6 +348,7 @@ class RoundAggregation:
 
     @cached_property
     def _strategy_or_error(self) -> AnyStrategy | FedbusError:
+        """The run's strategy with its wrappers for batch normalisation and simulated attacks, or why there is none."""
         try:
             strategy = create_strategy(self._config.strategy, self._config.strategy_settings)
             strategy = averaging_statistics(strategy, self._started.batch_norms)

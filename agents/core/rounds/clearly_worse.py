@@ -23,18 +23,25 @@ STANDARD_ERRORS = 1.645
 
 
 def deciding_criterion(evaluated: ModelEvaluated) -> Criterion:
-    """Return the run's criterion. For a quantity, return the loss, because R² is not a share of the examples."""
+    """Return the measure by which the run compares its models.
+
+    A model of a numeric label (a *quantity*) is compared by its loss, because the interval does not apply to R².
+    """
     is_quantity = evaluated.base.mean_absolute_error is not None
     return Criterion("loss") if is_quantity else Criterion.parse(evaluated.best_by)
 
 
 def lowest_merit(best: float, criterion: Criterion, examples: int) -> float:
-    """Return the lowest ``Criterion.merit`` that is not clearly worse than ``best``."""
+    """Return the lowest merit that is not clearly worse than the merit ``best``, measured on so many examples.
+
+    A *merit* is a score with the sign that makes more better: a share as it is, a loss negated, and -inf if unknown.
+    """
     if best == -math.inf:
         return best
     if criterion.is_more_better:
         return _wilson_lower_bound(best, examples)
-    # This is exact for a mean of squared normal errors, and a rule of thumb for a cross-entropy.
+    # This relative standard error is exact for a mean of squared normal errors, and a rule of thumb for a
+    # cross-entropy. ``best`` is a negated loss here, so a factor above 1 lowers it.
     relative_error = math.sqrt(2 / examples)
     return best * (1 + STANDARD_ERRORS * relative_error)
 

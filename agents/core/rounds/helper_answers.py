@@ -29,7 +29,7 @@ class HelperAnswers:
 
     @property
     def are_checked(self) -> bool:
-        """Whether all helpers have checked the seals. The round's users are final then."""
+        """Whether all helpers have checked the seals. Until then, a bad seal can still remove a user from the round."""
         return len(self.checks) == len(self.spec.helpers)
 
     @property
@@ -51,7 +51,7 @@ class HelperAnswers:
         return self.closed_at + timedelta(seconds=self.spec.helper_wait_s)
 
     def fold(self, answer: SealsChecked | MasksSummed) -> bool:
-        """Apply an answer. Return False if it is repeated, too early or from a stranger, and so has no effect."""
+        """Apply an answer. Ignore it and return False if it is repeated, too early or not from a helper of the run."""
         if self.closed_at is None or answer.helper not in self.awaited:
             return False
         if isinstance(answer, SealsChecked) and not self.are_checked:
@@ -63,10 +63,11 @@ class HelperAnswers:
         return True
 
     def failure(self, users: int, now: datetime) -> tuple[FailureCode, str] | None:
-        """Return why the round with so many users can have no model, or None if it still can."""
+        """Return why the round can have no model, or None if it still can. ``users`` counts its remaining updates."""
         for check in self.checks.values():
             if check.refusal:
                 return "helper_refused", f"the helper {check.helper} refuses the round: {check.refusal}"
+        # The helpers unmask no sum of fewer users, because it would reveal too much about each one.
         if self.are_checked and users < self.spec.min_users:
             left = number_of(users, "updates")
             return "too_few", f"the helpers accept the seals of {left}, and need {self.spec.min_users} (--min-users)"

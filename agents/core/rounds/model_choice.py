@@ -1,11 +1,15 @@
-"""Decide which model of a run its pages get.
+"""Decide which model of a run is *shared*: the one that web pages load for their predictions.
 
-That is the newest model, unless the run has visitors and held-out examples. Then a new model is held back until it is
-evaluated, and for good if it is clearly worse than the best one that pages have had. Comparing it with the last one
-would allow many small losses. Training continues from the newest model, so that a run can recover.
+That is the newest model, unless the run has held-out examples and is trained by *visitors*, the anonymous users of a
+website, who can spoil it. Then a new model is *held back* from the pages until it is evaluated, and for good if it is
+clearly worse than the best one that pages have had. A comparison with only the last shared model would let many small
+losses add up. Training continues from the newest model, so that a run can recover.
 
-The operator overrules the scores by going back to any model, or by taking answers out of the one that pages have.
-Later models are then compared with that one.
+The operator can overrule the scores in two ways, and later models are then compared with the result:
+
+- by going back to any model;
+- by a *removal*, a round without tasks that takes some *answers* (examples that visitors have labelled) out of the
+  model. This needs a run with *class sums*, whose model is solved from stored sums of features instead of trained.
 
 The events alone decide, so gateways, views, exports and the garbage collector agree, also after a restart.
 ``browser_client/src/runs/model_choice.ts`` does the same for the dashboard.
@@ -41,8 +45,8 @@ class RoundModel(NamedTuple):
 
     Attributes:
         parent: the round whose model it continues.
-        answers: the users' examples that it rests on. Without class sums, one counts in each round that trains it.
-        head, sums: only with class sums, its counts and its server state.
+        answers: how many examples it has learned from. In a trained model, an example counts again in each round.
+        head, sums: only with class sums: the counts of the answers, and the reference to the stored sums.
     """
 
     weights: Ref
@@ -61,7 +65,7 @@ class ModelChoice:
         planned: the latest round with a plan.
         held_back: why pages have not got a round's model.
         went_back: for each round that starts from a model of the operator's choice, the round of that model.
-        taken_out: what each round without places takes out.
+        taken_out: for each round that is a removal, the rounds and visitors whose answers it takes out.
     """
 
     def __init__(self, started: RunStarted) -> None:
@@ -81,6 +85,7 @@ class ModelChoice:
         self._decided: float = 0
         """A late score of a round up to this one does not change the choice."""
         self._merits: dict[int, float] = {}
+        """The score of each round's model, with the sign that makes more better."""
         self._best = 0
         """The round of the best model that pages have had since the operator's last choice."""
 
@@ -114,6 +119,7 @@ class ModelChoice:
         gone_rounds = set[int]()
         gone_visitors = frozenset[str]()
         rounds = {}
+        # The walk goes from new to old, so each removal is seen before the rounds that it applies to.
         for number in self._ancestry(head.first_removable):
             if removal := self.taken_out.get(number):
                 gone_rounds.update(removal.rounds)
@@ -130,6 +136,7 @@ class ModelChoice:
             number = self.models[number].parent
 
     def _fold_plan(self, plan: RoundPlanned) -> None:
+        """Note a round's plan. If the operator has chosen its base model, share that model whatever its score is."""
         self.planned = plan.round
         if plan.without:
             self.taken_out[plan.round] = plan.without
@@ -144,6 +151,7 @@ class ModelChoice:
             self.weights = plan.base_model
 
     def _fold_model(self, published: ModelPublished) -> None:
+        """Record a new model, and share it unless it has to wait for its score."""
         number = published.round
         head = published.head
         answers = head.answers if head else self.models[self.newest].answers + published.examples
@@ -159,6 +167,7 @@ class ModelChoice:
             self._share(number)
 
     def _fold_score(self, evaluated: ModelEvaluated) -> None:
+        """Record a score, and share its model if that was held back and is not clearly worse than the best."""
         number = evaluated.round
         criterion = deciding_criterion(evaluated)
         self._merits[0] = criterion.merit(evaluated.base)

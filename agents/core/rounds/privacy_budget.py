@@ -1,7 +1,12 @@
 """The dispatcher's rules on who may take part in a round, and on which terms, with and without a privacy budget.
 
 In a protected run, clients clip and mask their updates, and *helpers* add noise to each round's sum. The privacy loss
-grows with each round of a user, so each helper signs a *statement* that limits the number of these rounds.
+grows with each round of a user, so each helper signs a *statement* that limits the number of these rounds. The run's
+``terms`` are the limits that the helpers enforce: the noise, the fewest users in a sum, and the most rounds of a user.
+A *plain* run has neither masks nor helpers.
+
+For each round, the dispatcher asks a ``Budget`` whether there is a ``reason_to_end``, lets it ``select`` the users, and
+then calls ``plan``. Only the verification of a recorded run calls ``contradicts``.
 """
 
 from __future__ import annotations
@@ -32,7 +37,7 @@ from fedbus.agents.core.schemas.task_spec import TaskSpec
 UsersOfRound = Callable[[int], Iterable[str]]
 """Returns users for the number of a round."""
 _MAX_SUM = 2.0**59
-"""Limit of a sum with its noise. It leaves room in 64 bits, and keeps the noise within ``MAX_DEVIATION``."""
+"""Limit of a noisy sum in fixed point. It leaves room in 64 bits, and keeps the noise within the sampler's range."""
 _CLIPPING_RATE = 0.2
 """Learning rate of adaptive clipping, as in Andrew et al. 2021."""
 _TARGET_UNCLIPPED = 0.5
@@ -44,6 +49,7 @@ _NORM_BITS = 10
 def largest_clip_norm(config: RunConfig) -> float:
     """Return the largest norm of updates with which no sum of this protected run can overflow."""
     terms = terms_of(config)
+    # The largest sum is proportional to the norm, so it is computed for a norm of 1.
     return min(MAX_CLIP_NORM, _MAX_SUM / largest_sum(config.users, len(terms.helpers), terms.noise, 1.0))
 
 
@@ -101,7 +107,10 @@ class Budget:
 
 
 class OneTaskBudget(Budget):
-    """Gives each user a single task, so that no example is twice in the class sums of a run."""
+    """Gives each user a single task, in a run that adds up the users' features by class over all its rounds.
+
+    A second task would put the user's examples into these *class sums* twice.
+    """
 
     is_unlimited = False
 
@@ -139,6 +148,7 @@ class PrivacyBudget(Budget):
         self._statements: dict[str, SignedStatement] = {}
         self._tasks = Counter[str]()
         self._next_round = 1
+        """The first round whose tasks ``_tasks`` has not counted yet."""
 
     def join(self, event: HelperJoined) -> None:
         """Keep the helper's first statement."""
@@ -198,11 +208,13 @@ class PrivacyBudget(Budget):
         return max(most_so_far, most_of_round)
 
     def _clip_norm(self, previous: RoundPrivacy | None) -> float:
+        """Return the next round's norm. Adaptive clipping lowers it if most updates were below it, else raises it."""
         config = self._started.config
         assert config.protection is not None
         assert config.clip_norm is not None
         if previous is None:
             return config.clip_norm
+        # ``unclipped`` is the share of such updates. It is None if the noise was too large to measure it.
         if not config.protection.adaptive_clipping or previous.unclipped is None:
             return previous.clip_norm
         factor = math.exp(-_CLIPPING_RATE * (previous.unclipped - _TARGET_UNCLIPPED))
@@ -225,7 +237,11 @@ class PrivacyBudget(Budget):
 
 
 class VisitorBudget(PrivacyBudget):
-    """The terms for visitors. Each browser counts its own rounds, so the server assumes the most that are allowed."""
+    """The budget of a website's anonymous visitors, whose rounds the server cannot count.
+
+    Each browser enforces the limit itself. So the server excludes nobody, and computes ε as if some visitor had taken
+    part as often as allowed.
+    """
 
     def _tasks_before(self, number: int) -> Counter[str]:
         return Counter()

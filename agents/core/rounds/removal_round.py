@@ -3,8 +3,8 @@
 Such a run solves its model from the stored sums of the examples (*answers*) that visitors of a website have labelled.
 So the operator can remove what a round or a visitor has sent.
 
-The operator requests the next round with ``without``. The open round then closes with the updates that it has. The
-requested round has no places, so it closes at once, and its model lacks those answers.
+The operator requests the next round with the field ``without``, which names what to remove. The open round then closes
+with the updates that it has. The requested round has no tasks, so it closes at once, and its model lacks those answers.
 """
 
 from __future__ import annotations
@@ -32,7 +32,12 @@ def interrupted_round(data: Payload) -> int:
 
 @dataclass
 class RoundWithRemovals(AnswerRound):
-    """A round of visitors that a removal can interrupt, or that is a removal itself."""
+    """A round of visitors that a removal can interrupt, or that is a removal itself.
+
+    The aggregator calls ``fold`` with each event, and then ``decide``. The inherited ``counted`` holds the valid
+    updates. The inherited ``answers`` are not those of visitors, but the replies of the *helpers*, which remove the
+    masks from the round's sum. That attribute is None if there are no masks.
+    """
 
     is_interrupted: bool = False
 
@@ -47,17 +52,20 @@ class RoundWithRemovals(AnswerRound):
         return verdict
 
     def _concerns(self, data: RoundPayload) -> bool:
+        """Let the inherited ``fold`` accept the request for a removal, although it names the next round."""
         return interrupted_round(data) == self.round or super()._concerns(data)
 
     def decide(self, now: datetime) -> Payload | None:
         """Return the event to publish at ``now``, or None."""
         if self.open and self.plan and self.plan.without:
+            # A removal expects no updates, so it has "all" of them.
             return self._close("all")
         if self.open and self.is_interrupted:
             return self._end_early()
         return super().decide(now)
 
     def _end_early(self) -> Payload:
+        """Close the round if it has enough updates. Otherwise drop it, with a code after which the run goes on."""
         fewest = self.answers.spec.min_users if self.answers else 1
         if len(self.counted) >= fewest:
             return self._close("operator")

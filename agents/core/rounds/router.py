@@ -28,8 +28,9 @@ class RoundRouter:
     """Assigns the events of one run to its rounds.
 
     In a synchronous run, each round receives its own events. In an asynchronous run, an update belongs to the first
-    round that closes with it, whatever round its task is from: ``RoundClosed.through`` separates the updates of two
-    rounds. So the events alone decide, and every reader of the stream gets the same result.
+    round that closes with it, whatever round its task is from. ``RoundClosed.through`` is the last sequence a round
+    includes, and later updates are delivered again to the next round. So the events alone decide, and every reader of
+    the stream gets the same result.
 
     Pass every event of the run once to ``deliveries``, in stream order.
     """
@@ -43,16 +44,19 @@ class RoundRouter:
         self._open_tasks: set[tuple[int, str]] = set()
         """Round and user of the tasks without an update."""
         self._collecting: int | None = None
-        """The round that receives updates now."""
+        """The round that receives updates now; None between the end of one round and the plan of the next."""
         self._final: int | None = None
         """The round after which no other one receives updates."""
         self._closed: list[tuple[int, int]] = []
         """For each closed round, the sequence of its last update and its number."""
         self._undecided: list[tuple[int, Stored]] = []
-        """Events about updates since the last closed round, each with the position that decides on its round."""
+        """The updates and rejections that no closed round includes, each with the sequence to compare with ``through``.
+
+        The rejection of a submitted update has the sequence of that update, so that both reach the same round."""
         self._waiting: tuple[Stored, ...] = ()
+        """The events that were undecided when the newest round was planned."""
         self._refused: dict[int, int] = {}
-        """The own round of each update without an open task, by sequence."""
+        """For each update without an open task or with a wrong base model, the round that it names, by sequence."""
 
     def deliveries(self, stored: Stored) -> Iterator[tuple[int, Stored]]:
         """Yield the events to apply now, each with the number of its round: this one, and those that waited for it."""
@@ -65,10 +69,11 @@ class RoundRouter:
                     yield number, event
 
     def rounds_of(self, stored: Stored) -> tuple[int, ...]:
-        """Return the numbers of the rounds that receive this event. Empty if it belongs to none, or has to wait."""
+        """Record an event, and return the rounds that receive it. Empty if it belongs to none, or has to wait."""
         data = stored.event.data
         if not isinstance(data, RoundPayload) or data.round == 0:
             return ()
+        # The operator can request a round that removes data from the model. That request also ends the round before it.
         if self._allows_removals and (interrupted := interrupted_round(data)):
             return interrupted, data.round
         if not self._is_asynchronous:
@@ -80,7 +85,7 @@ class RoundRouter:
                 self._open_tasks.add((data.round, data.user))
             case UpdateSubmitted():
                 if (data.round, data.user) not in self._open_tasks or data.base_model != self._bases.get(data.round):
-                    # The own round rejects it, as in a synchronous run.
+                    # The round that the update names rejects it, as in a synchronous run.
                     self._refused[stored.sequence] = data.round
                     return (data.round,)
                 self._open_tasks.remove((data.round, data.user))
@@ -112,8 +117,10 @@ class RoundRouter:
 
     def _fold_rejection(self, stored: Stored, data: UpdateRejected) -> tuple[int, ...]:
         """Return the round of the rejected update, or of a task that no client can do."""
+        # ``attempt`` has the update's sequence, unless a gateway has rejected the upload before it reached the stream.
         if (sequence := sequence_in(data.attempt)) is None:
             if data.code == "refused":
+                # This code abandons the task. After any other, a client may try again.
                 self._open_tasks.discard((data.round, data.user))
             return self._collect(stored.sequence, stored)
         if sequence in self._refused:
@@ -126,6 +133,7 @@ class RoundRouter:
         return (number,)
 
     def _end(self, data: RoundClosed | RoundFailed) -> None:
+        """Stop collecting for a round that has ended, and keep the events that came too late for it."""
         if data.round != self._collecting:
             return
         self._collecting = None

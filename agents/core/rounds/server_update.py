@@ -41,9 +41,13 @@ def in_memory(count: int) -> NDArray[np.float32]:
 
 @dataclass(frozen=True)
 class AggregatedModel:
-    """A new model, and the server state: the vectors of the strategy concatenated, or None if it has none.
+    """The result of a round.
 
-    ``solved`` is set in a fit, whose ``model`` is only a view of its bytes. ``head`` is set with class sums.
+    Attributes:
+        server_state: the vectors that the strategy keeps between rounds, such as momentum, concatenated; or None.
+        negative_variances: how many variances of batch normalisation came out negative, and kept their old value.
+        solved: only for a regression that is fitted from sums. Its model is JSON, and ``model`` only views those bytes.
+        head: only for a classifier that is solved from the summed features of each class: the counts of its examples.
     """
 
     model: NDArray[np.float32]
@@ -79,8 +83,9 @@ def server_update(
         new: creates the arrays for the result.
         users: the number of the run's users.
         learning_rate: the learning rate of the round's clients.
-        batch_norms: see ``RunStarted.batch_norms``.
-        earlier: see ``settle_statistics``.
+        batch_norms: the channels of each batch normalisation. Their running statistics are the last parameters.
+        earlier: in an asynchronous run, the older models that stale updates were trained from, each with the share of
+            these updates in the mean. They are needed to correct the running statistics.
 
     Raises:
         ObjectCorruptError: ``parent`` or ``before`` has a wrong size.
@@ -108,6 +113,7 @@ def server_update(
         learning_rate=learning_rate,
         statistics=slice(parameters - statistics, parameters),
     )
+    # The strategy writes into ``model`` and ``state``. numpy need not warn, because the results are checked below.
     with attributed_to_strategy(name, "step"), np.errstate(over="ignore", invalid="ignore"):
         try:
             strategy.step(accumulator, step)

@@ -1,5 +1,11 @@
 """Decide whether a run stops early, by its settings ``best_by``, ``stop_after`` and ``stop_at``.
 
+``best_by`` names the measure. The run stops when it reaches the target ``stop_at``, or after ``stop_after`` rounds
+without a *gain*, which is a new best value.
+
+Sites, such as hospitals, score each model on their own examples, and an evaluation lists them as its ``users``. That
+list is empty if the server has the examples. Scores of different sets of sites cannot be compared.
+
 Only the selection half of the held-out examples decides, so the other half can measure the result. The dispatcher plans
 no round while a score is missing. Hence the run stops after the same round, however long the evaluations take.
 """
@@ -42,7 +48,7 @@ class StopRule:
     """The newest round with a result."""
     _latest: ModelEvaluated | None = None
     _gains: dict[tuple[str, ...], _Gain] = field(default_factory=dict)
-    """The last gain. Each set of real users with scores has its own."""
+    """The last gain for each set of sites that has scored a model."""
 
     def fold(self, data: ModelEvaluated | EvaluationFailed) -> None:
         """Apply the result of an evaluation. Applying it twice changes nothing."""
@@ -58,7 +64,8 @@ class StopRule:
 
     def _count(self, number: int, users: tuple[str, ...], score: Score, halves: Halves | None) -> None:
         """Record the score of round ``number`` as a gain, or as one more round without one."""
-        # The users' own code scores all their held-out examples at once.
+        # On the server, only a selection half may decide. Sites that run their own training code have no halves, so
+        # their score on all held-out examples counts.
         if not (halves or users):
             return
         value = self._criterion.value(halves.selection if halves else score)
@@ -79,6 +86,7 @@ class StopRule:
 
     @property
     def _examples(self) -> str:
+        """The words that say which examples gave the score."""
         uses_all = self._latest and self._latest.users and not self._latest.updated_halves
         return "on the held-out examples" if uses_all else "on the selection half of the held-out examples"
 
@@ -89,6 +97,7 @@ class StopRule:
 
     def waits_for(self, number: int) -> bool:
         """Return whether the round after ``number`` has to wait for the scores of that round."""
+        # The base model's score can stop a run only by meeting the target.
         is_needed = self.config.has_stop_rule if number else self.config.stop_at is not None
         return is_needed and self._known < number
 
@@ -104,7 +113,7 @@ class StopRule:
 
     @property
     def released_reason(self) -> str:
-        """The ``reason`` of released versions, which took no notice of absent sites. Replays accept it too."""
+        """The ``reason`` that earlier releases gave, which ignored absent sites. Replays of their runs need it."""
         return self._reached_target or self._stalled
 
     @property
@@ -123,6 +132,7 @@ class StopRule:
 
     @property
     def _reached_target(self) -> str:
+        """The reason to stop if the best value meets ``stop_at``, or else an empty text."""
         best = self._best
         target = self.config.stop_at
         if best is None or target is None or self._exceeds(target, best.value):
@@ -132,6 +142,7 @@ class StopRule:
 
     @property
     def _stalled(self) -> str:
+        """The reason to stop if ``stop_after`` rounds had no gain, or else an empty text."""
         best = self._best
         patience = self.config.stop_after
         if best is None or patience is None or best.rounds_since < patience:
@@ -142,7 +153,7 @@ class StopRule:
 
     @property
     def _scorers(self) -> set[str]:
-        """The real users in the newest score."""
+        """The sites that contributed to the newest score."""
         return set(self._latest.users) if self._latest else set()
 
     @property
@@ -157,4 +168,5 @@ class StopRule:
 
     @property
     def _name(self) -> str:
+        """The name of the deciding measure, in which R² replaces the accuracy for a numeric label."""
         return self._criterion.metric(traits_of(self.config.kind).metric).name

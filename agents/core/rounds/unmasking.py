@@ -1,5 +1,7 @@
 """Add the masked updates of a round, and subtract the helpers' sums from them. This needs no secret.
 
+*Helpers* are the parties that can recompute the clients' masks. A run with masks is called *protected*.
+
 An upload has one 64-bit integer for each parameter, and then the ``REPORT_LENGTH`` integers of the user's *report*:
 whether the update needed no clipping, its accuracy and its loss. The client has added one random mask for each helper.
 Each helper sends the sum of its masks, with noise. Subtracting these leaves the noisy sum of updates and reports.
@@ -63,7 +65,7 @@ class MaskedSum:
         self._planned = plan.protection
         is_measured = not started.simulated or started.simulated.has_reports
         self._has_reports = is_measured and not started.config.sites
-        """False if a training function of a simulation trains, because it measures no accuracy and no loss."""
+        """Whether the reports contain accuracy and loss. Sites and a simulation's own training function send none."""
         self._total = np.zeros(plan.values + REPORT_LENGTH, np.uint64)
         self._users = 0
         self.privacy: RoundPrivacy | None = None
@@ -120,25 +122,30 @@ class MaskedSum:
 
 
 class MaskedRoundSum(RoundSum):
-    """Collects the updates of a protected round in a ``MaskedSum``. The strategy gets only their unmasked sum."""
+    """Collects the updates of a protected round in a ``MaskedSum``. The strategy gets only their unmasked sum.
+
+    ``RoundAggregation`` calls ``add`` with each update that counts, and ``finish`` once ``helper_sums`` are known. The
+    base class provides ``_state``, which follows the round's events, including the helpers' ``answers``.
+    """
 
     @cached_property
     def _masked(self) -> MaskedSum:
         return MaskedSum(self._started, self._plan)
 
     def _new_limit(self) -> NormLimit:
-        """Return no limit, because the clients have clipped their updates."""
+        """Give the base class a limit that clips nothing, because the clients clip their updates before masking."""
         return NormLimit(self._state)
 
     def add(self, pending: PendingUpdate, data: Buffer) -> None:
         """Add a masked update, unless it was added before."""
         if not self.has(pending):
             self._masked.add(data)
+            # ``added`` records the norm to which the server has clipped each update, which is none here.
             self.added[pending.sequence] = None
 
     @property
     def can_merge(self) -> bool:
-        """False, because a helper can still leave an update out after the round has closed."""
+        """Whether aggregators may split the round. They may not, as a helper can reject an update after the close."""
         return False
 
     @property
@@ -165,11 +172,13 @@ class MaskedRoundSum(RoundSum):
         accumulator = self._ready_accumulator()
         if not isinstance(accumulator, RunningMean):
             raise StrategyFailedError(f"strategy {self._config.strategy} needs single updates")
-        # ``unmask`` has checked that the sum is far from an overflow.
-        accumulator.merge(total.astype("<i8", copy=False).data.cast("B"), [1] * users, 0.0)
+        # Every user has the weight 1. The bound ``largest`` only serves to detect an overflow, which ``unmask`` has
+        # already ruled out.
+        accumulator.merge(total.astype("<i8", copy=False).data.cast("B"), weights=[1] * users, largest=0.0)
         return accumulator
 
     def _check_inputs_of_helpers(self) -> None:
+        """Raise UnusableSumError unless each helper has summed the masks of exactly the updates that count."""
         assert self._state.answers is not None
         inputs = self._state.inputs_digest()
         for answer in self._state.answers.sums.values():

@@ -29,7 +29,7 @@ class UserStates:
 
     are_controls: bool = False
     _first: Mapping[str, Ref] = field(default_factory=dict)
-    """The states of a forked run's users in the original run."""
+    """If this run continues another one (a *fork*), the states that its users had there."""
     _states: dict[str, Ref] = field(default_factory=dict)
     _submitted: dict[int, tuple[int, str, Ref]] = field(default_factory=dict)
     """States of rounds that are not closed: round, user and state by the update's stream sequence."""
@@ -46,16 +46,19 @@ class UserStates:
         """Apply one event of the run. Applying it twice changes nothing."""
         data = stored.event.data
         match data:
+            # A plan without a server state resets the server's control variate, so those of the users go as well.
             case RoundPlanned() if self.are_controls and data.server_state is None and data.round > self._closed:
                 self._first = {}
                 self._states = {}
                 self._were_reset = True
             case UpdateSubmitted() if data.state is not None and data.round > self._closed:
                 self._submitted[stored.sequence] = data.round, data.user, data.state
+            # If the rejected update was in the stream, ``attempt`` contains its sequence.
             case UpdateRejected() if (sequence := sequence_in(data.attempt)) is not None:
                 self._submitted.pop(sequence, None)
             case RoundClosed() if data.round > self._closed:
                 self._closed = data.round
+                # The round has left out the updates with these sequences, because their norms were far too large.
                 for outlier in data.outliers:
                     self._submitted.pop(outlier, None)
                 # ``through`` is the stream sequence of the last event that counts. Later updates came too late.

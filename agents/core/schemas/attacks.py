@@ -1,6 +1,6 @@
 """Settings of attacks by hostile users, for experiments with defences.
 
-The attacks are published ones. A run applies them to its own users.
+The attacks come from the literature. A run simulates one by making some of its own users hostile.
 """
 
 from __future__ import annotations
@@ -17,9 +17,9 @@ AttackKind = Literal["label-flip", "backdoor", "sign-flip", "noise", "little-is-
 DATA_ATTACKS: frozenset[AttackKind] = frozenset({"label-flip", "backdoor"})
 WITHOUT_STRENGTH: frozenset[AttackKind] = frozenset({"label-flip", "min-max", "fang"})
 NO_ATTACK = "none"
-"""Text for a run without an attack, to choose in a list of attacks, or after a run that had one."""
+"""The choice that means no attack: in a list of attacks to compare, or to switch off that of an earlier run."""
 MAX_ATTACKERS = 2_000
-"""Users. ``run.started`` lists them all, and 2,000 long names take 130 kB of the 1 MB that a message can have."""
+"""Most hostile users. ``run.started`` lists them all, and 2,000 long names take 130 kB of a message's 1 MB."""
 
 
 class AttackSpec(Frozen):

@@ -4,7 +4,10 @@ Events, reports, tables, exports, experiments, ``best_by`` and the dashboard fol
 ``formula`` needs no other code. One that each class has also needs a field in ``ClassMeasures`` and ``ClassReport``,
 which are stored formats, and its formula in ``browser_client/src/runs/class_measures.ts``.
 
-A requester's *own code* can also return *named means*, such as ``rmse``, about which fedbus knows only the name.
+A run can train with a researcher's *own code*, which can return further *named means*, such as ``rmse``. fedbus knows
+only their names. The subclass ``Score``, which events contain, stores them in its field ``metrics``.
+
+A *quantity* is a numeric label. Its R² is stored in the field ``accuracy``.
 """
 
 from __future__ import annotations
@@ -20,7 +23,7 @@ NAME_PATTERN = r"^[A-Za-z][A-Za-z0-9 _./@-]{0,63}$"
 _NAMED = "metrics."
 """Start of the key of such a mean."""
 _SMALLEST_DECIMAL = 0.001
-"""Three decimals cannot show a smaller mean. The privacy parameter δ = 1e-5 would read as 0, which promises more."""
+"""A named mean below this gets significant digits. With three decimals, a privacy δ of 1e-5 would read as 0."""
 
 
 class Counts(NamedTuple):
@@ -38,7 +41,7 @@ class Measure:
     Attributes:
         name: its name in texts.
         unit: ``percent`` for a fraction of 1, ``label`` for the unit of the label, or else ``plain``.
-        needs: the field of ``RunContents`` that is true for the runs with this measure. None: all runs have it.
+        needs: what a run must have for this measure: classes, a quantity or a backdoor attack. None: nothing.
         is_criterion: whether it can select the best round and compare runs.
         formula: computes it for a classifier.
         is_per_class: whether each class has one. That of the model is their unweighted mean.
@@ -158,7 +161,7 @@ class ModelFigures(Frozen):
 
     @property
     def value(self) -> Value:
-        """The accuracy or R²."""
+        """The accuracy or R². ``Score`` overrides this to return a negative R², which it stores in another field."""
         return self.accuracy
 
     @property
@@ -174,13 +177,16 @@ class ModelFigures(Frozen):
         if key == ACCURACY.key:
             return self.value
         if key == LOSS.key and self.loss is None:
-            # Events store a loss below zero among the named means, because released sites refuse it in the field.
+            # Events store a negative loss among the named means, because older sites reject it as ``loss``.
             return self._stored_means().get(key)
         value: Value = getattr(self, key)
         return value
 
     def returned(self, name: str) -> Value:
-        """Return the mean that own code has returned under this name. One that fits a field is stored there."""
+        """Return the mean that own code has returned under this name.
+
+        A mean with the name and the range of a declared measure is stored in that field instead of ``metrics``.
+        """
         means = self._stored_means()
         if name not in means and name in MEASURES:
             return self.declared(name)

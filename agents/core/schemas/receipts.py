@@ -1,7 +1,8 @@
 """The receipt from which a visitor's web page learns whether its update is part of a model.
 
-An accepted upload can still be lost, for instance if its round fails. A *place* is the name under which a visitor took
-part in the round.
+A *visitor* is a person on a website whose browser trains the model. An accepted upload can still be lost, for instance
+if its round fails. A round has a number of named tasks, its *places*, which any visitor may take. The page looks up its
+place in the receipt, and compares the digest with that of its upload.
 """
 
 from __future__ import annotations

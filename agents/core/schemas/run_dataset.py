@@ -1,6 +1,8 @@
 """The users of a run or of an edge site, with references to their examples and to the held-out ones.
 
-An edge site is a location that keeps its own data and takes part in the runs of the main fedbus, the hub.
+A *user* is the owner of some examples, and its *shard* is the stored object that contains them. A *real user*, such as
+an invited hospital, keeps its examples to itself and has no shard. An *edge site* is different: it stores the shards of
+its users at its own location, and takes part in the runs of the main fedbus, the *hub*.
 
 A ``Ref`` refers to an object in the object store or at an edge site. ``BULK`` marks references to large data such as
 examples, which recordings omit by default.
@@ -24,8 +26,9 @@ PartitionName = Annotated[str, Field(max_length=128)]
 """Name of the method that partitioned a dataset's examples across users."""
 MAX_FINDING_LENGTH = 1_000
 Findings = Annotated[tuple[Annotated[str, Field(max_length=MAX_FINDING_LENGTH)], ...], Field(max_length=MAX_FINDINGS)]
+"""Warnings from the checks of the data, such as an input that gives the label away."""
 CENTRAL = "central"
-"""Name of the baseline that trains on the examples of all users in one place. Its recording has it as the partition."""
+"""Name of the baseline that trains on the examples of all users in one place. Its ``partition`` has this value."""
 
 
 class DataAtSitesError(FedbusError):
@@ -52,9 +55,11 @@ class UserShard(Frozen):
     clean: Annotated[Ref | None, BULK] = optional(
         None, "only for hostile users with a backdoor: the object with their images before some got the patch"
     )
+    # A forked run continues another one. A state is a vector that a user keeps between rounds, as for SCAFFOLD.
     state: Annotated[Ref | RefWithin | None, BULK] = optional(
         None, "only in forked runs: the user's state in the original run, with which the first task begins"
     )
+    # Only a client with this token gets the user's tasks.
     holder: Name | None = optional(None, "only if the examples stay on a device: ID of its token, or site-NAME")
 
     @property
@@ -86,6 +91,7 @@ class RunDataset(Frozen):
         None, "schema of the table from which the vectors were made; needed to use the model on new rows"
     )
     examples: ExampleSchema | None = optional(None, "only for real users with photos or texts: how they encode them")
+    # A run with class sums solves for a linear classifier (the head) from the summed features of each class.
     trusted: Annotated[Ref | None, BULK] = optional(
         None, "only with class sums: the operator's examples from which the head starts, stored like the held-out ones"
     )
@@ -109,7 +115,7 @@ class RunDataset(Frozen):
 
     @model_validator(mode="after")
     def _has_classes(self) -> Self:
-        """Reject a single class. Having none is possible only without examples on the server, as with own code."""
+        """Require two classes. A run without held-out examples on the server may name none, if its code has them."""
         if len(self.classes) < 2 and (self.classes or self.held_out):
             raise ValueError("classes: a dataset has at least 2")
         return self

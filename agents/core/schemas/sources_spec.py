@@ -1,7 +1,14 @@
 """Declare the settings that name the files of a run: its data, its model and any code.
 
 They are declared like those in ``run_config.py``, but are not part of a ``RunConfig``, because paths mean nothing on
-other machines. ``setting.py`` explains the arguments.
+other machines.
+
+Each ``setting(default, help, …)`` becomes a key of the run file, a command-line option and a field of the dashboard's
+form, unless ``why_no_form`` gives a reason against the last. ``first_screen`` is the position among the form's main
+fields. ``is_main`` shows the option in the short ``--help``, and ``default_text`` describes its default there.
+
+*Invited sites* are institutions that train on their own data, while an *edge site* is a branch of the server that
+stores some users' examples. *Visitors* train in their browsers on a website. *Own code* replaces the built-in training.
 """
 
 from __future__ import annotations
@@ -14,11 +21,12 @@ from fedbus.agents.core.schemas.visitors import NO_FORM
 from fedbus.bus.schemas.values import Frozen
 
 SITE_SOURCES = ("like", "code", "initial", "python")
-"""The sources that only a run at sites or with own code has. Python takes them as arguments too."""
+"""The sources of runs at sites or with own code. The Python API also takes them as top-level arguments."""
 _NO_PATHS = "the dashboard must not open paths on the gateway's machine"
 
 
 def _file(help: str, group: Group = "Own code") -> Any:
+    """Declare an optional path that the dashboard does not offer."""
     return setting(None, help, group=group, metavar="FILE", why_no_form=_NO_PATHS)
 
 

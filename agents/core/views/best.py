@@ -32,8 +32,9 @@ class ScoredRound(NamedTuple):
 
     Texts for people show ``score``, like for any other round, so that they have one accuracy for each model.
     ``halves`` has the scores on each half of the examples, if they are known. ``criterion`` is that of the run.
-    ``users`` are the real users whose examples gave the score, if they are known.
-    ``is_step`` marks an iteration of a statistical fit. The latest iteration is the best, whatever its score is.
+    ``users`` are the sites whose examples gave the score. It is empty if the server has the examples.
+    ``is_step`` marks an iteration of a regression that is fitted by Newton's method. Only the converged model is a
+    result there, so the latest iteration is the best, whatever its score is.
     """
 
     round: int
@@ -53,7 +54,7 @@ class ScoredRound(NamedTuple):
         """Return the score on examples that were not used to select the best round, or else that on all examples."""
         if self.halves is None:
             return self.score
-        # No round is selected by its backdoor, so all examples measure it.
+        # A backdoor's success rate plays no part in the selection, so its value on all examples is unbiased.
         return self.halves.report.model_copy(update={"backdoor": self.score.backdoor})
 
 
@@ -67,9 +68,9 @@ def name_of(round_number: int) -> str:
 
 
 def choice_note(best: int, merits: Mapping[int, float]) -> str:
-    """Return the end of a sentence with the value of the best round on all held-out examples.
+    """Return a remark to append to the best round's score if another round is better on all examples, or else "".
 
-    It explains why another round can have a better one. ``merits`` has ``Criterion.merit`` of all models by round.
+    That can happen because only one half selects the best round. ``merits`` has the merit on all examples by round.
     """
     return ", chosen on half of them" if max(merits.values()) > merits[best] else ""
 
@@ -102,7 +103,9 @@ def best_round(scored: Iterable[ScoredRound]) -> ScoredRound | None:
 
 def _competes(entry: ScoredRound) -> bool:
     """Return whether a round can be ranked."""
-    # Recordings of earlier versions lack the means over the classes. The loss decides there.
+    # The server's evaluations of earlier versions have an accuracy, but lack measures such as F1. They still compete,
+    # and the loss breaks their tie. That does not apply to sites, nor to a measure of the users' own training code,
+    # which is the only kind of criterion with a ``direction``.
     may_lack_value = not entry.users and not entry.criterion.direction and entry.score.accuracy is not None
     return entry.is_step or may_lack_value or entry.criterion.value(entry.score) is not None
 
@@ -118,6 +121,7 @@ def _order(entry: ScoredRound) -> tuple[float, float, int]:
 def rounds_in(evaluated: ModelEvaluated) -> tuple[ScoredRound, ScoredRound]:
     """Return the base model and the evaluated round. Only the event of round 0 names the base model's users."""
     criterion = Criterion.parse(evaluated.best_by)
+    # Only the evaluations of a fitted regression have a calibration.
     is_step = evaluated.calibration is not None
     base_users = () if evaluated.round else evaluated.users
     return (

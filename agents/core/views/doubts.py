@@ -29,7 +29,10 @@ FALLING_LOSS = 0.02
 
 
 def run_doubts(view: RunView, details: EvaluationDetails | None) -> tuple[str, ...]:
-    """Return the doubts about a run. Its newest model, which ``details`` describe, counts once the run has ended."""
+    """Return the doubts about a run, including those that its sites (``real_users``) have about their own data.
+
+    The newest model is judged only once the run has ended. ``details`` has its results by class.
+    """
     if view.started is None:
         return ()
     last = view.newest_evaluation if view.finished else None
@@ -43,7 +46,8 @@ def model_doubts(
     if evaluation is None or evaluation.round == 0:
         return started.findings
     if contents_of(started).coefficients and (evaluation.updated.auc or 0) > GUESSED_AUC:
-        # Such a model estimates a probability. That of a rare outcome is useful although it never exceeds one half.
+        # A fitted regression is meant to estimate probabilities. For a rare outcome they never exceed one half, so its
+        # accuracy is that of a guess although the model is useful.
         return started.findings
     guess = _unbeaten_guess(evaluation, details)
     if not guess:
@@ -53,6 +57,7 @@ def model_doubts(
 
 def advice_on_rounds(view: RunView, doubts: tuple[str, ...]) -> str:
     """Return advice for a short run that only guesses or still learns quickly. Return an empty text for any other."""
+    # A run without ``interim_models`` is a regression that ends when it has converged, so more rounds would not help.
     if not (view.started and view.finished and view.has.interim_models):
         return ""
     last = view.newest_evaluation
@@ -66,6 +71,7 @@ def advice_on_rounds(view: RunView, doubts: tuple[str, ...]) -> str:
     if fall > FALLING_LOSS:
         return f"the loss still fell by {fall:.0%} in the last {RECENT_ROUNDS} rounds; to learn more, try {longer}"
     about_data = {*view.started.findings, *doubts_of_users(view.real_users.values())}
+    # The only doubt that is not about the data is the one that the model is no better than a guess.
     only_guesses = not about_data.issuperset(doubts)
     if only_guesses:
         if (view.started.partition or "").startswith("by-user"):
@@ -92,6 +98,7 @@ def _unbeaten_guess(evaluation: ModelEvaluated, details: EvaluationDetails | Non
     """Describe the constant guess that is as good as the model. Return "" if the model is better, or may be."""
     score = evaluation.updated
     if score.metric is R2:
+        # For a numeric label, ``accuracy`` is R² cut off at 0. Any positive value beats guessing the mean.
         return "" if score.accuracy else f"the mean of the held-out examples: {R2.named(score.value or 0)}"
     if details is None:
         return ""

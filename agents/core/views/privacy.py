@@ -2,7 +2,7 @@
 
 In a *protected* run, clients mask their updates, and *helpers* remove the masks only from a sum, to which they add
 noise. The *operator* runs the server, and an *outside* helper is one that somebody else runs. The *terms* are the
-limits that the helpers enforce.
+limits that the helpers enforce. A *plain* run has no masks, and no privacy ``budget``.
 
 ``browser_client/src/runs/privacy.ts`` selects the same sentences for the dashboard. ``tests/vectors/run_views.json``
 has the expected results for both.
@@ -76,6 +76,7 @@ def privacy_of(view: RunView) -> Privacy | None:
         return None
     terms = terms_of(started.config)
     rounds = [round_ for _, round_ in sorted(view.rounds.items())]
+    # The ε of a round includes all earlier rounds, so the last one is the total.
     spent = [round_.privacy.epsilon for round_ in rounds if round_.privacy]
     plans = [round_.rules.plan for round_ in rounds if round_.rules.plan]
     norms = [plan.protection.clip_norm for plan in plans if plan.protection]
@@ -86,6 +87,7 @@ def privacy_of(view: RunView) -> Privacy | None:
         delta=terms.delta,
         noise=terms.noise,
         clip_norm=norms[-1] if norms else started.config.clip_norm,
+        # Without training steps, clients send exact sums over their examples, which are not clipped.
         is_clipped=view.has.training_steps,
         min_users=terms.min_users,
         helpers={name: view.helper_keys.get(name) for name in terms.helpers},
@@ -103,6 +105,7 @@ def model_privacy_in_words(started: RunStarted) -> str:
     terms = terms_of(started.config)
     if terms.epsilon is None:
         return "The run had masked updates, but no noise. The model has no differential privacy."
+    # ε compares a user's data with updates of zeros, or for a website's visitor with any other examples.
     baseline = wording_of(started).epsilon_baseline
     return (
         f"The run had masked updates with noise. For each user, its rounds have at most ε = {terms.epsilon:g} at "
@@ -125,6 +128,7 @@ def _notes(view: RunView, terms: Terms) -> Iterator[str]:
         yield NOTES["assumed"]
         if view.started.config.asynchronous is not None:
             yield NOTES["asynchronous"]
+    # The server has the users' labels exactly if it also stores their examples.
     if is_live and view.has.labels:
         yield NOTES["dataset"]
     if terms.epsilon is None:
@@ -133,9 +137,12 @@ def _notes(view: RunView, terms: Terms) -> Iterator[str]:
     if terms.is_weak:
         yield NOTES["weak"]
     elif is_live:
+        # ``epsilon_note`` is "visitor_epsilon" if the visitors of a website train, and else "epsilon".
         yield NOTES[view.wording.epsilon_note if outside else "own_epsilon"]
     if view.finished:
-        # The ε of a later model includes a dropped round.
+        # A round spends privacy once a helper has sent its sum (``summed_at``), even if it then gets no model. The ε of
+        # a later model includes such a round, so only those after the last model need a note. ``cost.totals`` has an
+        # entry for each round with a model.
         last_model = max(view.cost.totals)
         for round_ in view.rounds.values():
             if round_.summed_at and round_.number > last_model:

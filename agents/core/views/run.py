@@ -4,7 +4,16 @@ Terminal displays, reports, tables and exports all read a ``RunView``. Use ``Run
 pass each new event to ``fold``.
 
 The held-out examples have two *halves*: one selects the best round, and the other reports its score without that bias.
-A *merit* is a score whose sign makes more better. ``RunPhase`` supplies the status, and ``has``: what the run has.
+A *merit* is a score with the sign that makes more better.
+
+The base class ``RunPhase`` follows the run's status in ``_follow``, and supplies ``finished``, ``users`` and ``has``.
+The fields of ``has`` say what kind of run it is:
+
+- ``labels``: the server stores the users' examples and labels them. In contrast, *real users* (sites) keep theirs.
+- ``places``: the anonymous *visitors* of a website take the tasks.
+- ``helpers``: the parties that unmask each round's sum in a *protected* run.
+- ``user_figures``: updates are not masked, so they report their numbers of examples.
+- ``coefficients``: the model is a regression that is fitted from sums over rows.
 
 This module reads no clock. ``browser_client/src/runs/run_view.ts`` implements the same view for the dashboard, and
 ``tests/vectors/run_views.json`` has the expected results for both.
@@ -107,7 +116,7 @@ class RunView(RunPhase):
         clients: the clients by name, in the order in which they were first seen.
         latest: round and user of the latest updates, newest first.
         real_users: the users who keep their examples, such as sites, by name.
-        visitors: the figures that a website's visitors report, and the model that they get. None without places.
+        visitors: the figures that a website's visitors report, and the model that they get. None in other runs.
         helper_keys: the public key of each helper that has joined a protected run.
         cost: the bytes and seconds of the rounds.
         by_class: the results by class of the rounds whose details were given to ``note_details``.
@@ -179,6 +188,7 @@ class RunView(RunPhase):
         for number, round_ in sorted(self.rounds.items()):
             if round_.phase == "open":
                 task = round_.tasks.get(user.user)
+                # A task ``counts`` once the round has accepted its update. The round does not wait for an excused site.
                 if task and not task.counts and task.state != "excused":
                     owed = f"its update of round {number}"
             elif not owed and self._has_model(number) and number not in user.evaluations:
@@ -202,7 +212,11 @@ class RunView(RunPhase):
         return next((data for data in reversed(self.evaluations.values()) if self.is_kept(data.round)), None)
 
     def is_kept(self, number: int) -> bool:
-        """Return whether a round's model counts. If the run shares a model, later ones are held back or undone."""
+        """Return whether a round's model counts as a result.
+
+        With visitors, the models after the one that their pages use do not. They are not evaluated yet, were clearly
+        worse, or were undone by the operator.
+        """
         return self.visitors is None or number <= self.visitors.shared_round
 
     @property
@@ -239,7 +253,8 @@ class RunView(RunPhase):
         if best is None:
             return None
         merits = self.merits
-        return best if merits[best.round] > merits[max(merits)] else None
+        newest = max(merits)
+        return best if merits[best.round] > merits[newest] else None
 
     @property
     def independent_result(self) -> ScoredRound | None:
@@ -300,7 +315,7 @@ class RunView(RunPhase):
             self._client(progress.client).progress = progress
 
     def note_details(self, number: int, details: EvaluationDetails) -> None:
-        """Keep the results by class of a round's model and of the base model. A quantity has no classes."""
+        """Keep the results by class of a round's model and of the base model, if the model predicts classes."""
         if self.started is not None and self.has.classes:
             if 0 not in self.by_class:
                 self.by_class[0] = ClassResults.of(details.classes, details.base)
@@ -311,6 +326,7 @@ class RunView(RunPhase):
         if data.run != self.run:
             return False
         if isinstance(data, SiteWithdrawn):
+            # A site can withdraw its data even after the run has ended.
             return data.user in self.real_users
         if self.finished is not None:
             return isinstance(data, ModelEvaluated | UserEvaluated) and self._has_model(data.round)
@@ -361,6 +377,7 @@ class RunView(RunPhase):
             case UpdateSubmitted():
                 self._count_update(stored, data)
             case UpdateRejected() if user := self.real_users.get(data.user):
+                # This rejection means that the round goes on without the site, unless its update has already arrived.
                 if data.attempt == EXCUSED and not self.rounds[data.round].tasks[data.user].counts:
                     user.excused[data.round] = data.reason
             case RoundClosed():
@@ -380,11 +397,13 @@ class RunView(RunPhase):
         kept = []
         for number, user in self.latest:
             task = self.rounds[number].tasks.get(user)
+            # A task has a sequence only while its round holds its update.
             if task is not None and task.sequence:
                 kept.append((number, user))
         self.latest = deque(kept, maxlen=LATEST_UPDATES)
 
     def _count_update(self, stored: Stored, data: UpdateSubmitted) -> None:
+        """Add an update to the totals of its client. For a site, also note its size, and that it was not absent."""
         client = self._client(data.client)
         client.engine = data.engine
         client.kind = data.client_kind
@@ -394,7 +413,7 @@ class RunView(RunPhase):
         client.train_s += data.metrics.train_s
         if user := self.real_users.get(data.user):
             if not user.examples:
-                # For coefficients, a site reports its number of rows when it joins, or not at all.
+                # In a fitted regression, a site reports its number of rows when it joins, or not at all.
                 has_count = self.has.user_figures and not self.has.coefficients
                 user.examples = data.metrics.examples if has_count else None
             if self.rounds[data.round].tasks[data.user].counts:

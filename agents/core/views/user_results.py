@@ -2,13 +2,14 @@
 
 It is measured in one of two ways:
 
-- ``held-back``: on the examples that the run held back from the user (``RunConfig.held_back``). Clients report the
-  predictions for all examples of their tasks, made with the model that the round starts from. So the model of the last
-  round is never measured in this way.
-- ``classes``: on the held-out examples. Each class counts as often as it occurs among the user's labels.
+- ``held-back``: on some of the user's own examples, whose labels the tasks omit so that nobody trains on them. Clients
+  report the predictions for all examples of their tasks, made with the model that the round starts from. So the model
+  of the last round is never measured in this way.
+- ``classes``: on the server's held-out examples, which belong to no user. The accuracy of each class counts as often as
+  that class occurs among the user's labels.
 
-If the users have personal models, these take the place of the newest model. Events suffice to measure them only if some
-of the parameters are personal and examples were held back.
+If the users have personal models, these take the place of the newest model. Only the first way can measure them, and
+only if clients predict with them. Users that a simulated attack makes *hostile* are left out.
 
 ``browser_client/src/runs/user_results.ts`` computes the same for the dashboard, and ``tests/vectors/user_results.json``
 has the expected results for both. All sums are taken in the same order, so that both get the same bits.
@@ -84,6 +85,7 @@ class LabelledUsers:
     def wrong_labels(self) -> float:
         """The share of labels that the run made wrong on purpose."""
         labelling = self.started.config.labelling
+        # The provider "truth" copies the dataset's labels, and can simulate errors in them.
         return labelling.error_rate if labelling.provider == "truth" else 0.0
 
 
@@ -110,6 +112,7 @@ def labelled_users(events: Iterable[Stored]) -> LabelledUsers:
         raise NoUserResultsError("the model estimates a quantity, and the accuracy for each user needs classes")
     hostile = labels.keys() & set(started.attackers)
     honest = {user: labels[user] for user in sorted(labels) if user not in hostile}
+    # ``has.labels`` is false if the users keep their examples, as sites and the visitors of a website do.
     if not (has.labels and honest):
         raise NoUserResultsError(wording_of(started).no_user_results)
     return LabelledUsers(started, honest, len(hostile))
@@ -126,7 +129,7 @@ def user_results(events: Sequence[Stored], details: EvaluationDetails | None) ->
         NoUserResultsError: the events do not suffice. The message has the reason.
     """
     users = labelled_users(events)
-    # With Ditto, clients predict with the shared model.
+    # With Ditto, clients predict with the shared model, so their predictions say nothing about the personal ones.
     if users.started.config.held_back and not users.started.config.training.ditto:
         results = _on_held_back(events, users)
         if results is not None:
@@ -164,8 +167,8 @@ def _by_class(labelled: LabelledUsers, details: EvaluationDetails, newest: int) 
 def _on_held_back(events: Sequence[Stored], labelled: LabelledUsers) -> UserResults | None:
     """Measure on the examples that were held back.
 
-    Users count if clients predicted their examples both with the base model and with the newest model for which that
-    holds for at least half of the users. Without such a model, return None. Rounds that select few users have none.
+    A comparison needs a user's predictions with the base model and with a later one. The later model is the newest for
+    which at least half of the users have both. Return None if there is none, as when rounds select only few users.
     """
     labels = labelled.labels
     base = labelled.started.base_model.sha256
@@ -212,12 +215,16 @@ def results_of(
     after: NDArray[Any],
     alone: NDArray[Any] | None = None,
 ) -> UserResults:
-    """Return the results of all users with ``measured`` examples.
+    """Return the results of all users for whom something was measured. Each array has one value for each user.
 
-    ``before``, ``after`` and ``alone`` have the numbers of correct ones, or sums of accuracies over them.
+    Args:
+        newest: the round of the model that is compared with the base model.
+        measured: the number of measured examples.
+        before, after, alone: how many of them are right, or are expected to be: with the base model, with the newer
+            one, and with a model that was trained on the user's examples alone.
 
     Raises:
-        NoUserResultsError: no user has any.
+        NoUserResultsError: no user has a measured example.
     """
     kept = measured > 0
     if not kept.any():

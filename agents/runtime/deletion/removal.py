@@ -1,7 +1,10 @@
 """Erase data from the broker for good, when the operator withdraws a site or deletes a run.
 
-Both first publish an event that says so. ``Fates`` derives from these events what has to go, and an ``Eraser`` removes
-it. So an interrupted command is safe to repeat.
+Both commands first publish an event, ``site.withdrawn`` or ``run.deleted``. ``Fates`` derives from these events what
+has to go, and an ``Eraser`` removes it. So an interrupted command is safe to repeat.
+
+A *site* is an institution that trains on its own data. The broker stores events, larger *objects* to which events
+refer, and *dead letters*, which are copies of events that could not be processed.
 """
 
 from __future__ import annotations
@@ -31,13 +34,18 @@ from fedbus.bus.schemas.subjects import EVENT_STREAM, filter_of
 from fedbus.bus.stream.dead_letters import erase_dead_letters
 
 SHUT_OUT_S = 2 * POLL_S
-"""Seconds after a revocation in which a gateway can still accept the site's messages."""
+"""Seconds in which a gateway can still accept a revoked token. Gateways reload the tokens every ``POLL_S`` seconds."""
 Progress = Callable[[int], object]
 
 
 @dataclass(frozen=True)
 class Erased:
-    """How much was erased. ``postponed`` objects have no event, and are too new to tell whether they will get one."""
+    """The numbers of erased events and objects.
+
+    Attributes:
+        is_replicated: whether the broker keeps its events on several servers.
+        postponed: the number of objects that no event names, but that were kept because their event may still come.
+    """
 
     events: int
     objects: int
@@ -78,11 +86,13 @@ async def withdraw_site(bus: Bus, site: str, progress: Progress) -> Erased:
     await record_withdrawal(bus, site)
     runs = await runs_with_data_of(bus, site)
     for run in runs:
-        # Its models contain the site, and agents that restart would need the erased events.
+        # The run's models have learned from the site, and a restarted agent would need the erased events.
         await cancel_run(bus, run, f"the site {site} was withdrawn")
     await _announce(bus, site, runs)
     eraser = await _eraser(bus, f"the site {site} was withdrawn", progress)
     now = await bus.objects.bucket.now()
+    # An object that no event names (a *stray*) may be the site's, so these go too. The summaries that the other sites
+    # have sent of their data have no event either, and must stay.
     without_event = await eraser.survey()
     other_sites = [state for state in await site_states(bus) if state.site != site]
     in_use = {state.summary.sha256 for state in other_sites if state.summary}
@@ -109,6 +119,7 @@ async def _announce(bus: Bus, site: str, runs: list[str]) -> None:
     """Publish ``site.withdrawn`` in these runs, and in deleted ones whose models live on in others."""
     histories = (await read_lineage(bus)).runs
     events = [SiteWithdrawn(run=run, user=site, first_round=histories[run].first_rounds.get(site, 0)) for run in runs]
+    # ``inherited`` names, by site, the deleted run through which a base model has learned from that site.
     deleted = {history.inherited[site] for history in histories.values() if site in history.inherited}
     events += [SiteWithdrawn(run=run, user=site) for run in deleted]
     for event in events:
@@ -119,6 +130,7 @@ async def _announce(bus: Bus, site: str, runs: list[str]) -> None:
 async def check_deletion(bus: Bus, run: str) -> None:
     """Raise a FedbusError if the run is unknown or open, or if the broker cannot erase."""
     if not await is_deleted(bus, run):
+        # This raises an error for an unknown run. A run that has only lost its first event can still be deleted.
         with contextlib.suppress(RunStartLostError):
             await find_run(bus, run)
     if await end_of(bus, run) is None:
@@ -130,6 +142,7 @@ async def delete_run(bus: Bus, run: str, progress: Progress) -> Erased:
     """Erase the events of a finished run, and the objects that no other run uses."""
     if not await is_deleted(bus, run):
         await record_deletion(bus, run)
+        # This ``run.deleted`` preserves which sites the run's models have learned from, for runs that continue them.
         await bus.publish((await read_lineage(bus)).record_of_deletion(run))
     eraser = await _eraser(bus, f"the run {run} was deleted", progress)
     await eraser.survey()
@@ -144,6 +157,7 @@ async def _is_replicated(bus: Bus) -> bool:
 
 
 async def _eraser(bus: Bus, reason: str, progress: Progress) -> Eraser:
+    """Return an eraser for all withdrawals and deletions so far. Call its ``survey`` before ``erase``."""
     removals = await events_so_far(bus, "*", SiteWithdrawn, RunDeleted)
     fates = Fates(stored.event.data for stored in removals)
     return Eraser(bus.objects, fates.of, reason, progress, fates.released_by)

@@ -3,6 +3,9 @@
 An engine predicts with a model and trains it. To add an engine, add a module with an ``ENGINE``, which is an
 ``EngineMaker``. The module's name is that of the engine, with ``_`` for ``-``. It should import its libraries only when
 it opens a model, so that listing the engines stays fast.
+
+A model comes as *artifacts*: files in the formats of several engines, and a *manifest* that lists them. A file's key in
+the manifest is also called its *role*. The *prefix* of a model is its frozen layers before the trained ones.
 """
 
 from __future__ import annotations
@@ -180,12 +183,15 @@ def open_remembering(
 def _frozen_layers(manifest: ArtifactManifest, choice: EngineChoice) -> FrozenLayers | None:
     """Return the layers that the engine runs before the trained ones, or None if it has no separate file for them."""
     files = choice.files(manifest)
+    # The manifest has the shape of the layers' output in ``prefix`` for the files of onnxruntime-training, and in
+    # ``step`` for the graph of a training step.
     shape = manifest.prefix.shape if choice.maker.opens == ORT_TRAINING and manifest.prefix else None
     if shape is None and manifest.step is not None:
         shape = manifest.step.features
     if shape is None or not any("prefix" in role for role in files):
         return None
-    # The file of the layers may refer to weights in another one.
+    # The digest is the key of cached results, so it covers all that they depend on: the engine, the files of the
+    # layers, and a separate file of weights to which these may refer.
     parts = [choice.name]
     for role, file in sorted(files.items()):
         if "prefix" in role or role == "weights":
@@ -200,6 +206,7 @@ def _why_unusable(maker: EngineMaker, offered: Collection[str] | None) -> str | 
 
 
 def _why_chosen(obstacles: Mapping[str, str | None], makers: Mapping[str, EngineMaker]) -> str:
+    """Explain the default choice by the obstacles of the preferred engines, which come first in ``obstacles``."""
     if len(makers) == 1:
         return "it is the only engine"
     skipped = takewhile(lambda item: item[1] is not None, obstacles.items())

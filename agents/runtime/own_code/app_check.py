@@ -21,6 +21,7 @@ _HANDLERS = ("train", "evaluate", "query")
 def check_app(source: Source) -> None:
     """Raise OwnCodeError if the code is a Flower app that works only with its ServerApp."""
     if not source.app:
+        # The code is a plain Python file. For a Flower app, ``app`` names the ClientApp as ``module:attribute``.
         return
     if refusal := _refusal(source):
         message, hint = refusal
@@ -30,11 +31,14 @@ def check_app(source: Source) -> None:
 def _refusal(source: Source) -> tuple[str, str] | None:
     """Return a message and a hint if the app cannot run."""
     nodes = reached_from(source, source.app)
+    # Flower's secure aggregation is a protocol between these mods and the ServerApp.
     if any(last_name(mod) in SECURE_MODS for mod in _mods_in(nodes)):
         return SECURE_AGGREGATION
     handlers = list(_handlers_in(nodes))
+    # fedbus trains only through ``@app.train()``. An app without any handlers uses Flower's older ``client_fn``.
     if handlers and not any(map(_is_plain_training, handlers)):
         return NO_TRAINING
+    # Boosted trees travel as serialised bytes, which a strategy such as FedXgbBagging joins. They cannot be averaged.
     joins_trees = any(name.startswith("FedXgb") for name in read_server(source, {}).strategies)
     if joins_trees or _sends_trees(nodes):
         return "the app sends its model as bytes", f"{ONLY_ARRAYS}; run this app with Flower"
@@ -62,6 +66,7 @@ def _sends_trees(nodes: list[ast.AST]) -> bool:
     modules = {node.module for node in nodes if isinstance(node, ast.ImportFrom)}
     modules |= {node.name for node in nodes if isinstance(node, ast.alias)}
     names = set(map(last_name, nodes))
+    # These two classes send arrays. But with ``np.frombuffer``, the array probably only wraps a serialised model.
     has_arrays = "frombuffer" not in names and names & {"ArrayRecord", "NumPyClient"}
     return bool(modules & _TREE_LIBRARIES) and not has_arrays
 

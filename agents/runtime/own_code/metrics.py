@@ -1,7 +1,7 @@
 """Turn the metrics that a user's own code returns into sums that can be pooled over sites or simulated users.
 
 Each metric is a named mean over the examples. A round's score holds at most ``MAX_METRICS`` of them, from evaluation
-and training together.
+and training together. ``ScoreSums`` keeps the means with their number of examples, which weighs them in the pooling.
 """
 
 from __future__ import annotations
@@ -25,10 +25,11 @@ if TYPE_CHECKING:
 
 log = logging.getLogger(__name__)
 _LARGEST = float(np.finfo(np.float32).max)
+"""Largest mean that counts as finite. A NaN fails the comparison with it too."""
 
 
 class MetricReader:
-    """Reads the replies of one code, and warns once of each metric that it leaves out.
+    """Reads the metrics of one training file or Flower app, and warns once of each metric that it leaves out.
 
     Each value of a list is a mean of its own, such as ``recall/0``, because Flower pools lists value by value.
     """
@@ -37,7 +38,7 @@ class MetricReader:
         self._source = source
         self._warnings: set[str] = set()
         self._evaluated = 0
-        """The number of means in the latest evaluation. Those of the training share a score with them."""
+        """The number of means in the latest evaluation. The training's means get only the rest of ``MAX_METRICS``."""
 
     def of_evaluation(self, measured: Measured, examples: int) -> UserSums | None:
         """Return the sums for the metrics of ``evaluate``, or None if no mean is finite.
@@ -46,6 +47,7 @@ class MetricReader:
             OwnCodeError: it has too many single means, or one with an invalid name.
         """
         self._check_count(measured)
+        # A Flower app (``source.app``) was not written for fedbus, so it has its own names for accuracy and loss.
         metrics = _with_usual_names(measured.metrics) if self._source.app else measured.metrics
         singles = self._finite({name: value for name, value in metrics.items() if not isinstance(value, list)})
         lists = {name: value for name, value in metrics.items() if isinstance(value, list)}
@@ -120,5 +122,5 @@ def _with_usual_names(metrics: Metrics) -> Metrics:
 
 
 def _training_name(name: str) -> str:
-    """Mark a metric of the training that readers would take for a score on held-out examples."""
+    """Prefix a training metric such as ``accuracy``, so that nobody takes it for the score on held-out examples."""
     return TRAINING_PREFIX + name if usual_name(name).lower() in CRITERIA else name

@@ -1,8 +1,8 @@
 """Read from the sources of a Flower app what its ServerApp would do, without running it.
 
 fedbus takes the place of the ServerApp, so the start of a run prints notices about its rounds, strategy and configs.
-The reader follows constants, variables with one assignment, and the run config. Any other value counts as computed, so
-a notice then names the setting without its value.
+This module follows constants, variables with one assignment, and the app's run config. Any other value counts as
+computed, so a notice then names the setting without its value.
 """
 
 from __future__ import annotations
@@ -26,10 +26,11 @@ _CONFIGS = {
     "evaluate_config": "evaluate",
     "on_evaluate_config_fn": "evaluate",
 }
-"""The function of the ClientApp that gets the config of each argument."""
+"""For each of Flower's arguments that supplies a config, the function of the ClientApp that receives it."""
 _ROUNDS_KEY = re.compile(r"(.*\.)?num[-_](server[-_])?rounds")
+"""The usual keys for the number of rounds in a run config, such as ``num-server-rounds``."""
 _MAX_STEPS = 20
-"""Most variables that the reader follows for one value. It ends a cycle of assignments."""
+"""Greatest depth to which an expression is followed. This ends a cycle of assignments."""
 
 
 @dataclass
@@ -88,9 +89,12 @@ def read_server(source: Source, params: Mapping[str, Any]) -> ServerPlan:
     values = _Values(nodes, {**source.config, **params})
     flower_names, own_names = _strategy_names(nodes)
     plan = ServerPlan()
+    # Three kinds of calls have settings: a strategy's constructor, ``strategy.start(…)``, and ``ServerConfig(…)`` in
+    # Flower's older API. Positional arguments of the last two get their names from Flower's signatures.
     for call in (node for node in nodes if isinstance(node, ast.Call)):
         name = last_name(call.func)
         from_strategies = name in flower_names or name in own_names or ".strategy." in ast.unparse(call.func)
+        # The capital letter tells a class from a function of the same module.
         is_strategy = from_strategies and name[:1].isupper()
         named = {keyword.arg: keyword.value for keyword in call.keywords if keyword.arg}
         if is_strategy:
@@ -150,6 +154,7 @@ class _Values:
         self.config = config
         self._functions = {node.name: node for node in nodes if isinstance(node, ast.FunctionDef)}
         self._assigned = defaultdict[str, list[ast.expr | None]](list)
+        """All that is assigned to each name, in any scope. None stands for an unknown value, as after ``+=``."""
         for node in nodes:
             for target, value in _assignments(node):
                 if isinstance(target, ast.Name):
@@ -214,7 +219,10 @@ def _assignments(node: ast.AST) -> Iterator[tuple[ast.expr, ast.expr | None]]:
 
 
 def _config_of(function: ast.FunctionDef) -> Any:
-    """Return the keys of the dicts that a function builds. Their values can depend on the round."""
+    """Guess the config that a function returns: the constant keys of all dicts in it, or ``COMPUTED`` without any.
+
+    Each value is ``COMPUTED``, because it can depend on the round.
+    """
     keys: list[ast.expr | None] = []
     for node in ast.walk(function):
         if isinstance(node, ast.Dict):

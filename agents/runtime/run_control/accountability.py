@@ -1,5 +1,8 @@
 """Keep the audit trail: who has invited, revoked or withdrawn a site, and who has started or deleted a run at sites.
 
+A *site* is an institution that trains on its own data. Inviting it creates its access token, and withdrawing it also
+erases what it has sent.
+
 A run's own events say who started and cancelled it. They are copied to the trail before the run is deleted.
 """
 
@@ -61,20 +64,28 @@ async def record_deletion(bus: Bus, run: str) -> None:
 
 
 async def audit_entries(bus: Bus) -> list[AuditEntry]:
-    """Return the whole trail in order of time. What earlier versions did is in it too, but without a person."""
+    """Return the whole trail in order of time.
+
+    Earlier versions stored no entries, so entries are also derived from the tokens and the events of runs. A stored
+    entry replaces the derived one with the same ID.
+    """
     derived = [*_of_tokens(await bus.tokens.all()), *await _of_runs(bus, "*")]
     entries = {entry.id: entry for entry in (*derived, *await AuditTrail(bus.connection).entries())}
     return sorted(entries.values(), key=lambda entry: entry.time)
 
 
 async def _record_removal(bus: Bus, entry: AuditEntry, anchor: str) -> None:
-    """Add an entry to the trail, and to the notes of ``removals.py``, which a restore from a backup cannot undo."""
+    """Add an entry to the trail, and to a file in the operator's home folder.
+
+    That file shows if restoring the broker from a backup has undone the removal. It serves all brokers of the operator,
+    so ``anchor`` is the random ID of a token or an event that only this broker has.
+    """
     note_removal(Removal(entry=entry, anchor=anchor))
     await AuditTrail(bus.connection).add(entry)
 
 
 def _of_tokens(records: list[TokenRecord]) -> Iterator[AuditEntry]:
-    """Derive entries from the tokens. A stored entry with the same ID, which names a person, replaces one."""
+    """Derive entries without a person from the tokens, except from those that commands created for themselves."""
     for record in records:
         if not record.is_of_command:
             yield _of_token("invited", record)

@@ -2,6 +2,10 @@
 
 ``--users`` counts only simulated users, while a config also counts those of edge sites. ``--quorum`` can be a number of
 updates, while a config has a fraction of the users.
+
+An *edge site* (``fields.EDGES``, written ``sources.sites``) is a location that stores the examples of several users. An
+invited site (``fields.SITES``) is itself one user. A ``Draft`` holds the settings as given, before their validation.
+Its ``get`` returns None for a value of the wrong type.
 """
 
 from __future__ import annotations
@@ -45,6 +49,7 @@ def quorum_count(draft: Draft) -> float | None:
 
 
 def _check_has_users(draft: Draft) -> None:
+    """Raise WrongUsageError if ``users`` is given, but is 0 or empty even with the users of edge sites."""
     if fields.USERS not in draft or draft.is_on(fields.USERS):
         return
     if draft.is_on(fields.SITES):

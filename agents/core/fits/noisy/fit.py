@@ -1,8 +1,11 @@
-"""Lead a fit with noise through the rounds of its plan. It never begins again, because that would cost budget.
+"""Lead a fit with noise through a fixed plan of rounds, each of which spends a share of the sites' privacy budget.
 
 The fit is a regression whose sites add noise to their sums, for the differential privacy of each row. Its first rounds
 count the values of each column, to place the knots of the features. Then it twice measures a Hessian, and takes a
 series of gradient steps with it. The result is the average of the second series.
+
+In each round, every site calls ``sums``, and the aggregator calls ``solve`` with the noisy total. Unlike the exact fit,
+this one does not start over when a site is absent, because the budget cannot be spent twice.
 """
 
 from __future__ import annotations
@@ -42,7 +45,9 @@ from fedbus.agents.core.schemas.run_config import RunConfig
 _FEWEST_ROWS = 5.0
 """Fewest rows of a fit, in deviations of the noise in one count. With fewer, the knots would be mere noise."""
 _MOST_ENLARGED = 4.0
-"""Limits the factor for a gradient from other sites than the Hessian's, because their count has noise."""
+"""Largest factor by which a gradient is scaled up to the Hessian's number of rows, if the sites have changed since.
+
+The gradient's own number of rows is noisy and can be near 0, so the factor needs a limit."""
 
 
 @dataclass(frozen=True)
@@ -50,6 +55,7 @@ class NoisyFit(Fit[Rows]):
     """A fit whose sites add noise. It begins with the base model of the exact fit.
 
     Attributes:
+        exact: the same regression without noise. It ``has_curves`` if it is additive, and not if it is linear.
         epsilon: what the whole fit spends of each site's budget.
         sharing: how many sites together add the noise that this ε needs.
     """
@@ -66,6 +72,8 @@ class NoisyFit(Fit[Rows]):
 
     def noise_in(self, share: float, absent: int = 0) -> float:
         """Return the standard deviation of the noise in a total that costs this share of the budget."""
+        # A site's variance is inverse to the cost, so each adds 1 / sharing of what ε needs. The variances of the sites
+        # that are present add up.
         return deviation_for(cost_of(self.epsilon) * share * self.sharing) * math.sqrt(self.sites - absent)
 
     def fewest_rows(self, study: Study, absent: int = 0) -> int:
@@ -73,6 +81,9 @@ class NoisyFit(Fit[Rows]):
         return math.ceil(_FEWEST_ROWS * self._noise_in_count(study, absent))
 
     def _noise_in_count(self, study: Study, absent: int) -> float:
+        """Return the standard deviation of the noise in one pooled count of a histogram."""
+        # A row counts once for each variable. To keep its norm at 1, the sites divide their counts by this root before
+        # they add noise, and undoing that enlarges the noise.
         return self.noise_in(self.stages[0].share, absent) * math.sqrt(len(study.variables))
 
     def start(self, study: Study) -> Solved:
@@ -82,7 +93,8 @@ class NoisyFit(Fit[Rows]):
                 "noise cannot protect survival times, because each row changes the sums of all earlier ones",
                 hint="predict whether the event has happened within a fixed time, or choose sites without --epsilon",
             )
-        failures.check_size(study, _coefficients(study, 2) if self.exact.has_curves else 0)
+        # The size has to fit even with the simplest curves.
+        failures.check_size(study, _coefficients(study, knots=2) if self.exact.has_curves else 0)
         base = self.exact.start(study)
         return base._replace(sums=answer_length("counts", state_of(read_model(base.model))))
 
@@ -104,12 +116,14 @@ class NoisyFit(Fit[Rows]):
             return self._solved(study, self._counted(study, state, total, len(absent)))
         design = design_of(self.exact.name, study, state)
         sums = StepSums.unpacked(total)
+        # The sites send the gradient or Hessian times ``MAIN_WEIGHT``. Unpacking divides it, and so its noise, by that.
         noise = self.noise_in(stage.share, len(absent)) / MAIN_WEIGHT
         if stage.kind == "hessian":
             return self._solved(study, _with_hessian(design, state, sums, noise, tuple(absent)))
         return self._stepped(design, _with_gradient(state, sums, noise, tuple(absent)))
 
     def _solved(self, study: Study, state: NoisyState) -> Solved:
+        """Return the model with this state, and the number of sums that the next round asks of each site."""
         model = TableModel(fit=self.exact.name, study=study, noisy=state)
         return Solved(model.to_bytes(), answer_length(self.stages[state.stage].kind, state))
 
@@ -117,6 +131,7 @@ class NoisyFit(Fit[Rows]):
         """Return the state after a round of counts: with better knots, or after the last one with a first model."""
         counts = histograms.split_counts(total, state.histograms)
         noise = self._noise_in_count(study, absent)
+        # Each round gives a noisy number of rows. Keep their running mean.
         rows = state.rows + (histograms.rows_in(counts) - state.rows) / state.stage
         fewest = self.fewest_rows(study, absent)
         if state.stage == 1 and rows < fewest:
@@ -129,12 +144,16 @@ class NoisyFit(Fit[Rows]):
         updated = []
         for variable, asked, counted in zip(study.variables, state.histograms, counts, strict=True):
             if not self.exact.has_curves or variable is study.label:
-                # Rows with such a gap are left out, so this count is only noise.
+                # The last count is that of missing values. Rows without a label are left out, and in a linear model
+                # also those without an input. So this count is only noise.
                 counted[-1] = 0
             if histograms.fixed_knots(variable):
+                # Categories are the same in each round, so their counts are averaged. In the end, counts that may be
+                # mere noise become 0.
                 mean = histograms.averaged(asked, counted, state.stage)
                 updated.append(histograms.clear_levels(mean, noise / math.sqrt(COUNT_ROUNDS)) if is_last else mean)
             else:
+                # For a number, drop the knots whose counts may be mere noise. Then move the knots to the quantiles.
                 clear = histograms.clear_knots(asked, counted, noise)
                 updated.append(clear if is_last else histograms.refined(clear, noise, most_knots))
         state = state.model_copy(update={"histograms": tuple(updated), "rows": max(rows, 1.0)})
@@ -149,6 +168,7 @@ class NoisyFit(Fit[Rows]):
         coming = [*takewhile(lambda stage: stage.kind == "gradient", self.stages[state.stage :])]
         steps = Steps(design, state.curvature, planned=len(state.curvature.gradients) + len(coming))
         coefficients = steps.next_coefficients() if coming else steps.estimate()
+        # After a series, the next Hessian is measured near the optimum, where it needs another scale.
         scale = state.predictor.hessian_scale if coming else design.second_hessian_scale()
         changes = {"coefficients": tuple(coefficients.tolist()), "hessian_scale": scale}
         state = state.model_copy(update={"predictor": state.predictor.model_copy(update=changes)})
@@ -178,11 +198,12 @@ def state_of(model: TableModel) -> NoisyState:
 def _coefficients(study: Study, knots: int) -> int:
     """Return the most coefficients of an additive model with so many knots in a curve."""
     widths = [histograms.fixed_knots(variable) or knots for variable in study.inputs]
-    for_gaps = len(study.inputs)
+    for_gaps = len(study.inputs)  # Each input can have a flag for missing values. The 1 below is the intercept.
     return study.outputs * (1 + sum(widths) + for_gaps)
 
 
 def _most_knots(study: Study) -> int:
+    """Return the most knots that each curve can have within ``MAX_COEFFICIENTS``."""
     possible = range(2, histograms.MOST_KNOTS + 1)
     return max(knots for knots in possible if _coefficients(study, knots) <= MAX_COEFFICIENTS)
 
@@ -190,6 +211,7 @@ def _most_knots(study: Study) -> int:
 def _with_hessian(
     design: Design, state: NoisyState, sums: StepSums, noise: float, absent: tuple[str, ...]
 ) -> NoisyState:
+    """Return the state with a new Hessian, cleaned of most of its noise. This begins a new series of gradients."""
     assert state.predictor is not None
     scale = state.predictor.hessian_scale
     measured = symmetric_of(sums.main) / scale
@@ -203,6 +225,7 @@ def _with_hessian(
 
 
 def _with_gradient(state: NoisyState, sums: StepSums, noise: float, absent: tuple[str, ...]) -> NoisyState:
+    """Return the state with one more gradient. If the sites have changed, scale it to the rows of the Hessian."""
     assert state.predictor is not None
     curvature = state.curvature
     assert curvature is not None

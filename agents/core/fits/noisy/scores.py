@@ -1,8 +1,13 @@
-"""Score a model from sums over held-out rows that one row moves by at most 1, so that they can get noise.
+"""Score a model on a site's held-out rows with differential privacy.
 
-A site with a privacy budget calls ``bounded_scores``, adds Gaussian noise, and sends the result of ``scores_in``. A
-*quantity* is a numeric label. It is measured from the predictor's ``centre`` in units of its ``reach``, and cut off at
-1.
+The site calls ``bounded_scores``, adds Gaussian noise with the standard deviation ``noise``, and sends the result of
+``scores_in``. One row changes the vector of sums by an L2 norm of at most 1. The vector has one of two layouts:
+
+- For classes: the wrong and right predictions, and then for each AUC the wrongly and rightly ordered pairs. A *pair* is
+  a *case*, which is a row of the class, and a row of another class. The AUC is the share of rightly ordered pairs.
+- For a *quantity*, which is a numeric label: the count, and the sums of the labels, their squares, the absolute errors
+  and their squares. Labels are measured from the predictor's ``centre`` in units of its ``reach``. Labels and errors
+  are cut off at a magnitude of 1.
 """
 
 from __future__ import annotations
@@ -22,9 +27,9 @@ from fedbus.agents.core.schemas.real_users import ScoreSums
 
 _HITS_WEIGHT = 0.35
 _PAIRS_WEIGHT = math.sqrt(1 - _HITS_WEIGHT**2)
-"""The weights of the counts of wrong and right predictions, and of the pairs. Their squares add up to 1."""
+"""The weights of the predictions and of the pairs. Their squares add up to 1, which keeps the bound of the norm."""
 _QUANTITY_WEIGHTS = np.sqrt([0.06, 0.06, 0.35, 0.08, 0.45])
-"""The same for the count, the labels, their squares, the errors and their squares. R² rests on the squares."""
+"""The weights of a quantity's five sums. The two sums of squares get the most, because R² rests on them."""
 _FEWEST_CASES = 6
 """Fewest rows of a class that gets an AUC, in deviations of the noise. That AUC then has a noise of about 0.13."""
 _NOISIEST_R2 = 0.13
@@ -41,7 +46,7 @@ def bounded_scores(predictor: Predictor, rows: Rows) -> Floats:
 
 
 def _ranked_classes(study: Study) -> range:
-    """Return the classes that get an AUC. Two classes have the same AUC."""
+    """Return the classes that get an AUC. Of only two classes, the second is enough, because their AUCs are equal."""
     return range(1, 2) if study.outputs == 1 else range(len(study.label.levels))
 
 
@@ -55,11 +60,12 @@ def _class_sums(outputs: Floats, rows: Rows) -> Floats:
 def _pairs(probabilities: Floats, is_case: NDArray[np.bool]) -> Floats:
     """Return the pairs of a case and another row that are in the wrong and in the right order, divided by the rows.
 
-    Let a new row be of a kind with the share q. It adds at most 1 - q to the two numbers together, and the larger
-    divisor takes at most q (1 - q) away. So they move by at most 1.
+    The division bounds the effect of one row. If a new row's group (cases or others) has the share q of the rows, its
+    pairs add at most 1 - q to the two numbers together. The larger divisor takes at most q (1 - q) away.
     """
     others = np.sort(probabilities[~is_case])
     cases = probabilities[is_case]
+    # A tie counts half.
     right = (others.searchsorted(cases, "left").sum() + others.searchsorted(cases, "right").sum()) / 2
     return np.array([len(cases) * len(others) - right, right]) / max(1, len(probabilities))
 
@@ -82,6 +88,7 @@ def scores_in(sums: Floats, noise: float, predictor: Predictor, study: Study) ->
 
 
 def _rows_in(sums: Floats, study: Study) -> float:
+    """Return the noisy number of rows: the wrong and the right predictions together, or a quantity's count."""
     if study.label.levels:
         return float(sums[:2].sum()) / _HITS_WEIGHT
     return float(sums[0] / _QUANTITY_WEIGHTS[0])
@@ -93,6 +100,7 @@ def _class_means(sums: Floats, noise: float) -> dict[str, float]:
     clear = [pair for pair in pairs if pair.sum() > _FEWEST_CASES * noise]
     if not clear:
         return {}
+    # Propagate the noise of both numbers through right / (wrong + right), to the first order.
     deviations = [noise * math.hypot(*pair) / pair.sum() ** 2 for pair in clear]
     return {
         "accuracy": _share_right(hits),
@@ -113,9 +121,11 @@ def _quantity_means(sums: Floats, noise: float, predictor: Predictor, study: Stu
     variance = squared_label - label**2
     if variance <= 0:
         return {}
+    # Propagate the noise through R² = 1 - squared_error / variance, to the first order.
     noise_of_r2 = math.hypot(noise_of_loss, noise_of_variance * squared_error / variance) / variance
     if noise_of_r2 > _NOISIEST_R2:
         return {}
+    # The scores give the label in the schema's standard deviations, but the mean error in the label's own unit.
     in_spreads = predictor.reach / study.label.spread
     return {
         "loss": squared_error * in_spreads**2,

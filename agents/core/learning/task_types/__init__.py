@@ -1,5 +1,7 @@
 """The task types, one module each: ``image_classification.py`` is the task type ``image-classification``.
 
+A task type defines how examples are decoded, and what the model predicts for them.
+
 To add a task type, add a module whose ``TASK_TYPE`` is a subclass of ``TaskType``. The module's name is that of the
 task type, with ``_`` for ``-``. Unless it is an ordinary classifier, also add it to ``TRAITS``.
 """
@@ -30,12 +32,12 @@ class TaskTypeUnknownError(FedbusError):
 
 @dataclass(frozen=True)
 class TaskTraits:
-    """What the runs of a task type have. The defaults are those of a classifier.
+    """The properties of a task type that decide what reports show. The defaults are those of a classifier.
 
     Attributes:
         classes: a prediction is right or wrong, so there are results by class.
-        named_classes: each class matters to people, so summaries name rare ones. Most tokens of a vocabulary are rare.
-        quantity: a prediction is an estimate, which has an error.
+        named_classes: summaries name the rare classes. That is useless for a vocabulary, where most tokens are rare.
+        quantity: the label is a number, so a prediction has an error instead of being right or wrong.
         images: the examples are images.
         subject: the text that replaces the class names in a list of runs.
     """
@@ -63,7 +65,7 @@ TRAITS = {
 
 
 def traits_of(name: str) -> TaskTraits:
-    """Return the traits of a task type. One of a later version counts as a classifier."""
+    """Return the traits of a task type. One that ``TRAITS`` does not list, even an unknown one, is a classifier."""
     return TRAITS.get(name) or TaskTraits()
 
 

@@ -1,4 +1,4 @@
-"""Aggregate a round in which hostile users forge their updates. ``forged_values.py`` has the attacks themselves.
+"""Simulate hostile users who forge their updates, to test defences. ``forged_values.py`` has the attacks themselves.
 
 ``under_attack`` wraps the run's strategy. The wrapper collects the updates as they were trained, replaces those of the
 hostile users, applies the run's norm limits, and passes the result to the strategy. So a recording of the trained
@@ -36,7 +36,7 @@ from fedbus.bus.errors import FedbusError
 
 
 def under_attack(strategy: AnyStrategy, started: RunStarted, number: int) -> AnyStrategy:
-    """Return the strategy of round ``number``: this one, unless hostile users forge their updates."""
+    """Return the strategy for round ``number``, wrapped if the run's attack forges updates, and else unchanged."""
     attack = started.config.attack
     if attack is None or not attack.changes_updates:
         return strategy
@@ -45,6 +45,9 @@ def under_attack(strategy: AnyStrategy, started: RunStarted, number: int) -> Any
 
 class ForgedUpdates:
     """Collects the trained updates of a round, and then gives the strategy's accumulator the forged ones.
+
+    An *accumulator* is the object in which a strategy gathers a round's updates. It gets each update as ``parts``,
+    which are pairs of a slice of the parameters and its values. ``LocalWork`` describes the user's training steps.
 
     Args:
         parameters: the number of values of an update.
@@ -104,6 +107,7 @@ class ForgedUpdates:
             return
         hostile = set(started.attackers).intersection(users)
         seeds = {user: derived_seed(config.seed, f"forged/{user}", number) for user in hostile}
+        # Clipping needs the norms of all forged updates first. They may not fit into memory, so a file holds them.
         with tempfile.TemporaryFile(prefix="fedbus-forged-") as file:
             file.truncate(4 * len(users) * self._parameters)
             updates = np.memmap(file, np.float32, "r+", shape=(len(users), self._parameters))
@@ -114,9 +118,10 @@ class ForgedUpdates:
             norms = np.sqrt(squares)
             counted = list(range(len(users)))
             if config.over_norm == "refuse" and config.max_update_norm is not None:
-                # The gateway has already rejected honest updates above this limit.
+                # The gateway has already rejected honest updates above this limit. Do the same with the forged ones.
                 is_honest = np.array([user not in hostile for user in users])
                 counted = np.flatnonzero(is_honest | (norms <= config.max_update_norm)).tolist()
+            # ``CLIPS`` marks the strategies that support clipping to a multiple of the round's median norm.
             multiple = config.clip_to_median if self._attacked.strategy.CLIPS else None
             limit = round_limit([float(norms[index]) for index in counted], config.clip_norm, multiple)
             for index in counted:

@@ -1,7 +1,8 @@
 """Import the user's code from the sources that the parent has sent.
 
-The parent has compared the digest of these sources with that of the run. The files on disk may have changed since then,
-so they only decide where Python finds a module, and not what it runs.
+This module runs in the child process in which fedbus executes a user's training code. The parent process has compared
+the digest of the sources with that of the run. The files on disk may have changed since then, so they only decide where
+Python finds a module, and not what it runs.
 """
 
 from __future__ import annotations
@@ -21,7 +22,8 @@ def use_sources(folder: str, sources: Mapping[str, str], after_import: Callable[
 
     Args:
         sources: the bytes of each file as Latin-1 text, by absolute path.
-        after_import: gets each library of ``NATIVE_WRITERS``, such as torch, as soon as the code has imported it.
+        after_import: gets each library of ``NATIVE_WRITERS``, such as torch, as soon as the code has imported it. These
+            write files from native code, which Python's audit hooks miss, so the caller has to wrap their functions.
     """
     _Loader.sources = sources
     _Loader.after_import = after_import
@@ -53,6 +55,7 @@ class _Loader(SourceFileLoader):
 
     @classmethod
     def find_spec(cls, name: str, path: Sequence[str] | None, target: ModuleType | None = None) -> ModuleSpec | None:
+        """Find a module as Python would, but load it with this class if it is a source or a watched library."""
         spec = PathFinder.find_spec(name, path)
         if spec is None or not spec.origin:
             return spec
@@ -61,6 +64,7 @@ class _Loader(SourceFileLoader):
         return spec
 
     def get_code(self, fullname: str) -> CodeType | None:
+        """Compile the sent source instead of the file or its cached bytecode. ``exec_module`` calls this."""
         if self.path not in self.sources:
             return super().get_code(fullname)
         return self.source_to_code(self.sources[self.path].encode("latin-1"), self.path)

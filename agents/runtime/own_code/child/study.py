@@ -1,6 +1,8 @@
-"""Call the functions of a user's Python file, such as study.py, in the child process of own code.
+"""Call the functions of a Python file with a user's own training code, such as study.py.
 
-Each public method answers the call of the same name in ``messages``. A result of the wrong form raises ``WrongResult``.
+This module runs in a child process. The parent sends the calls that ``messages`` defines, and each public method
+answers the one of its name. Before any training, the examples come either from the file's ``load``, or from the parent
+by ``take``. If the user's code returns something of the wrong form, the method raises ``WrongResult``.
 """
 
 from __future__ import annotations
@@ -57,7 +59,10 @@ class Study:
         self._run = run
 
     def _call(self, function: Callable[..., Any], *arguments: object, **offered: object) -> Any:
-        """Call a function of the file. It gets ``params`` and each offered argument only if it names them."""
+        """Call a function of the file, with those of the ``offered`` arguments that its signature names.
+
+        ``params``, the run's free-form settings for the code, are always on offer.
+        """
         offered["params"] = dict(self._run.params)
         further_names = list(inspect.signature(function).parameters)[len(arguments) :]
         wanted = {name: offered[name] for name in further_names if name in offered}
@@ -87,10 +92,16 @@ class Study:
         return Loaded(len(call.training), len(call.held_out))
 
     def _tensors(self, parameters: Vector) -> dict[str, NDArray[Any]]:
+        """Split the flat vector of parameters into the model's named arrays."""
         layout = self._run.layout
         return split(parameters, layout.shapes, layout.dtypes)
 
     def _task(self, call: Train | Evaluate, part: _Part) -> UserTask:
+        """Return the ``task`` argument of the user's ``train`` and ``evaluate``.
+
+        Its ``state`` is the vector that ``train`` has returned for this user before, and ``control`` is the server's
+        control variate in a run with SCAFFOLD.
+        """
         return UserTask(
             user=self._run.site,
             round=call.round,
@@ -114,7 +125,7 @@ class Study:
             metrics = _metrics_in("train", result[2], 'return model, state, {"train_loss": 0.3}')
             result = result[:2]
         elif isinstance(result, tuple) and len(result) == 2 and isinstance(result[1], Mapping):
-            # A dict can be meant as a state, which must not leave the site as metrics.
+            # The dict is not simply taken for metrics. Those are published, and the author may mean private state.
             raise WrongResult(
                 "train returned a dict as its state, which has to be a float32 vector",
                 'metrics come third, as in: return model, None, {"train_loss": 0.3}',
