@@ -21,6 +21,7 @@ class SettingsError(FedbusError):
 
 
 def _split(value: object) -> object:
+    """Parse a variable's text as a list: JSON if it begins with a bracket, and otherwise items between commas."""
     if not isinstance(value, str):
         return value
     if not value.lstrip().startswith("["):
@@ -35,6 +36,7 @@ TextList = Annotated[tuple[str, ...], NoDecode, BeforeValidator(_split)]
 """Type of a setting that is a list of strings. The variable separates them by commas, or is a JSON list."""
 
 
+# fedbus warns of a variable that resembles a field but is none. So even variables that are read elsewhere need a field.
 class ProcessSettings(BaseSettings):
     """Settings of every process. Each field comes from ``FEDBUS_<FIELD>``.
 
@@ -70,6 +72,8 @@ class MetricsSettings(BaseSettings):
     )
 
 
+# A site is an institution that trains on its own data. An edge site also runs its own broker and agents, and connects
+# that broker to the central one, the hub.
 class SiteSettings(BaseSettings):
     """Settings of processes at a site. Each field comes from ``FEDBUS_SITE_<FIELD>``."""
 
@@ -98,6 +102,7 @@ def variables(settings: type[BaseSettings]) -> set[str]:
 
 
 def _names(settings: type[BaseSettings], field: str) -> list[str]:
+    """Return the variables of a field: its current name first, and then any earlier names that still work."""
     alias = settings.model_fields[field].validation_alias
     if isinstance(alias, AliasChoices):
         return [str(name) for name in alias.choices]

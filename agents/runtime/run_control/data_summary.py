@@ -2,6 +2,10 @@
 
 The dashboard shows a ``DataSummary`` after an upload, so that a wrong guess is noticed before a run. The examples are
 turned back from the model's input into what the source had: cells, texts or small images.
+
+Prepared data are two datasets: ``users`` is divided among the simulated users for training, and ``held_out`` is the
+test set. Each has a manifest, whose ``images`` lists the label and the owner of every example, whatever its kind.
+A *quantity* is a numeric label, as in regression. *Windows* are pieces of running text for a language model.
 """
 
 from __future__ import annotations
@@ -166,11 +170,12 @@ class DataSummary(_Part):
 def summarise(name: str, users: Dataset, held_out: Dataset | None = None, notes: Sequence[str] = ()) -> DataSummary:
     """Summarise the datasets that a preparation has written."""
     manifest = users.manifest
-    evaluated = None if held_out is None else held_out.manifest
+    held_out_manifest = None if held_out is None else held_out.manifest
     counts = _counts(manifest)
-    held_out_counts = _counts(evaluated)
+    held_out_counts = _counts(held_out_manifest)
     table = manifest.table
-    skipped = (*manifest.skipped, *(evaluated.skipped if evaluated else ()))
+    skipped = (*manifest.skipped, *(held_out_manifest.skipped if held_out_manifest else ()))
+    # These are the fields of the summary that only some kinds of data have.
     facts: dict[str, Any] = {}
     if table is not None:
         notes = [note for note in notes if not note.startswith(_REPEATED)]
@@ -230,11 +235,13 @@ def _kind(manifest: DatasetManifest) -> Literal["images", "vectors", "windows", 
 
 
 def _counts(manifest: DatasetManifest | None) -> Counter[str]:
+    """Count the examples with each label."""
     entries = () if manifest is None else manifest.images
     return Counter(entry.label for entry in entries if entry.label is not None)
 
 
 def _quantity(label: QuantityLabel, counts: Counter[str]) -> Quantity:
+    """Return the range and the histogram of a numeric label. A manifest stores such labels as texts."""
     numbers = np.array([float(level) for level in counts])
     bars, _ = np.histogram(numbers, BARS, weights=np.array(list(counts.values())))
     return Quantity(low=label.low, high=label.high, bars=tuple(map(int, bars)))
@@ -248,6 +255,7 @@ def _examples(dataset: Dataset) -> dict[str, Any]:
     match _kind(manifest):
         case "images":
             _, height, width, channels = shown.shape
+            # Keeping every step-th pixel in both directions leaves about PREVIEW_SIZE² pixels at most.
             step = ceil(sqrt(height * width) / PREVIEW_SIZE)
             small = np.ascontiguousarray(shown[:, ::step, ::step])
             pixels = base64.b64encode(small.tobytes()).decode()
@@ -273,7 +281,7 @@ def _unscaled(values: NDArray[np.float64], scaling: Scaling | None) -> NDArray[n
 
 
 def _cells(values: NDArray[np.float64], columns: Sequence[Column], scaling: Scaling | None) -> list[list[str]]:
-    """Return the cells from which the values of these first columns were made, as text."""
+    """Decode model inputs [rows, inputs] into the texts of cells. ``columns`` must be the table's first columns."""
     rows: list[list[str]] = [[] for _ in values]
     for column, positions in positions_of(columns):
         deviation = None if scaling is None else scaling.deviation[positions.start]
@@ -286,11 +294,13 @@ def _cell(values: list[float], column: Column, deviation: float | None) -> str:
     """Return the text of one cell, from the inputs that it has become."""
     match column:
         case CategoryColumn(categories=categories):
+            # The inputs are one-hot. One after the listed categories stands for all others, and zeros for no value.
             largest = max(values)
             return (*categories, OTHER)[values.index(largest)] if largest > _ONE_HOT_THRESHOLD else ""
         case YesNoColumn():
             return "yes" if values[0] > _ONE_HOT_THRESHOLD else "no"
         case DateColumn(first=first):
+            # A date is encoded as the number of days since the column's first date.
             return str(date.fromisoformat(first) + timedelta(days=round(values[0])))
         case _:
             text = ", ".join(_number(value, deviation) for value in values[:_SHOWN_NUMBERS])
@@ -310,7 +320,7 @@ def _number(value: float, deviation: float | None) -> str:
 
 def _text(tokens: list[int], manifest: DatasetManifest) -> str:
     """Return a text from its tokens. Only those of the byte tokenizer can be turned back without its file."""
-    # The classes of running text are its tokens.
+    # Texts to classify state the size of their vocabulary. Windows have none, because their classes are the tokens.
     are_bytes = manifest.classes == BYTES if manifest.vocabulary is None else manifest.vocabulary == len(BYTES)
     if not are_bytes:
         return f"{len(tokens)} tokens"

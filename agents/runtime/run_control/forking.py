@@ -1,7 +1,11 @@
 """Prepare a fork (``fedbus fork``): a run that continues an earlier one from one of its rounds.
 
-A fork is a successor (see ``from_run.py``) that takes over more than the model. It also continues the seeds, the
-learning rate, and the states of the server and of the users.
+A *successor* is a new run that starts from the model of an earlier run (``from_run.py``). A fork is a successor that
+also continues the seeds, the learning rate, and the states of the server and of the users. The server's state is what
+its strategy keeps between rounds, such as a momentum. A user's state is a control variate or a personal model.
+
+Two kinds of run are solved from sums over the examples, and so have no training to continue: a *fit*, which is a
+statistical model such as a regression, and *class sums*, which give a linear head.
 """
 
 from __future__ import annotations
@@ -66,7 +70,8 @@ class Fork:
 async def fork_of(bus: EventBus, started: RunStarted, choice: RoundChoice, changes: Settings) -> Fork:
     """Return a run that continues another one from a round.
 
-    Without changes, it repeats the rest of the other run. That of a protected run has the same noise.
+    Without changes, the fork repeats the rest of the other run. If that run has differential privacy, the fork keeps
+    its level of noise.
 
     Args:
         started: start event of the other run, which may still be running.
@@ -93,12 +98,14 @@ async def fork_of(bus: EventBus, started: RunStarted, choice: RoundChoice, chang
     assert isinstance(sources, RunObjects)
     origin = await _origin(bus, started, successor.round, config)
     file = PreparedRun(config, sources.model_copy(update={"forked_from": origin}), earlier=started.config)
+    # The users keep their states only if the fork's method uses the same kind of state.
     has_states = config.keeps_user_state and _meaning_of_state(config) == _meaning_of_state(started.config)
     states = await _user_states(bus, started, successor.round) if has_states else {}
     return Fork(replace(successor, file=file, warning=""), states)
 
 
 def _check_changes(started: RunStarted, changes: Draft) -> None:
+    """Raise RunFileError if either run uses class sums, or if the changes name other data."""
     if CLASS_SUMS in (started.config.strategy, changes.get(fields.STRATEGY)):
         raise RunFileError(
             "a fork cannot have class sums, because their result depends only on the examples",
@@ -125,6 +132,7 @@ def _config_of_fork(successor: Successor, changes: Draft) -> RunConfig:
     if number >= config.rounds:
         raise RunFileError(f"{successor.run} has no round after {number}", hint="say how many to add: --set rounds=5")
     if number > 0:
+        # Otherwise, the noise would be computed anew, and the remaining rounds would spend a whole privacy budget.
         config = with_same_noise(config, changes)
     return config.model_copy(update={"rounds": config.rounds - number})
 
@@ -162,7 +170,7 @@ async def _server_state(bus: EventBus, started: RunStarted, number: int) -> Ref 
 
 
 async def _user_states(bus: EventBus, started: RunStarted, number: int) -> Mapping[str, Ref]:
-    """Return the states that users had after a round, by user."""
+    """Return the states that users had after a round, by user. This replays the run's events up to that round."""
     dataset = await read_document(bus, started.dataset, RunDataset)
     states = UserStates(are_controls=started.config.strategy == SCAFFOLD)
     states.begin(dataset.states)
@@ -171,6 +179,7 @@ async def _user_states(bus: EventBus, started: RunStarted, number: int) -> Mappi
     async with bus.follow(types, live=False) as items:
         async for item in items:
             if number == 0:
+                # Round 0 is the base model, so the initial states from the dataset apply.
                 break
             if isinstance(item, Stored):
                 states.fold(item)

@@ -46,28 +46,31 @@ def prepare_images(
     progress: Progress,
     note: Note,
 ) -> PreparedData:
-    """Prepare images for users and, if requested, for evaluation with the same classes.
+    """Write the images for training and, if requested, held-out ones with the same classes.
 
     Args:
         contents: the images of the source, followed by those of a held-out source if there is one.
         share: the fraction of the source to hold out.
         earlier: a dataset whose format and classes the new ones get.
+        note: receives sentences for the operator on what was held out or removed.
     """
-    sources, *others = contents
+    sources, *separate_held_out = contents
     suitable = None
     if earlier is None:
         target, suitable = _new_target(request, [source for part in contents for source in part])
     else:
         target = _target_like(earlier, request)
-    if others and target.classes is None:
-        others[0] = _with_classes_of(sources, others[0], request)
+    # The target has no classes if neither a model nor an earlier dataset prescribes them. The labels then decide.
+    if separate_held_out and target.classes is None:
+        separate_held_out[0] = _with_classes_of(sources, separate_held_out[0], request)
 
     splitter = Splitter(share, request.seed, request.split, note, request.latest)
     owners = [source.user for source in sources]
     labels = [source.label for source in sources]
     parts = [_selected(sources, indices) for indices in splitter.indices(owners, labels, origin_of(sources))]
-    parts += others
+    parts += separate_held_out
     if request.distinct:
+        # Remove duplicates, which have the same converted pixels and the same label.
         kept = distinct_indices([_digests(part, target, progress) for part in parts], request.seed, note)
         parts = [_selected(part, indices) for part, indices in zip(parts, kept, strict=True)]
 
@@ -95,10 +98,15 @@ def _target(request: Preparation, sources: Sequence[ImageSource]) -> Target:
 
 
 def _new_target(request: Preparation, sources: Sequence[ImageSource]) -> tuple[Target, ImageFormat | None]:
-    """Return the target, and a more suitable format if the images lose colours or pixels in it."""
+    """Choose the target for data without an earlier dataset.
+
+    The second result is a larger format to suggest, if the images lose colours or pixels to fit the default model.
+    """
     target = _target(request, sources)
     if request.model is not None or target.classes is not None:
+        # The images are for a named model, or have the classes of the default model. That model sets the format.
         return target, None
+    # Images that all have one oblong shape, such as spectrograms, keep it, because a square would blur the longer axis.
     oblong = oblong_format(sources)
     natural = oblong or photo_format(sources)
     if oblong is not None or request.for_new_model:
@@ -107,6 +115,7 @@ def _new_target(request: Preparation, sources: Sequence[ImageSource]) -> tuple[T
 
 
 def _target_like(earlier: EarlierDataset, request: Preparation) -> Target:
+    """Return a target with the format and the classes of an earlier dataset."""
     like = earlier.manifest
     if like is None or like.image is None:
         raise PreparationError(f"{request.name} has images, but the earlier dataset has none")
@@ -137,6 +146,7 @@ def _digests(sources: Sequence[ImageSource], target: Target, progress: Progress)
         try:
             yield sha256(read_image(source.open(), target.image, target.resizing).tobytes()).digest(), source.label
         except ImageFileError:
+            # An unreadable file is no duplicate of any other, so its name is its key.
             yield source.name
         progress(f"comparing {len(sources):,} images", done, len(sources))
 
@@ -144,7 +154,7 @@ def _digests(sources: Sequence[ImageSource], target: Target, progress: Progress)
 def _write_images(
     parts: Sequence[Sequence[ImageSource]], request: Preparation, target: Target, progress: Progress
 ) -> PreparedData:
-    """Write the images of each part into a dataset folder, and record in both what the data check finds."""
+    """Write each part into a dataset folder. Every manifest gets the warnings of a quality check over all parts."""
     has_held_out = len(parts) > 1
     folders = dataset_folders(request.out, both=has_held_out)
     manifests = []
@@ -165,6 +175,7 @@ def _write_images(
         manifests = [manifest.model_copy(update={"findings": findings}) for manifest in manifests]
         for folder, manifest in zip(folders, manifests, strict=True):
             write_manifest(folder / MANIFEST_NAME, manifest)
+    # An earlier preparation may have left one dataset where this one has written two, or the reverse.
     removals = remove_other_layout(request.out, both=has_held_out)
     return PreparedData(folders, tuple(manifests), (*dict.fromkeys(notes), *removals))
 

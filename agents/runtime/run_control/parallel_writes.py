@@ -11,11 +11,12 @@ from fedbus.bus.process.tasks import gather_or_cancel
 T = TypeVar("T")
 R = TypeVar("R")
 _PARALLEL_WRITES = 16
-"""Most groups of users whose examples are stored, or users whose images get a patch, at the same time."""
+"""Most items in progress at a time. An item stores the examples of a group of users, or the images of one user after a
+simulated backdoor attack has marked them."""
 
 
 async def in_parallel(work: Callable[[T], Awaitable[R]], items: Sequence[T]) -> list[R]:
-    """Return the results of ``work`` in the order of ``items``, with at most ``_PARALLEL_WRITES`` running at a time."""
+    """Return the results of ``work`` in the order of ``items``. If one call fails, the others are cancelled."""
     slots = asyncio.Semaphore(_PARALLEL_WRITES)
 
     async def run(item: T) -> R:

@@ -1,7 +1,11 @@
 """Detect revocations, withdrawals and deletions that a restore from a backup has undone, from a note of each.
 
-A restored store cannot know what happened after its backup. So the notes are in the operator's home folder. Each has an
-*anchor*: a random ID that only the right broker has. One file thus serves all brokers of an operator.
+An operator can revoke a token, withdraw a site (erase an institution's data from the server), or delete a run. A
+restore of the broker's store brings all of these back, and also resets its audit trail. So each such command leaves a
+note in the operator's home folder, and ``restore_warning`` compares the notes with the broker.
+
+One file serves all brokers of an operator. To tell which broker a note concerns, it has an *anchor*: the random ID of a
+token or an event, which exists only on that broker.
 """
 
 from __future__ import annotations
@@ -68,6 +72,7 @@ async def restore_warning(bus: Bus) -> str:
 
 
 def _noted() -> list[Removal]:
+    """Read all notes. Skip damaged lines, and return none if the file cannot be read."""
     removals = []
     with contextlib.suppress(OSError):
         for line in removals_file().read_bytes().splitlines():
@@ -80,13 +85,16 @@ async def _to_repeat(bus: Bus, removal: Removal, tokens: dict[str, TokenRecord])
     """Return the command that repeats a removal. It is empty if the removal holds, or concerns another broker."""
     entry = removal.entry
     if entry.run is not None:
+        # The note is about a deleted run. A run of the same name on another broker has another first event.
         start = await bus.find(filter_of(RunStarted, run=entry.run))
         is_back = start is not None and start.event.id == removal.anchor
         return f"fedbus run delete {entry.run}" if is_back and not await _is_recorded(bus, entry) else ""
     if (token := tokens.get(removal.anchor)) is None:
+        # The token was not issued by this broker, or only after the backup.
         return ""
     if entry.action == "withdrew":
         return "" if await _is_recorded(bus, entry) else f"fedbus site withdraw {token.site}"
+    # The note is about a revoked token. Nothing is left to do if the token is still revoked, or has expired.
     if token.ended(datetime.now(UTC)):
         return ""
     return f"fedbus site revoke {token.site}" if token.site else f"fedbus token revoke {token.id}"

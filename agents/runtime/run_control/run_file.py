@@ -50,5 +50,9 @@ def resolve_settings(content: Settings, folder: Path, where: str = "settings") -
 
 
 def resolve_choices(content: Settings, folder: Path = Path(), where: str = "settings") -> PreparedRun:
-    """Return the run as ``resolve_settings`` does, but as options give it: checked, and with all strategy settings."""
+    """Return the run as ``resolve_settings`` does, with the further steps that a command applies to its options.
+
+    These steps check that the settings fit each other, and write out the defaults of the aggregation strategy. If a
+    model labels the examples, they also switch off the simulated label noise.
+    """
     return resolve_and_check(parse_draft(content), folder, where)

@@ -20,6 +20,8 @@ _HEAD = """# Settings of the fedbus run {run}. fedbus run start --config FILE st
 # To use this file on another bus, replace [objects] by [sources]. The run then starts from the artifacts' base model:
 # [sources]
 """
+# One of these examples follows the head. They differ in who has the examples: the server (for simulated users), sites
+# such as hospitals, or the visitors of a website.
 _SOURCES_ON_SERVER = '# artifacts = "DIR"\n# data = "DIR"\n# held_out = "DIR"\n# partition = {partition}\n'
 _SOURCES_AT_SITES = '# like = "schema.json"\n# code = "FILE.py"\n'
 _SOURCES_FOR_VISITORS = '# artifacts = "DIR"\n'
@@ -33,14 +35,16 @@ def as_toml(started: RunStarted) -> str:
         example = _SOURCES_FOR_VISITORS
     else:
         example = _SOURCES_ON_SERVER.format(partition=json.dumps(started.partition or RunSources.partition))
+    # A fork continues another run from one of its rounds. To be repeated, it needs that origin too.
     objects = objects_of(started).model_copy(update={"forked_from": started.forked_from})
     return _HEAD.format(run=started.run) + example + "\n" + settings_toml(started.config, objects)
 
 
 def settings_toml(config: RunConfig, sources: RunObjects | RunSources | None = None) -> str:
     """Return a run file with these settings. Without ``sources`` the run uses the bundled sample and model."""
+    # Some settings have another name in run files than in ``RunConfig``.
     content = file_names(config.model_dump(mode="json"))
-    # The sites, or the places for visitors, determine the number of users.
+    # The number of users follows from the list of sites, or from the number of visitors in a round.
     if config.sites:
         del content["users"], content["examples_per_user"]
     elif config.visitors:

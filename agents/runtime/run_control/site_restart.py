@@ -1,7 +1,7 @@
 """Say what does not continue when a run at sites starts from the model of an earlier run.
 
-``fedbus run start --from`` prints these sentences. A *fit* is a model that is solved from sums. A site's model *alone*
-is the baseline that it trains only on its own data. A *withdrawn* site has asked that its data be used no longer.
+``fedbus run start --from`` prints these sentences. Sites are institutions that train on their own data. A site's model
+*alone* is a baseline that it trains without the others. A *withdrawn* site has asked that its data be used no longer.
 """
 
 from __future__ import annotations
@@ -12,6 +12,8 @@ from fedbus.data.wording import some_of
 
 def what_begins_anew(earlier: RunConfig, new: RunConfig) -> list[str]:
     """Return a sentence for each thing that the sites do not take over. A run without sites has none."""
+    # A statistical model (``fit``) and a linear head from class sums are solved from sums over the data, so an earlier
+    # model contributes nothing to them.
     if new.fit or (new.sites and new.has_class_sums):
         return ["The fit begins anew, with the same schema and settings."]
     if not new.sites:
@@ -20,6 +22,8 @@ def what_begins_anew(earlier: RunConfig, new: RunConfig) -> list[str]:
         "Only the model continues. Rounds count from 1 again, with the first learning rate, and the sites and the "
         "strategy begin without their earlier state."
     ]
+    # With ``code_digest``, the sites run custom code, which may be a Flower app. Such an app gets the site's index
+    # among the sorted names as its partition-id, and the number of sites as num-partitions.
     if new.code_digest and (moved := _moved_ids(earlier.sites, new.sites)):
         sentences.append(f"The partition-id of a Flower app changes: {some_of(moved)}.")
     if new.code_digest and len(new.sites) != len(earlier.sites):
@@ -38,7 +42,7 @@ def withdrawal_warning(site: str) -> str:
 
 
 def _moved_ids(earlier: tuple[str, ...], new: tuple[str, ...]) -> list[str]:
-    """Describe each site whose place among the sorted names changes."""
+    """Describe each site of both runs whose index among the sorted names changes."""
     earlier_ids = {site: index for index, site in enumerate(sorted(earlier))}
     return [
         f"{site} from {earlier_ids[site]} to {index}"

@@ -1,8 +1,9 @@
 """Put the data and the model of a new run into the object store, or find them there.
 
-Every kind of sources (see ``run_sources.py``) ends as three objects: the manifest of the model's artifacts, its first
-weights, and a ``RunDataset``. That document lists the users, each with a reference to a *shard* with their examples.
-Sites and visitors keep their examples, and so have no shard. ``start_run`` lists the errors.
+The *sources* of a run say where its data and its model come from. Every kind ends as three objects: the manifest of the
+model's files (its artifacts), its first weights, and a ``RunDataset``. That document lists the users, each with a
+reference to a *shard* with their examples. Only simulated users have shards. *Real users* keep their examples: they are
+sites, such as hospitals, or the visitors of a website.
 """
 
 from __future__ import annotations
@@ -54,7 +55,13 @@ _GROUP_SIZE = 50
 
 
 async def store_sources(bus: EventBus, config: RunConfig, sources: AnySources | StoredSources) -> StoredSources:
-    """Check that data and model suit a run, and store what the object store lacks."""
+    """Check that data and model suit a run, and store what the object store lacks.
+
+    Raises:
+        DataMismatchError: the data do not suit the model or the settings.
+        ObjectMissingError: the sources name an object that this bus does not have.
+        FedbusError: a file is missing or damaged, or the settings cannot work with this model.
+    """
     if isinstance(sources, StoredSources):
         return sources
     if isinstance(sources, RunObjects):
@@ -63,6 +70,8 @@ async def store_sources(bus: EventBus, config: RunConfig, sources: AnySources | 
         return await _put_data_for_model(bus, config, sources)
     if isinstance(sources, SiteSources):
         return await _put_site_sources(bus, config, sources)
+    # What remains are local files for simulated users. A fit is a statistical model, such as a regression, and own
+    # code is the operator's training code. Neither comes with artifacts, so their first model is created here.
     if config.fit:
         return await _put_for_fit(bus, config, sources, config.fit)
     if sources.code and config.kind == OWN_CODE:
@@ -71,18 +80,20 @@ async def store_sources(bus: EventBus, config: RunConfig, sources: AnySources | 
 
 
 def _real_users(config: RunConfig) -> tuple[UserShard, ...]:
-    """Return a user without examples for each site, or for each place that a visitor can take in a round."""
+    """Return a user without examples for each site, or for each place: a slot in a round that any visitor can take."""
     if config.visitors:
         return tuple(UserShard(user=f"place-{number + 1}", shard=None) for number in range(config.users))
     return tuple(UserShard(user=site, shard=None, holder=holder_of(site)) for site in config.sites)
 
 
 async def _put_site_sources(bus: EventBus, config: RunConfig, sources: SiteSources) -> StoredSources:
+    """Store the model of a run with real users, and the operator's labelled examples, if there are any."""
     manifest = sources.manifest
     check_protected_start(config, manifest.trainable_count)
     if isinstance(manifest, ArtifactManifest):
         check_methods(config, manifest)
     held_out = await _put_labelled(bus, sources.held_out)
+    # Trusted examples give the first head of a model whose head is solved from the sums of each class's features.
     trusted = await _put_labelled(bus, sources.trusted)
     dataset = await put_document(
         bus.objects, RunDataset(users=_real_users(config), held_out=held_out, trusted=trusted, **sources.fields)
@@ -98,7 +109,11 @@ async def _put_labelled(bus: EventBus, dataset: Dataset | None) -> Ref | None:
 
 
 async def _find_objects(bus: EventBus, config: RunConfig, sources: RunObjects) -> StoredSources:
-    """Return the data and the model of an earlier run, without the states and patches that only this run had."""
+    """Reuse the stored data and model of an earlier run.
+
+    The users lose their states, such as personal models, unless the new run is a fork that continues the earlier one.
+    Images that a simulated backdoor attack has marked are replaced by their originals.
+    """
     dataset_ref = await _find(bus, sources.dataset, "dataset")
     artifacts = await _find(bus, sources.artifacts, "artifacts")
     base_model = await _find(bus, sources.base_model, "base model")
@@ -112,6 +127,7 @@ async def _find_objects(bus: EventBus, config: RunConfig, sources: RunObjects) -
             hint="to change the users, replace [objects] by files under [sources]",
         )
     parameters = base_model.size // np.float32().itemsize
+    # Edge sites keep their users' examples on a broker of their own. A run with masked updates cannot have them.
     check_protected_start(config, parameters, has_edges=dataset.has_edges)
     if depends_on_model(config):
         check_methods(config, ArtifactManifest.model_validate_json(await bus.objects.get(artifacts)))
@@ -154,7 +170,7 @@ async def _put_data_for_model(bus: EventBus, config: RunConfig, sources: DataFor
         raise DataMismatchError(
             f"the model's artifacts or dataset have an unsupported format: {describe_error(error)}"
         ) from None
-    # This comes first, because it explains a different number of values.
+    # The schema is checked first. ``read_sources`` would report other columns only as a wrong number of values.
     table = load_dataset(sources.data.users, verify=False).manifest.table
     check_schema(sources.data.users, table, "the model's training data", before.table)
     read = read_sources(config, sources.data, manifest)
@@ -168,7 +184,7 @@ async def _put_data_for_model(bus: EventBus, config: RunConfig, sources: DataFor
 
 
 async def put_sources(bus: EventBus, config: RunConfig, sources: RunSources) -> StoredSources:
-    """Store artifacts and data. This raises the same errors as ``start_run``."""
+    """Store artifacts and data from local files. ``store_sources`` lists the errors."""
     read = read_sources(config, sources)
     manifest = read.manifest
     return StoredSources(
@@ -191,6 +207,7 @@ async def _put_for_code(bus: EventBus, config: RunConfig, sources: RunSources, c
     if read:
         dataset = await _put_dataset(bus, read, sources.partition)
         return StoredSources(dataset, artifacts, base_model, sources.partition, findings=read.findings)
+    # ``code.data`` has a file for each user, which the code reads itself. The ``unseen`` users only evaluate.
     users = tuple(UserShard(user=name, shard=None) for name in code.data if name not in code.unseen)
     dataset = await put_document(bus.objects, RunDataset(classes=(), users=users, held_out=None))
     return StoredSources(dataset, artifacts, base_model, partition=None)
@@ -216,6 +233,7 @@ async def put_artifacts(bus: EventBus, manifest: AnyManifest, folder: Path) -> R
 async def _put_dataset(bus: EventBus, read: ReadData, partition: str) -> Ref:
     """Store the shards, the held-out examples, the true labels for the labeller, and the dataset that lists them."""
     users = read.users
+    # For each simulated user, this has the indices of that user's examples in the dataset ``users``.
     owned = read.owned
     held_out = read.held_out
     names = [user_name(index, len(owned)) for index in range(len(owned))]
@@ -249,9 +267,9 @@ async def _put_dataset(bus: EventBus, read: ReadData, partition: str) -> Ref:
 async def put_with_states(
     objects: Objects, ref: Ref, dataset: RunDataset, states: Mapping[str, Ref]
 ) -> tuple[Ref, RunDataset]:
-    """Return the dataset in which users begin with these states, and others without any, and its reference.
+    """Set the states with which a dataset's users begin, and return the reference and the content of the result.
 
-    It is stored if it is new.
+    Users who are not in ``states`` begin without one. The dataset is stored again only if it has changed.
 
     Args:
         ref: the reference to ``dataset``.

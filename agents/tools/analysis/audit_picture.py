@@ -1,7 +1,10 @@
 """Draw the result of ``fedbus audit-privacy`` as a PNG.
 
 The audit tries to rebuild a user's images from what a run reveals. Below the verdict, the first column has the true
-images, and each further one has the pictures that an attack made of them. The settings are beside the columns.
+images. Each of three further columns has the pictures that the attack made from one update or sum of updates, with
+their correlation to the true image. The run's settings are to the right of the columns.
+
+Positions are in pixels from the top left corner. The small numbers that are added to them are gaps between texts.
 """
 
 from __future__ import annotations
@@ -20,12 +23,13 @@ from fedbus.agents.core.privacy.audit import Audit
 from fedbus.data.matplotlib_text import drawable, without_glyph_warnings
 
 SOFTWARE = "fedbus audit-privacy"
-"""Text near the beginning of each file, by which the command recognises its own ones."""
+"""Metadata near the beginning of each PNG, by which the command recognises the files that it may replace."""
 _INK = "#171a26"
 _GREY = "#555c72"
 _RED = "#b42318"
 _EMPTY_FILL = "#f0f1f7"
 _COLOURS = {"rebuilt": _RED, "traces": "#b4490b", "no match": _GREY}
+"""The colour of a picture's caption, by how much of the true image the attack has found."""
 # All lengths are in pixels.
 _WIDTH = 1240
 _MARGIN = 28
@@ -34,6 +38,12 @@ _SIDE = 170
 _COLUMN, _ROW = 214, 204
 """The distances between two columns, and between two rows."""
 _DPI = 72
+"""With this resolution, a point of a font is one pixel."""
+_COLUMN_COUNT = 4
+"""The column of the true images, and those of the three attacks."""
+_TEXT_ABOVE, _TEXT_BELOW = 58, 60
+"""The heights reserved for a column's title, and for its result."""
+_LINE_SPACING = 1.35
 
 
 def audit_picture(audit: Audit) -> bytes:
@@ -44,9 +54,10 @@ def audit_picture(audit: Audit) -> bytes:
     top = sheet.write(_MARGIN, top, audit.verdict, letters=140, size=16, color=_RED if audit.has_leak else _INK) + 22
     if audit.columns:
         bottom = sheet.columns(top)
-        left = _MARGIN + 4 * _COLUMN + 8
+        left = _MARGIN + _COLUMN_COUNT * _COLUMN + 8
         letters = 46
     else:
+        # Without pictures, the settings take the whole width.
         bottom = top
         left = _MARGIN
         letters = 150
@@ -69,16 +80,16 @@ class _Sheet:
         self._axes.set_axis_off()
 
     def write(self, left: float, top: float, text: str, letters: int, size: int = 13, **style: Any) -> float:
-        """Write a text in lines of so many letters, and return the position below it."""
+        """Write a text, wrapped after at most ``letters`` characters, and return the vertical position below it."""
         for line in textwrap.wrap(text, letters):
             self._axes.text(left, top + size, drawable(line), fontsize=size, **{"color": _INK, **style})
-            top += 1.35 * size
+            top += _LINE_SPACING * size
         return top
 
     def columns(self, top: float) -> float:
         """Draw the four columns, and return the position below them."""
         audit = self._audit
-        first_row = top + 58
+        first_row = top + _TEXT_ABOVE
         below = first_row + len(audit.images) * _ROW
         self.write(_MARGIN, top, "True image", letters=30, weight="bold")
         for row, image in enumerate(audit.images):
@@ -90,14 +101,16 @@ class _Sheet:
             below_title = self.write(left, top, column.title, letters=30, weight="bold")
             self.write(left, below_title, column.origin, letters=32, size=12, color=_GREY)
             if not column.pictures:
-                self._blank(left, first_row, below - first_row - _ROW + _SIDE, "nothing to attack")
+                height_of_all_rows = below - first_row - _ROW + _SIDE
+                self._blank(left, first_row, height_of_all_rows, "nothing to attack")
             for row, picture in enumerate(column.pictures):
                 score = f"{picture.correlation:.2f}: {picture.finding}"
                 self._captioned(left, first_row + row * _ROW, picture.pixels, score, _COLOURS[picture.finding])
             colour = _RED if column.has_leak else _INK
             below_result = self.write(left, below, column.result, letters=26, weight="bold", color=colour)
+            # The control is the same comparison with other people's images. It shows what matches by chance.
             self.write(left, below_result, column.control, letters=27, size=12, color=_GREY)
-        return below + 60
+        return below + _TEXT_BELOW
 
     def png(self, height: float) -> bytes:
         """Return the sheet down to this position."""
@@ -126,5 +139,6 @@ class _Sheet:
         self._axes.imshow(colours, extent=extent, interpolation="nearest", aspect="auto")
 
     def _blank(self, left: float, top: float, height: float, text: str) -> None:
+        """Draw a grey box in place of pictures, with a text in its centre."""
         self._axes.add_patch(Rectangle((left, top), _SIDE, height, color=_EMPTY_FILL))
         self.write(left + _SIDE / 2, top + height / 2 - 9, text, 30, color=_GREY, ha="center")

@@ -1,7 +1,9 @@
 """Present the result of a fit as tables: complete in ``coefficients.csv``, and rounded for the terminal.
 
 A *fit* is a linear, logistic, Cox or additive model, solved from sums over the sites' rows. An *effect* is one of its
-coefficients, with its confidence interval. The event of the fit's last model refers to the result.
+coefficients, with its confidence interval. It is the slope of a numeric column, or compares a category (``level``) with
+the column's ``reference`` category. ``FitResult.ratio`` names the exponential of an effect, "odds ratio" or "hazard
+ratio", and is empty if the model predicts a number.
 """
 
 from __future__ import annotations
@@ -25,13 +27,14 @@ _INTERCEPT = "(intercept)"
 _SHOWN_EFFECTS = 60
 """Most effects in the terminal. The files have all."""
 _LARGEST_EXPONENT = 700
-"""Larger exponents soon overflow. The slope of a column with tiny values can be larger."""
+"""Ratios above e to this power count as infinite, because ``math.exp`` overflows near 710. A column with tiny values
+can have such a slope."""
 _SMALLEST_P = 0.001
 """Journals write a smaller p-value as "<0.001"."""
 
 
 def result_in(events: Iterable[Stored]) -> Ref | None:
-    """Return the reference to the result of a fit, or None if the events have none."""
+    """Return the reference to a fit's result, which the event of its last model has. Return None without one."""
     for stored in events:
         data = stored.event.data
         if isinstance(data, ModelPublished) and data.fit and data.fit.result:
@@ -46,7 +49,7 @@ async def read_result(objects: Objects, events: Iterable[Stored]) -> FitResult |
 
 
 def coefficients_table(result: FitResult) -> ResultTable:
-    """Return a row for each effect. Unless the label is a quantity, it also has the odds ratio or the hazard ratio."""
+    """Return a row for each effect, with its odds ratio or hazard ratio if the model has such ratios."""
     texts = ("outcome", "column", "level", "reference", "unit")
     numbers = ["estimate", "standard_error", "ci_low", "ci_high", "p_value"]
     if ratio := result.ratio.replace(" ", "_"):
@@ -76,13 +79,15 @@ def _ratios(effect: Effect, step: float = 1.0) -> list[float]:
 
 
 def effects_table(result: FitResult) -> TextTable:
-    """Return the effects that have a test. Those of an additive model need its curves, which only the report draws."""
+    """Return the effects that have a p-value, for the terminal. The curves of an additive model are in the report."""
     of_columns = [effect for effect in result.effects if effect.kind != "intercept"]
     tested = [effect for effect in of_columns if effect.p_value is not None]
+    # With more than two classes, a column has effects on several of them, so each row names its class (``outcome``).
     has_outcomes = len(result.classes) > 2
     rows = []
     for effect in tested[:_SHOWN_EFFECTS]:
         assert effect.p_value is not None
+        # A slope is shown for a power of ten near its column's standard deviation, as in "per 10 years".
         step = effect.usual_step
         plain = [step * value for value in (effect.estimate, effect.low, effect.high)]
         middle, low, high = map(_three_digits, _ratios(effect, step) if result.ratio else plain)
@@ -91,10 +96,11 @@ def effects_table(result: FitResult) -> TextTable:
         name = f"{effect.outcome}: {effect.column}" if has_outcomes else effect.column
         rows.append((one_line(name), one_line(compared), middle, f"{low} to {high}", p_value))
     caption = f"{COEFFICIENTS} has {len(tested) - len(rows):,} more" if len(tested) > len(rows) else ""
-    return TextTable(caption, ("column", "", result.ratio or "coefficient", "95 % interval", "p"), rows, 2)
+    return TextTable(caption, ("column", "", result.ratio or "coefficient", "95 % interval", "p"), rows, labels=2)
 
 
 def _three_digits(value: float) -> str:
+    """Format a number with three significant digits, but write one from 100 to a billion in full."""
     return f"{value:,.0f}" if 100 <= abs(value) < 1e9 else f"{value:#.3g}"
 
 

@@ -61,18 +61,20 @@ class RunModel:
         sha256: digest of the trained parameters.
         manifest: description of the run's training artifacts.
         files: the artifacts' files that make up the whole model, by their key in the manifest's ``files``.
-        weights: all weights of the model by name, trained and frozen. A model of own code has only ``trained``.
+        weights: all weights of the model by name, trained and frozen. Empty for a fit, and for a model that the
+            operator's own training code defines.
         trained: the trained parameters in the order of the manifest.
         scaling: how the run's data were standardised, if they were.
         table: schema of the table with the run's data, if they came from one.
         score: score of this model, if it was evaluated.
         best: the run's best round, if any was evaluated.
         warning: a sentence for the operator if this model is clearly worse than the best one.
-        privacy: sentences on the protection of the run, if it had any.
-        result: score of this model on the report half, if the run has a stop rule.
+        privacy: sentences on the run's secure aggregation and noise, if it had any.
+        result: the unbiased score of a run that can stop early. Such a run decides on one half of the held-out
+            examples when to stop, and this is the score on the other half.
         labeller: name of the model that labelled the users' examples, if one did.
-        scored_by: the real users who measured ``score``.
-        run_shares_model: whether the run gives out one of its models, which is then the default of an export.
+        scored_by: the sites that measured ``score`` on their own data. Empty if the server measured it.
+        run_shares_model: whether web pages use one of the run's models. That one is then the default of an export.
         caveat: a sentence on the examples that trained it, if they deserve a warning.
         doubts: sentences on why its score may mean little.
         fitted: the result of a fit, if this is its last model.
@@ -101,7 +103,7 @@ class RunModel:
 
     @property
     def main_format(self) -> ExportFormat:
-        """The format of an export that has only one."""
+        """The format to export if only one is wanted. A model of the operator's own code has no graph for ONNX."""
         return ExportFormat.SAFETENSORS if isinstance(self.manifest, CodeManifest) else ExportFormat.ONNX
 
 
@@ -112,6 +114,7 @@ async def fetched_model(
     """Yield the chosen model of a run, with its files in a temporary folder.
 
     Args:
+        choice: the model's round: its number, ``best``, or None for the default, which is usually the newest.
         artifacts: folders of artifacts on this machine. Recordings lack the frozen weights, which one of them may have.
 
     Raises:
@@ -130,6 +133,7 @@ async def fetched_model(
         raise ManifestError(
             f"another version of fedbus wrote the run's artifacts or dataset: {describe_error(error)}"
         ) from None
+    # Only a model with an ONNX graph has further files to fetch. Fits and own code have just their parameters.
     graph = manifest if isinstance(manifest, ArtifactManifest) else None
     roles = whole_model_roles(graph) if graph else ()
     labelling = started.config.labelling
@@ -137,6 +141,7 @@ async def fetched_model(
     scored = candidates.scores.get(number)
     trained = np.frombuffer(await bus.objects.get(model), "<f4").astype(np.float32)
     fitted = None
+    # Only a fit has coefficients, and they describe its last model, which ``pick(None)`` returns.
     if has.coefficients and number == candidates.pick(None):
         fitted = await read_result(bus.objects, await events_so_far(bus, started.run, ModelPublished))
     with temporary_folder("export") as folder:

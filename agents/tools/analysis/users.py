@@ -3,7 +3,11 @@
 ``fedbus users`` calls ``measure_users``. *Held-back* examples are a user's own ones that the run did not train on.
 *Held-out* examples are the server's test set, whose results by class are weighted with the classes of the user.
 
-For comparison, each user can also train a model alone. The work runs in the worker processes of simulations.
+For comparison, each user can also train a model *alone*, without the other users. That differs from a *personal* model,
+which the run itself has trained for the user: either a whole model (Ditto), or some layers of the shared one.
+
+The work reuses the worker processes of simulations. These only know how to train tasks into updates, so a measurement
+is passed to them as a task (``_measuring_task``), and comes back as an update (``_MeasuredUser``).
 """
 
 from __future__ import annotations
@@ -74,7 +78,11 @@ async def results_from_events(bus: EventBus, events: Sequence[Stored]) -> UserRe
 
 
 def _check_training_alone(started: RunStarted) -> None:
-    """Raise NoUserResultsError if the run's training cannot be repeated for a user alone."""
+    """Raise NoUserResultsError if the run's training cannot be repeated for a user alone.
+
+    Statistical fits (``coefficients``) and heads from class sums (no ``training_steps``) are solved from sums, so they
+    have no training to repeat. Masked updates (no ``user_figures``) do not report what was trained.
+    """
     has = contents_of(started)
     if has.coefficients:
         raise NoUserResultsError("only the sites of a fit have models alone", hint="omit --alone")
@@ -103,7 +111,8 @@ async def measure_users(
     config = users.started.config
     if alone:
         _check_training_alone(users.started)
-    # Only predictions of the examples themselves, or of personal models, need more than the events.
+    # The events have the shared model's held-out accuracy by class. The newest model has to predict again only for
+    # held-back examples, or if the users have personal models.
     needs_newest = config.held_back > 0 or users.have_models
     if not alone and not needs_newest:
         return await results_from_events(bus, events)
@@ -111,7 +120,7 @@ async def measure_users(
     models = {0: users.started.base_model, **{data.round: data.model for data in _payloads(events, ModelPublished)}}
     if not specs or not max(models):
         raise NoUserResultsError("no round has a model yet")
-    shared = None if needs_newest else await results_from_events(bus, events)
+    from_events = None if needs_newest else await results_from_events(bus, events)
     base, newest = [np.frombuffer(await bus.objects.get(ref), "<f4") for ref in (models[0], models[max(models)])]
     measurement = _Measurement(
         base=base,
@@ -136,7 +145,7 @@ async def measure_users(
         inputs = RoundInputs(next(iter(specs.values())), base, None)
         with Elastic(_LoneLearner(run_data, measurement), workers) as crew:
             measured = dict(_measured(crew.train(tasks, inputs), len(tasks), progress))
-    return _results(users, max(models), measured, alone=alone, shared=shared)
+    return _results(users, max(models), measured, alone=alone, from_events=from_events)
 
 
 @dataclass(frozen=True)
@@ -145,7 +154,8 @@ class _MeasuredUser(TrainedUpdate):
 
     Attributes:
         measured: the number of examples on which the accuracy was measured.
-        correct: for each model, the number of correct ones, or the sum of the accuracies for their classes.
+        correct: for each model, the number of correct ones, or the sum of the accuracies for their classes. The base
+            and the newest model come first, if they are measured, and any model trained alone comes last.
     """
 
     measured: int = 0
@@ -158,8 +168,8 @@ class _Measurement:
 
     Attributes:
         base: the trainable parameters of the base model.
-        newest: those of the newest model. None: only the users' own models are measured.
-        states: what each user has of a personal model.
+        newest: those of the newest model. None: only the models trained alone are measured.
+        states: the parameters of each user's personal model.
         personal: the names with which personal parameters begin, if only some are personal.
         held_back: the indices of the examples that were held back from each user. Without them, the accuracy is
             measured on the held-out examples and weighted by the classes of the user's labels.
@@ -177,7 +187,10 @@ class _Measurement:
 
 
 class _LoneLearner(EngineLearner):
-    """Measures one user after the other. ``Elastic`` runs it in several processes.
+    """Measures one user after the other. The pool ``Elastic`` calls ``train``, in several processes if that pays.
+
+    The base class provides the engine: ``_examples`` decodes a user's examples, ``_run`` trains a task, and ``scores``
+    evaluates a model on the held-out examples.
 
     A model that a user trains alone starts from the base model. It goes through the tasks that the user had in the run,
     with their learning rates and epochs, but each task continues from the result of the one before.
@@ -196,6 +209,7 @@ class _LoneLearner(EngineLearner):
                 yield failed_update(task.user, error)
 
     def _measure(self, task: TaskAssigned, shared: RoundInputs) -> _MeasuredUser:
+        """Collect the models to compare for the task's user, and count what each gets right."""
         examples = self._examples(task)
         measurement = self._measurement
         models = [] if measurement.newest is None else [measurement.base, self._model_of(task.user, measurement.newest)]
@@ -213,9 +227,11 @@ class _LoneLearner(EngineLearner):
         if state is None:
             return newest
         is_personal = personal_parameters(self._manifest.trainable, self._measurement.personal)
+        # Without a mask of personal parameters, the state is a whole model.
         return state if is_personal is None else np.where(is_personal, state, newest)
 
     def _trained_alone(self, tasks: Sequence[TaskAssigned], examples: Tensor) -> Vector:
+        """Return the base model after training it on these tasks of one user, one after the other."""
         parameters = self._measurement.base
         for task in tasks:
             inputs = TaskInputs(task, self._measurement.specs[task.spec.sha256], examples, parameters)
@@ -264,12 +280,13 @@ def _results(
     measured: Mapping[str, _MeasuredUser],
     *,
     alone: bool,
-    shared: UserResults | None,
+    from_events: UserResults | None,
 ) -> UserResults:
-    """Combine what was measured. ``shared`` has the results that followed from the events."""
-    if shared is not None:
-        lone_results = [measured[user] for user in shared.users]
-        return replace(shared, alone=np.array([user.correct[0] / user.measured for user in lone_results]))
+    """Combine the measurements of all users into the results for the round ``newest``."""
+    if from_events is not None:
+        # The events gave the accuracies of the shared models, so ``correct`` has only the model trained alone.
+        lone_results = [measured[user] for user in from_events.users]
+        return replace(from_events, alone=np.array([user.correct[0] / user.measured for user in lone_results]))
     counts = np.array([measured[user].measured for user in users.labels], np.int64)
     # The columns are those of the base model, the newest model and, if requested, the user's own one.
     unmeasured = (0.0, 0.0, 0.0) if alone else (0.0, 0.0)
@@ -278,6 +295,7 @@ def _results(
 
 
 def _measured(results: Iterator[TrainedUpdate], count: int, progress: Progress) -> Iterator[tuple[str, _MeasuredUser]]:
+    """Yield each user's name and measurement, and report the progress. Raise NoUserResultsError if one has failed."""
     for done, result in enumerate(results, 1):
         if not isinstance(result, _MeasuredUser):
             raise NoUserResultsError(f"{result.user} cannot be measured: {result.problem}")

@@ -46,14 +46,17 @@ DEFAULT_WINDOW = 64
 
 def _with_build_options(command: Callable[..., None]) -> Callable[..., None]:
     """Give a command an option for each setting in `BuildOptions` that declares one. It gets them as `**settings`."""
+    # The last parameter, `**settings`, is replaced by one for each field of the type `Annotated[T, BuildFlag(…)]`.
     *parameters, _ = inspect.signature(command, eval_str=True).parameters.values()
     for name, hint in get_type_hints(BuildOptions, include_extras=True).items():
         match get_args(hint):
             case (values, BuildFlag() as option):
                 declared = typer.Option(f"--{name.replace('_', '-')}", help=option.help, min=option.least)
+                # A suggested model brings its own default for some settings. None shows that the option was left out.
                 default = None if option.suggested else getattr(BuildOptions, name)
                 annotation: Any = Annotated[values | None, declared]
                 parameters.append(Parameter(name, Parameter.KEYWORD_ONLY, default=default, annotation=annotation))
+    # Typer builds the command line from the signature and the annotations.
     command.__signature__ = inspect.Signature(parameters)  # type: ignore[attr-defined]
     command.__annotations__ = {parameter.name: parameter.annotation for parameter in parameters}
     return command
@@ -128,7 +131,7 @@ def build(
         assert data is not None
         base = suggested = suggest_model(described_by(data), seed=chosen["seed"])
         if chosen.get("optimizer", suggested.options.optimizer) != suggested.options.optimizer:
-            # A decay that suits AdamW would outweigh the much smaller steps of SGD.
+            # The suggested weight decay suits AdamW, and would outweigh the much smaller steps of SGD.
             chosen.setdefault("weight_decay", 0.0)
         options = replace(suggested.options, mode=train or suggested.options.mode, **chosen)
     command = f"fedbus {shlex.join(sys.argv[1:])}"
@@ -143,7 +146,12 @@ def build(
 def _load_model(model: str, labels: Path | None, window: int | None, options: BuildOptions, stage: Stage) -> Buildable:
     """Load the model to build from. Only Hugging Face models need transformers, which takes seconds to import.
 
-    `labels` is a file with class names, or a dataset.
+    Args:
+        model: `FILE.py:FUNCTION`, a name on the Hugging Face hub, or a folder.
+        labels: a file with class names, a dataset, or the schema of sites. The last two also give the shape of the
+            examples, and say whether the label is a *quantity*: a number to estimate instead of a class.
+        window: the number of tokens in an example, for models of text.
+        stage: reports the present step to the progress display.
     """
     from fedbus.artifacts.sources.model_file import is_function, load_function
 
@@ -157,6 +165,7 @@ def _load_model(model: str, labels: Path | None, window: int | None, options: Bu
         quantity = quantity_of(dataset)
         examples = dataset.form
         if not window:
+            # Only texts to classify have a vocabulary. Their length is the default.
             window = dataset.tokens if dataset.vocabulary else None
     elif labels is not None:
         described = read_classes(labels)
@@ -173,11 +182,13 @@ def _load_model(model: str, labels: Path | None, window: int | None, options: Bu
     except ModuleNotFoundError as error:
         raise missing_package_error(error) from error
     if model == FEW_PHOTOS_MODEL and quantity is None:
+        # This small MobileNet has a loader of its own, so that it does not need the package timm.
         return load_mobilenet(classes, stage=stage)
     model = prepare_model_folder(
         model, cache_folder(), report=lambda line: errors.print(line, markup=False, soft_wrap=True)
     )
     if quantity is None and is_text_classifier(model):
+        # The modes `head` and `head-weight` train nothing of the encoder.
         frozen = parse_mode(options.mode).kind.startswith("head")
         return load_text_classifier(
             model, classes=classes, descriptions=descriptions, tokens=window, frozen=frozen, seed=options.seed

@@ -1,6 +1,8 @@
 """The state of a bus as ``fedbus top`` has collected it, and its form in JSON.
 
-Agents show that they are running by sending *heartbeats*. A *dead letter* is an event that an agent could not handle.
+Agents are the server's processes, such as the gateway and the aggregator, and ``AGENTS`` lists their roles. Each sends
+*heartbeats*, and counts as missing after ``QUIET_S`` seconds without one. A *dead letter* is an event that an agent
+could not handle.
 """
 
 from __future__ import annotations
@@ -31,7 +33,7 @@ class BusView:
         measured: the lengths of the agents' queues and the number of dead letters.
         clients: the clients that the gateway lists, or ``None`` while it does not answer or refuses the token.
         runs: all runs by name, oldest first.
-        counts: the last stream sequence at several times, to compute the event rate.
+        counts: the latest measurements for the event rate. Each is a time, and the number of events until then.
     """
 
     broker: str
@@ -105,6 +107,7 @@ def bus_json(view: BusView, now: datetime) -> dict[str, Any]:
                 "rounds": run.started.config.planned_rounds,
                 "models": run.models,
                 "accuracy": run.accuracy,
+                # Only a run with masked updates accounts for a privacy budget.
                 **({"epsilon": run.epsilon} if run.has.budget else {}),
             }
             for run in view.open_runs()

@@ -4,6 +4,9 @@
 - Commands and options have *aliases*: other spellings, such as those of earlier versions, which no help shows.
 - ``--help`` fits on a screen, and ``--help-all`` has everything (``help_screens.py``).
 - An error names a setting by its key in backticks, which is replaced by the running command's option (``spelled``).
+
+Typer calls the overridden methods while it parses and runs a command line. A command's function can carry two
+attributes, which decorators such as ``with_settings`` set: ``main_options`` for the short help, and ``option_aliases``.
 """
 
 from __future__ import annotations
@@ -35,6 +38,7 @@ OPTION_ALIASES = {
 }
 """Options by their alias, in every ``AliasCommand`` that has the option. Settings of a run declare their own."""
 _available_options: ContextVar[frozenset[str]] = ContextVar("available_options", default=frozenset())
+"""The options of the running command. ``AliasCommand.invoke`` sets them for ``spelled``."""
 
 
 def spelled(text: str) -> str:
@@ -48,7 +52,10 @@ def spelled(text: str) -> str:
 
 
 def _help_all_option() -> Any:
+    """Return the hidden option ``--help-all``. It is taken from a dummy command that declares it."""
+
     def show(ctx: Any, _: Any, is_wanted: bool) -> None:
+        # Parsing is resilient during shell completion, which must print no help.
         if is_wanted and not ctx.resilient_parsing:
             ctx.command.format_help(ctx, None, everything=True)
             raise typer.Exit
@@ -94,6 +101,7 @@ class AliasCommand(TyperCommand):
 
     def __init__(self, *arguments: Any, **attributes: Any) -> None:
         super().__init__(*arguments, **attributes)
+        # These are the options for a token, such as --token-file. ``applied_options`` consumes them in ``invoke``.
         self.params += added_options(self)
 
     def get_params(self, ctx: Any) -> list[Any]:
@@ -105,7 +113,8 @@ class AliasCommand(TyperCommand):
         print_command_help(self, ctx, getattr(self.callback, "main_options", ()), everything=everything)
 
     def invoke(self, ctx: Any) -> Any:
-        """Run the command. Its messages name settings by its options, unless a run file has them."""
+        """Run the command, and replace the keys of settings in its errors by the command's options."""
+        # With --config, the settings come from a file, which uses the keys. So no option replaces them.
         options = () if ctx.params.get("config_file") else self.params
         token = _available_options.set(frozenset(name for option in options for name in option.opts))
         try:
@@ -122,7 +131,7 @@ class AliasCommand(TyperCommand):
             _available_options.reset(token)
 
     def make_parser(self, ctx: Any) -> Any:
-        """Return the parser of the command line."""
+        """Return a parser that also accepts the aliases. Only the parser gets them, so the help does not list them."""
         parser = super().make_parser(ctx)
         aliases = OPTION_ALIASES | getattr(self.callback, "option_aliases", {})
         for option in self.params:
@@ -165,6 +174,7 @@ def _import_command(name: str, path: str) -> Any:
 
 def _with_own_classes(app: typer.Typer) -> typer.Typer:
     """Make a group, its commands and its subgroups use the classes of this module."""
+    # Unless the group has chosen a class, typer has a placeholder object here.
     if not isinstance(app.info.cls, type):
         app.info.cls = AliasGroup
     for command in app.registered_commands:
@@ -178,11 +188,11 @@ def _with_own_classes(app: typer.Typer) -> typer.Typer:
 def lazy(
     paths: Mapping[str, Mapping[str, str]], overview: Mapping[str, Mapping[str, str]] | None = None
 ) -> type[AliasGroup]:
-    """Return the class of a command group.
+    """Return a class for ``typer.Typer(cls=…)`` whose commands are imported only when they are used.
 
     Args:
         paths: for each heading in the help, the commands by name with their import paths, ``module:attribute``.
-        overview: the rows of ``--help`` by heading, which then imports no command.
+        overview: names and descriptions by heading. ``--help`` prints these, so that it need not import any command.
     """
 
     class Group(AliasGroup):

@@ -37,12 +37,16 @@ from fedbus.data.preparing.options import Option, Preparation, options_of
 from fedbus.data.samples import SAMPLES, VECTORS, fashion_vectors, write_images
 
 _PICTURES = "pictures"
+"""The name of the sample that is written as image files. The other samples are written as datasets."""
 app = typer.Typer(help="Prepare, inspect and convert datasets.", no_args_is_help=True)
 app.add_typer(labels.app, name="labels")
 
 
 def _with_options(*names: str) -> Callable[[Callable[..., None]], Callable[..., None]]:
-    """Return a decorator that gives a command, after its argument, the options with these fields of `Preparation`."""
+    """Return a decorator that gives a command one option for each of these fields of `Preparation`.
+
+    Typer then sees only the command's first parameter and these options, which it passes as keyword arguments.
+    """
 
     def decorate(command: Callable[..., None]) -> Callable[..., None]:
         argument, *_ = inspect.signature(command, eval_str=True).parameters.values()
@@ -50,6 +54,7 @@ def _with_options(*names: str) -> Callable[[Callable[..., None]], Callable[..., 
         # Typer reads the signature and the annotations.
         command.__annotations__ = {parameter.name: parameter.annotation for parameter in parameters}
         vars(command)["__signature__"] = inspect.Signature(parameters)
+        # The short help prefers these options.
         vars(command)["main_options"] = {"--out", "--label", "--user", "--column", "--without"}
         return command
 
@@ -60,12 +65,14 @@ def _parameter(option: Option) -> inspect.Parameter:
     """Return the parameter from which Typer makes an option."""
     value_type = option.value_type
     default = inspect.Parameter.empty if option.default is MISSING else option.default
+    # An optional boolean has three states: --flag, --no-flag, and left out.
     flag = f"{option.flag}/--no-{option.flag[2:]}" if value_type == bool | None else option.flag
     if option.is_repeated:
         value_type = list[str] | None
         default = None
     elif len(get_args(value_type)) > 2:
-        # Typer cannot choose between types, such as a fraction and a path. It passes the text on.
+        # The union has several types besides None, such as a fraction and a path. Typer cannot choose between them,
+        # so the command gets the text.
         value_type = str | None
     declared = typer.Option(
         *filter(None, (flag, option.alias)),
@@ -101,6 +108,7 @@ def prepare(
     """
     chosen = {name: value for name, value in options.items() if value is not None}
     request = Preparation(source, held_out=_fraction_or_source(held_out), **chosen)
+    # Both a model (--artifacts) and an earlier dataset (--like) prescribe the format of the examples.
     is_format_open = request.model is None and request.like is None
     if request.for_new_model and not is_format_open:
         raise typer.BadParameter(
@@ -110,6 +118,7 @@ def prepare(
     with progress_of_steps() as show:
         prepared = prepare_data(request, progress=show)
     print_prepared(prepared)
+    # The training data come first, before any held-out dataset.
     manifest = prepared.manifests[0]
     if request.for_new_model and manifest.image is None:
         print_line("--for-new-model applies only to images, so it had no effect")
@@ -185,6 +194,7 @@ def _fraction_or_source(text: str | None) -> float | Path | None:
     try:
         fraction = float(text)
     except ValueError:
+        # The text is no number. Zero fails the next test, so the text is tried as a path.
         fraction = 0
     if 0 < fraction < 1:
         return fraction

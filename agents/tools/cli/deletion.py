@@ -1,7 +1,8 @@
 """Erase data from the server, after a confirmation: ``fedbus site withdraw`` and ``fedbus run delete``.
 
-A site's influence cannot be removed from a model. So a withdrawal lists the models that contain it. A run can start
-from another one's model, and the *lineage* follows these links back to the untrained model.
+A site is an institution that trains on its own data. Its influence cannot be removed from a model, so a withdrawal
+lists the models that contain it, each with a command that trains it again without the site. A run can start from
+another run's model, and the *lineage* follows these links back to the untrained model.
 """
 
 from __future__ import annotations
@@ -70,6 +71,7 @@ def run_delete(run: RunArgument, yes: Yes = False) -> None:
 
 
 def _confirm(question: str, *, yes: bool) -> None:
+    """Return if the operator confirms, or has passed --yes. Otherwise, end the command."""
     if yes:
         return
     if not sys.stdin.isatty():
@@ -80,6 +82,7 @@ def _confirm(question: str, *, yes: bool) -> None:
 
 
 async def _describe_withdrawal(site: str) -> None:
+    """Check that the site can be withdrawn, and print what that would delete and cancel."""
     async with connected("withdraw") as bus:
         await check_withdrawal(bus, site)
         runs = await runs_with_data_of(bus, site)
@@ -93,6 +96,7 @@ async def _describe_withdrawal(site: str) -> None:
 
 
 async def _withdraw(site: str) -> None:
+    """Withdraw the site. Print what was erased, which models still contain the site, and what stays."""
     async with connected("withdraw", writes=True) as bus:
         with progress_bar("deleting") as progress:
             erased = await withdraw_site(bus, site, progress)
@@ -101,6 +105,7 @@ async def _withdraw(site: str) -> None:
         invited = invited_sites(await bus.tokens.all(), datetime.now(UTC))
     typer.echo(f"{site} is withdrawn: {_counts(erased)}.")
     if erased.postponed:
+        # No event refers to these objects yet, but they are so new that one may still follow.
         uploads = number_of(erased.postponed, "recent uploads")
         typer.echo(f"Kept {uploads} of unknown origin, which a run may still need. Repeat this command in an hour.")
     runs = lineage.containing(site)
@@ -113,6 +118,7 @@ async def _withdraw(site: str) -> None:
         if owner := run.started.owner:
             typer.echo(f"    Let the researcher {owner} start it. A researcher sees only their own runs.")
         if run.started.config.row_epsilon:
+            # The run is a statistical fit with differential privacy, which each site pays for from its budget.
             typer.echo("    The new fit spends privacy budget again.")
     typer.echo(STAYS_OF_A_SITE)
     if erased.is_replicated:
@@ -120,6 +126,7 @@ async def _withdraw(site: str) -> None:
 
 
 def _rounds_with(site: str, run: RunHistory) -> str:
+    """Say which models of a run contain the site. All do if its base model, that of round 0, already does."""
     if site in run.sites_in(0):
         return f"all its models, through {run.parent.started.run if run.parent else 'a deleted run'}"
     return f"from round {run.first_rounds[site]} on"
@@ -127,6 +134,7 @@ def _rounds_with(site: str, run: RunHistory) -> str:
 
 def how_to_repeat(run: RunHistory, invited: Collection[str]) -> str:
     """Return the command that repeats a run with its invited sites, from an untrained model. Or say why none can."""
+    # The ancestry leads from this run back to the first one, each with the rounds that it has added to the model.
     ancestry = run.ancestry(run.started.config.rounds)
     first, _ = ancestry[-1]
     config = first.started.config
@@ -134,12 +142,15 @@ def how_to_repeat(run: RunHistory, invited: Collection[str]) -> str:
     if not sites:
         return "None of its sites is left."
     if first.inherited:
+        # Even the first remaining run began with a trained model, which came from a deleted run.
         return "Its untrained model was deleted. Start a new run, without --from."
+    # The command takes the first run's settings, including its secure aggregation (masks) and its noise.
     if not has_same_protection(config, run.started.config):
         return f"Its protection differs from that of {first.started.run}. Start a new run, without --from."
     if len(sites) < fewest_users(config):
         return "Too few of its sites are left for masks. Start a new run, with more sites or without masks."
     words = ["fedbus run start --from", first.started.run]
+    # Round 0 is the untrained model. A statistical fit has no interim models to choose from, and always begins anew.
     if contents_of(first.started).interim_models:
         words.append("--round 0")
     if first is not run:

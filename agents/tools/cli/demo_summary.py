@@ -1,7 +1,8 @@
 """Word the short summary of ``fedbus demo --model NAME``, in which users correct a pretrained model with their photos.
 
-It compares one trained model with the base model, on the users' *own* photos and on held-out ones. The report has all
-the rest.
+A labeller, which is another model, labels the users' photos, and the users train on those that the base model gets
+wrong. The summary compares one trained model with the base model (round 0), on the users' *own* photos and on held-out
+ones.
 """
 
 from __future__ import annotations
@@ -18,17 +19,18 @@ from fedbus.agents.tools.analysis.report.rounds_text import duration
 def summarised_round(view: RunView) -> int | None:
     """Return the round whose model the summary describes, or None if the run needs the long summary.
 
-    It is the round whose photos the report shows: the best, or the one before it if that is the last. No client
-    predicts with the last model, so its accuracy on the users' photos is unknown.
+    Clients measure a model on their photos before they train it, so nobody measures the last model. This returns the
+    measured round that is nearest to the best one. The report shows the photos of the same round.
     """
     assert view.started is not None
     config = view.started.config
     measured_rounds = view.own_accuracy.keys()
     is_completed = view.finished is not None and view.finished.status == "completed"
-    corrects = view.has.images and config.steps.select == "mismatched"
-    if not (is_completed and corrects and 0 in measured_rounds) or config.has_stop_rule:
+    corrects_photos = view.has.images and config.steps.select == "mismatched"
+    # A run with a stop rule has its result on half of the held-out photos, which only the long summary shows.
+    if not (is_completed and corrects_photos and 0 in measured_rounds) or config.has_stop_rule:
         return None
-    scores = [rounds_in(evaluated)[1] for evaluated in view.evaluations.values()]
+    scores = [trained for _base, trained in map(rounds_in, view.evaluations.values())]
     return next((number for number in predicted_rounds(view.evaluations, scores) if number in measured_rounds), None)
 
 
@@ -40,12 +42,12 @@ def short_summary(report: RunReport, number: int) -> list[str]:
     assert labels is not None
     unlabelled = sum(labels.dropped.values())
     lines = [f"{report.run}: completed. The model of round {number} agrees with the labels of", ""]
-    for name, count, shares in (
+    for name, count, accuracy_by_round in (
         ("own", labels.images - unlabelled, report.own_by_round),
         ("held-out", report.held_out_images or 0, report.held_out_by_round),
     ):
-        after = ACCURACY.text(shares[number])
-        before = ACCURACY.text(shares[0])
+        after = ACCURACY.text(accuracy_by_round[number])
+        before = ACCURACY.text(accuracy_by_round[0])
         lines.append(f"  {after:>6} of {number_of(count, f'{name} photos'):<22} (base model: {before})")
     notes = []
     if unlabelled:
@@ -56,6 +58,7 @@ def short_summary(report: RunReport, number: int) -> list[str]:
         lines += ["", *notes]
     times = {
         "labelling": labelling_s,
+        # The first round has waited for the labels, so its time includes the labelling.
         "first round": max(0, (first.seconds or 0) - labelling_s),
         number_of(len(later), "more rounds"): sum(later_round.seconds or 0 for later_round in later),
     }

@@ -1,4 +1,8 @@
-"""``fedbus evaluate``: compare two models on a dataset, without a broker."""
+"""``fedbus evaluate``: compare two models on a dataset, without a broker.
+
+The models are called A and B, and each change is B minus A. Both are classifiers, or both estimate a *quantity*, which
+is a numeric label. Only the result of a classifier has ``measures``: precision, recall, F1 and AUC of each class.
+"""
 
 from __future__ import annotations
 
@@ -72,6 +76,7 @@ def _empty_table() -> Table:
 
 
 def _add_change(table: Table, metric: Measure, a: float | None, b: float | None) -> None:
+    """Add a row with both values and their change, unless a model lacks this metric."""
     if a is not None and b is not None:
         table.add_row(metric.name, metric.text(a), metric.text(b), metric.change(b - a))
 
@@ -83,7 +88,8 @@ def rare_tables(result: ModelComparison) -> list[Table]:
 
     examples = result.a.by_class.examples
     rare = rare_classes(examples)
-    if not result.a.measures or not rare:
+    is_classifier = bool(result.a.measures)
+    if not is_classifier or not rare:
         return []
     table = _empty_table()
     a = result.a.by_class.measures
@@ -91,9 +97,8 @@ def rare_tables(result: ModelComparison) -> list[Table]:
     for index in rare[:SHOWN_RARE_CLASSES]:
         table.add_row(f"examples of {result.classes[index]}", *[str(examples[index])] * 2, "")
         for measure in CLASS_MEASURES:
-            _add_change(
-                table, Criterion(measure, result.classes[index]).metric(), a.of(measure, index), b.of(measure, index)
-            )
+            metric_of_class = Criterion(measure, result.classes[index]).metric()
+            _add_change(table, metric_of_class, a.of(measure, index), b.of(measure, index))
         table.add_section()
     table.caption = f"always predicting the largest class has an accuracy of {max(examples) / sum(examples):.1%}"
     return [table]
@@ -108,12 +113,15 @@ def comparison_table(result: ModelComparison) -> Table:
     a = result.a.score
     b = result.b.score
     _add_change(table, a.metric, a.value, b.value)
-    table.add_row("loss", f"{a.loss:.4f}", f"{b.loss:.4f}", f"{b.value_and_loss[1] - a.value_and_loss[1]:+.4f}")
+    _, loss_a = a.value_and_loss
+    _, loss_b = b.value_and_loss
+    table.add_row("loss", f"{loss_a:.4f}", f"{loss_b:.4f}", f"{loss_b - loss_a:+.4f}")
     for key, measure in MEASURES.items():
-        # Accuracy and loss, which need nothing, have their rows already.
+        # ``needs`` is set for measures that only some models have. The others, accuracy and loss, are listed above.
         if measure.needs:
             _add_change(table, Criterion(key).metric(), getattr(a, key), getattr(b, key))
-    if not result.a.measures:
+    is_classifier = bool(result.a.measures)
+    if not is_classifier:
         table.caption = f"{result.images} examples; the mean error is in the unit of the label"
         return table
     table.add_row("only this model right", str(result.only_a_right), str(result.only_b_right), "", end_section=True)
@@ -124,6 +132,7 @@ def comparison_table(result: ModelComparison) -> Table:
         )
         if recall_a is not None and recall_b is not None
     ]
+    # Sort by A's recall minus B's, so that the classes on which B gains most come first.
     rows.sort(key=lambda row: row[1] - row[2])
     if len(rows) > MAX_CLASS_ROWS:
         rows = rows[: MAX_CLASS_ROWS // 2] + rows[-MAX_CLASS_ROWS // 2 :]

@@ -11,6 +11,7 @@ from fedbus.bus.errors import FedbusError
 
 
 def _checked_names(names: list[str] | None) -> list[str] | None:
+    """Return the values of --metric unchanged. Typer calls this while parsing, so an unknown name fails at once."""
     try:
         measures_of(names)
     except FedbusError as error:

@@ -1,6 +1,7 @@
 """Lay out the help of commands, so that it fits on one screen. ``--help-all`` has everything.
 
 Commands, parameters and contexts are typer's. Their classes differ between its versions, so they are ``Any`` here.
+A parameter's ``rich_help_panel`` is the heading of its topic, if it has one, and ``opts[0]`` is its main spelling.
 """
 
 from __future__ import annotations
@@ -19,6 +20,7 @@ MAX_LINES = 60
 """Lines of a command's ``--help`` in a terminal with 80 columns. Typer adds an empty one."""
 MIN_COLUMNS = 50
 MAX_COLUMNS = 120
+"""The help is as wide as the terminal, within these limits."""
 _NAME_COLUMNS = 22
 """Width of the left column. The text of a longer name begins on the next line."""
 Row = tuple[str, str]
@@ -51,6 +53,7 @@ def _print_main_options(command: Any, context: Any, parameters: list[Any], main_
     """Print as many of the most important parameters as fit, and name the topics of the others."""
 
     def is_candidate(parameter: Any) -> bool:
+        """Return whether the short help may show a parameter: it belongs to no special topic, or is a main option."""
         return not parameter.rich_help_panel or parameter.opts[0] in main_options
 
     def rank(parameter: Any) -> tuple[bool, bool]:
@@ -58,6 +61,7 @@ def _print_main_options(command: Any, context: Any, parameters: list[Any], main_
         return parameter.param_type_name != "argument", parameter.opts[0] not in main_options
 
     shown = sorted(filter(is_candidate, parameters), key=rank)
+    # Drop the least important parameter until the help fits.
     while True:
         others = [parameter for parameter in parameters if parameter not in shown]
         last_line = "--help-all has details."
@@ -79,6 +83,7 @@ def option_row(parameter: Any, context: Any, *, is_brief: bool = False) -> Row:
     # Write placeholders such as <str> and <int range> as TEXT and INT.
     names = re.sub(r"<(\w+)( range)?>", lambda found: {"str": "TEXT"}.get(found[1], found[1].upper()), names)
     if is_brief:
+        # The default is our own sentence "Default: …", or the note in brackets that typer appends.
         default = re.search(r"Default: [^\[]*|\[default: .*\]|\[required\]", text)
         text = f"{first_sentence(parameter.help or '')} {default[0] if default else ''}"
     return names, " ".join(text.split())
@@ -90,12 +95,14 @@ def first_sentence(text: str) -> str:
 
 
 def _lines(command: Any, context: Any, sections: Mapping[str, Iterable[Row]], last_line: str) -> list[RenderableType]:
+    """Return the wrapped lines of a help screen: usage, description, the sections in two columns, and the last line."""
     usage = " ".join([context.command_path, *command.collect_usage_pieces(context)])
     lines: list[RenderableType] = [one_line(("Usage:", "bold"), f" {usage}")]
     for paragraph in inspect.cleandoc(command.help or "").split("\n\n"):
         lines += ["", *_wrapped(paragraph)]
     for heading, section in sections.items():
         rows = list(section)
+        # A name has two blanks on each side.
         indent = min(max(len(name) for name, _ in rows), _NAME_COLUMNS) + 4
         lines += ["", one_line((f"{heading}:", "bold"))]
         for name, text in rows:

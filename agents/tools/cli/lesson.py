@@ -46,6 +46,7 @@ def lesson(
         raise typer.BadParameter(
             f"{model} does not exist; to build the model there, add --prepare", param_hint="--model"
         )
+    # This downloads and builds the model unless the folder has it already.
     model_folder.prepare(folder, report=print_notice)
     if prepare:
         console.print(f"The model is in {folder}. With a copy of it: fedbus lesson --model FOLDER", soft_wrap=True)
@@ -56,7 +57,10 @@ def lesson(
     configure("lesson", level=logging.WARNING)
 
     def on_ready(link: str, deleted: Deleted | None) -> None:
-        """Announce a lesson that is ready. ``deleted`` describes the one before it, if there was one."""
+        """Announce a lesson that is ready. The server calls this again after the teacher has deleted a lesson.
+
+        ``deleted`` then describes that lesson. It is None on the first call.
+        """
         if deleted is not None:
             console.print("The lesson is deleted. Open another one on the page, or stop with Ctrl-C.", soft_wrap=True)
             return
@@ -66,7 +70,7 @@ def lesson(
             # Some browsers return only when they are closed.
             threading.Thread(target=webbrowser.open, args=(link,), daemon=True).start()
 
-    # Closing the terminal also deletes the lesson.
+    # Closing the terminal sends SIGHUP. As SIGTERM, it stops the server in order, which also deletes the lesson.
     signal.signal(signal.SIGHUP, lambda *_: signal.raise_signal(signal.SIGTERM))
     asyncio.run(until_interrupted(serve_lessons(folder, host, _port(host, port), on_ready)))
     # A closed terminal takes no output.
@@ -75,7 +79,7 @@ def lesson(
 
 
 def _port(host: str, wanted: int | None) -> int:
-    """Return the wanted port if it is free. By default, use the usual port or else any."""
+    """Return the wanted port, or raise PortTakenError. By default, return the usual port, or 0 for any free one."""
     port = DEFAULT_GATEWAY_PORT if wanted is None else wanted
     try:
         check_port_free(host, port, hint="choose another port with --port, or leave it out")

@@ -16,8 +16,9 @@ from fedbus.bus.schemas.payload import GC
 
 @asynchronous
 async def gc(
-    # An object that is put again within FRESH_S seconds keeps its old age. With this minimum, at least FRESH_S seconds
-    # remain to publish the event that refers to the object.
+    # A writer first stores an object, and then publishes the event that refers to it. In between, only its low age
+    # protects the object. Storing the same bytes again resets that age only if it exceeds FRESH_S, so an object can be
+    # FRESH_S seconds old right after a write. This minimum leaves the writer another FRESH_S seconds for the event.
     older_than: Annotated[
         float, typer.Option("--older-than", min=2 * FRESH_S, help="Delete only objects older than this many seconds.")
     ] = 3_600,
@@ -28,8 +29,9 @@ async def gc(
     Of a run without a last round, also delete the updates and most models of old rounds.
     """
     async with connected("gc", writes=not dry_run, role=GC) as bus:
-        writes = await bus.objects.collect_orphans(older_than, dry_run=dry_run)
+        interrupted = await bus.objects.collect_orphans(older_than, dry_run=dry_run)
         objects = size = 0
+        # ``Retention`` also releases the old rounds of endless runs, although events still refer to their objects.
         expired = bus.delete_expired_objects(older_than, dry_run=dry_run, rule=Retention())
         async with contextlib.aclosing(expired) as refs:
             async for ref in refs:
@@ -38,4 +40,4 @@ async def gc(
                 if dry_run:
                     console.print(f"{ref.sha256}  {ref.size:>12,}  {ref.media_type}", soft_wrap=True)
         would = "would be deleted" if dry_run else "deleted"
-        console.print(f"{objects} objects of {size:,} bytes and {writes} interrupted uploads {would}")
+        console.print(f"{objects} objects of {size:,} bytes and {interrupted} interrupted uploads {would}")

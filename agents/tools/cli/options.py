@@ -23,11 +23,11 @@ from fedbus.bus.schemas.values import MAX_USERS
 
 C = TypeVar("C", bound=Callable[..., Any])
 _FOR_COMMANDS: Mapping[str, Mapping[str, Any]] = {
-    # Only Python can simulate users without examples, of which there can be more.
+    # The declared limit is higher, for users without examples, which only the Python API can simulate.
     "users": {"limits": {"ge": 1, "le": MAX_USERS}},
-    # The declared limit stands for "no last round".
+    # The declared limit is a special value that means "no last round", which this option does not take.
     "rounds": {"limits": {"ge": 1, "le": MAX_ROUNDS}},
-    # The names are checked against the invitations, after they are split at commas.
+    # A value can be several names with commas. They are split and checked against the invited sites later.
     "sites": {"value_type": tuple[str, ...]},
     "quorum.fraction": {
         "limits": {"gt": 0},
@@ -44,8 +44,9 @@ def with_settings(
 
     Args:
         without: the paths of settings that the command does not take.
-        has_sites: whether it takes the settings of the groups Own code, Sites and Visitors.
-        has_code: whether it takes those of Own code.
+        has_sites: whether the command can start runs whose participants keep their data. It then gets the options
+            that the help lists under "Sites", "Visitors" and "Own code".
+        has_code: whether it gets the options under "Own code", for custom training code, even without ``has_sites``.
         changes: attributes of ``Setting`` that differ for this command, by the name of the option.
     """
     hidden_groups = []
@@ -100,7 +101,7 @@ def option_of(path: str, **changes: Any) -> Any:
         sentences.append("Repeat it for several.")
     if setting.shown_default:
         sentences.append(f"Default: {setting.shown_default}.")
-    # The choices have a message of their own, in ``given_settings``.
+    # Choices and NAME=VALUE pairs are checked later, in ``given_settings``, which has its own messages for them.
     callback = None if setting.choices or get_origin(setting.value_type) is dict else check
     return typer.Option(
         setting.option, metavar=_metavar(setting), help=" ".join(sentences), callback=callback, show_default=False
@@ -108,19 +109,22 @@ def option_of(path: str, **changes: Any) -> Any:
 
 
 def _parameter(setting: Setting) -> str:
+    """Return the name of the Python parameter for a setting's option, such as ``train_on`` for ``--train-on``."""
     return setting.option.removeprefix("--").replace("-", "_")
 
 
 def _type(setting: Setting) -> Any:
-    """Return the type to which typer converts the option. Texts are converted later."""
+    """Return the type to which typer converts the option. ``Setting.parse`` converts texts further."""
     if setting.is_repeated:
-        # The entries of a mapping are texts, as its keys are.
+        # The first type argument is that of a tuple's items, or of a mapping's keys. The keys are texts, and so are
+        # the NAME=VALUE entries by which a mapping is given.
         entry = get_args(setting.value_type)[0]
         if get_origin(entry) is Annotated:
             entry = get_args(entry)[0]
         return GenericAlias(list, entry) | None
     if setting.value_type is bool:
         return bool
+    # A table is a setting that contains further settings. Its option is one text.
     if setting.choices or setting.is_table:
         return str | None
     return setting.value_type | None
@@ -147,7 +151,7 @@ def given_settings(options: Mapping[str, Any]) -> dict[str, Any]:
         typer.BadParameter: a value is not among the choices of its option, or not ``NAME=VALUE``.
     """
     by_path = {setting.path: _value(setting, value) for setting, value in given_options(options).items()}
-    # A dot in the name of a parameter does not make a table.
+    # ``params`` has free names for custom training code. They bypass ``nested``, which would split them at dots.
     params = {"params": by_path.pop("params")} if "params" in by_path else {}
     return nested(by_path) | params
 
@@ -173,6 +177,7 @@ def _value(setting: Setting, option_value: Any) -> Any:
         choices = setting.choices
         meant = ""
         if setting.path == "labelling.provider":
+            # The choice "model" is written with the model's name. A value with a slash looks like such a name alone.
             if value.startswith("model:"):
                 return value
             choices = tuple("model:NAME" if choice == "model" else choice for choice in choices)

@@ -1,4 +1,8 @@
-"""``fedbus record``: write a run to a recording."""
+"""``fedbus record``: write a run to a recording.
+
+A recording is one file with the run's events, and with stored objects to which they refer, such as models and updates.
+Other commands can replay it or report on it without a broker.
+"""
 
 from __future__ import annotations
 
@@ -35,12 +39,15 @@ async def record(
     ] = "replay",
 ) -> None:
     """Write a run's events into one file, with the objects that a replay needs."""
+    # Looking the text up gives it the literal type that ``record_run`` takes.
     chosen = next((choice for choice in CHOICES if choice == include), None)
     if chosen is None:
         raise typer.BadParameter(f"--include is {', '.join(CHOICES[:-1])} or {CHOICES[-1]}")
     check_recording_name(out)
     async with connected("record") as bus:
+        # This only raises an error for an unknown run.
         await find_run(bus, run)
+        # When a site withdraws its data, all updates of its runs are erased, so none are left to record.
         if chosen != "summary" and await events_so_far(bus, run, SiteWithdrawn):
             console.print("A site was withdrawn, so this is a summary without updates.")
         with progress_bar("recording") as progress:

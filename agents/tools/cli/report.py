@@ -1,7 +1,10 @@
 """``fedbus report``: write the report of a run, and print its summary. ``demo`` and ``simulate`` end in the same way.
 
-``saved_report.py`` writes the files. The summary is a table of rounds with lines on the results, or the table of
-coefficients if the run is a statistical *fit*.
+``saved_report.py`` writes the files. It returns the ``report``, which is the content of report.json, and the ``view``,
+which is the run's state after its events. The summary is a table of rounds with lines on the results. A *fit* is a
+statistical model, such as a regression, and gets the table of its coefficients instead.
+
+A report's ``real_users`` are sites: institutions that keep their data, and score each model themselves.
 """
 
 from __future__ import annotations
@@ -103,6 +106,7 @@ def _print_fit(saved: SavedReport) -> None:
     fitted = saved.fitted
     reason = f": {view.finished.reason}" if view.finished and view.finished.reason else ""
     console.print(one_line(f"{view.run} {view.status}{reason}"), soft_wrap=True)
+    # A fit that has not converged has no result, so the lines only name the sites that were absent.
     lines = result_in_words(fitted) if fitted else absences(saved.report)
     for line in lines:
         console.print(line, soft_wrap=True)
@@ -118,6 +122,7 @@ def _print_fit(saved: SavedReport) -> None:
 
 
 def _print_training(saved: SavedReport, note: str) -> None:
+    """Print the summary of a trained model: its rounds, its results and costs, and how it serves each user."""
     result = saved.report
     view = saved.view
     has_rare_classes = print_rare_classes(view)
@@ -129,10 +134,12 @@ def _print_training(saved: SavedReport, note: str) -> None:
         console.print(advice, soft_wrap=True)
     if timing := timing_in_words(view):
         console.print(timing, soft_wrap=True)
+    # ``merits`` has the rounds that were scored on the same examples as the newest one. The gains and losses by class
+    # need the base model (round 0) among them.
     if result.compared and result.per_class and 0 in view.merits:
         console.print(sides_in_a_line(result.per_class))
     baseline = baseline_in_words(result.per_class)
-    # The caption of the rare classes has this comparison already.
+    # The baseline always predicts the most frequent class. The caption of the rare classes states it already.
     if baseline and not has_rare_classes:
         console.print(baseline)
     if result.real_users:
@@ -166,9 +173,11 @@ def timing_in_words(view: RunView) -> str:
     Another run with the same seed may then give another model.
     """
     if view.started is not None and view.started.simulated is not None:
-        # The seed also decides which updates come first.
+        # In a simulation, the seed also decides which updates come first, so the run can be repeated exactly.
         return ""
-    early = sum(round_.rules.closed is not None and round_.rules.closed.missing > 0 for round_ in view.rounds.values())
+    closings = (round_.rules.closed for round_ in view.rounds.values())
+    early = sum(closed is not None and closed.missing > 0 for closed in closings)
+    # The sentence is only for runs whose examples and labels are on the server, and not at sites or with visitors.
     if not (early and view.has.labels):
         return ""
     is_asynchronous = view.started is not None and view.started.config.asynchronous is not None

@@ -20,14 +20,14 @@ from fedbus.artifacts.task_type_names import DEFAULT_TASK_TYPE
 from fedbus.data.wording import first_of
 
 SHOWN_USERS = 8
-"""Most real users that a line names."""
+"""Most sites that a line of either display names."""
 
 SHOWN_ATTACKERS = 5
 """Names of hostile users in the line about a run's attack, so that it fits a terminal."""
 
 
 def result_text(view: RunView) -> str:
-    """Return the result of a run with a stop rule, or an empty string."""
+    """Return the last model's score on the half that did not decide when to stop. Without a stop rule, it is empty."""
     result = view.independent_result
     return f"{criterion_text(result.criterion, result.reported, is_named=True)} on {REPORT_HALF}" if result else ""
 
@@ -35,13 +35,18 @@ def result_text(view: RunView) -> str:
 def best_text(view: RunView, best: ScoredRound) -> str:
     """Return the value of the run's criterion for its best round, and on what it was measured."""
     if view.independent_result:
+        # The run has a stop rule. "That half" refers to ``result_text``, which the displays show before this text.
         return f"{criterion_text(best.criterion, best.reported)} on that half"
+    # The note explains why another round may score higher on all examples than the selected one.
     note = choice_note(best.round, view.merits)
     return f"{criterion_text(best.criterion, best.score)} on held-out {noun_of(view)}{note}"
 
 
 def further_of(view: RunView, score: Score) -> Criterion | None:
-    """Return the criterion to show beside the accuracy and the loss of a model of this run, if any."""
+    """Return a further measure to show beside a model's accuracy and loss, or None.
+
+    It is the run's criterion, such as F1, or else the mean recall if the accuracy hides classes that the model misses.
+    """
     further = further_criterion(view.criterion, task_type_of(view), score.accuracy, score.recall)
     is_main_measure = further is not None and further.name == score.metric.name
     return None if is_main_measure else further

@@ -1,7 +1,7 @@
 """Read a run from a bus or a recording, and save its report in a folder.
 
-Commands and the dashboard's downloads share this. The files are report.json, report.html and, if the run is a
-statistical *fit*, its coefficients.
+Commands and the dashboard's downloads share this. The files are report.json and report.html. A *fit*, which is a
+statistical model such as a regression, also gets coefficients.csv.
 """
 
 from __future__ import annotations
@@ -37,6 +37,9 @@ class SavedReport:
     """A report and its files.
 
     Attributes:
+        report: the content of report.json.
+        view: the run's state after its events.
+        paths: the written files. report.html is the last one, but is missing if the dashboard is not built.
         why_no_users: why the report lacks the accuracy for each user, if the operator can change that.
         photos: the photos of report.html, if they were requested for a run with images.
         fitted: the result of a fit that has converged.
@@ -61,6 +64,7 @@ class SavedReport:
             lines.append(f"report.html has no photos, because {self.photos.missing}")
         elif count:
             folder = self.paths[-1].parent
+            # The command writes the report again: from the folder's recording if there is one, or else from the bus.
             again = ["fedbus", "report", str(folder) if (folder / RECORDING).exists() else self.report.run]
             lines[-1] += f" contains {count} of the users' photos. To remove them:"
             lines.append(f"  {shlex.join([*again, '--no-photos', '-o', str(folder)])}")
@@ -90,27 +94,31 @@ async def save_report(
     view = RunView.of(events)
     details = await read_details(bus, view)
     counts = {"browser": clients.browser, "native": clients.native} if clients else None
-    reason = ""
+    why_no_users = ""
     is_measured = users is not None
     if users is None:
         try:
             users = user_results(events, details)
         except NoUserResultsError as error:
-            reason = f"{error.message}: {error.hint}" if error.hint else ""
+            # An error without a hint is nothing that the operator could change, so it is not shown.
+            why_no_users = f"{error.message}: {error.hint}" if error.hint else ""
     result = build_report(view, details, clients=counts, users=users)
     paths = []
-    shown = None
+    shown_photos = None
     fitted = await read_result(bus.objects, events)
     if out is not None:
         if photos and view.started is not None and view.has.images:
-            shown = await read_photos(bus, view.started)
+            shown_photos = await read_photos(bus, view.started)
+        # report.html embeds a recording of each run, and computes its charts from these.
         runs = [await recorded_to_view(bus, events)]
         for other in others:
             runs.append(await recorded_to_view(other.bus, await events_so_far(other.bus, other.started.run)))
-        paths = write_report(result, runs, out, result.user_results if is_measured else None, shown, rounds_csv(view))
+        # The page needs the users' accuracies only if the caller has measured them. It derives others from the events.
+        measured = result.user_results if is_measured else None
+        paths = write_report(result, runs, out, measured, shown_photos, rounds_csv(view))
         if fitted:
             paths.insert(0, write_coefficients(fitted, out))
-    return SavedReport(result, view, paths, reason, shown, fitted)
+    return SavedReport(result, view, paths, why_no_users, shown_photos, fitted)
 
 
 def rounds_csv(view: RunView) -> bytes:

@@ -2,6 +2,9 @@
 
 The command prepares the run like ``fedbus run start``, simulates it with a progress bar, and writes the requested
 files. ``fedbus fork`` shares the last two steps, as ``simulate_and_write``.
+
+Two options sound alike: ``--device`` is the processor on which torch trains, and ``--devices`` describes the users'
+simulated phones. A *fit* is a statistical model, such as a regression, whose rounds are only the steps of a solver.
 """
 
 from __future__ import annotations
@@ -119,7 +122,7 @@ def simulate_command(
     The model is the same as that of a live run with the same settings. Exit with 0 if the run completed.
     """
     outputs = Outputs.checked(out, recording, include)
-    # Refuse a wrong device before the slow work. Only the workers of a cluster can tell whether they have it.
+    # Refuse a wrong device before the slow work. For a cluster, only its name is checked, because the workers open it.
     if cluster:
         named_device(engine, device, devices)
     else:
@@ -177,17 +180,22 @@ class Outputs:
 def simulate_and_write(
     run: str, file: PreparedRun, options: SimulationOptions, copies: CopiedSources | None, outputs: Outputs
 ) -> None:
-    """Simulate a run with a progress bar, print its summary, and write the outputs. Exit with 1 if it failed."""
+    """Simulate a run with a progress bar, print its summary, and write the outputs. Exit with 1 if it failed.
+
+    Args:
+        file: the run's settings, and the sources of its data and its model.
+        copies: the data and the model of an earlier run, if this one starts from them.
+    """
     print_notices(without_waiting(start_notices(file, copies.objects if copies else None, is_simulated=True)))
     if not options.predictions and (reason := reason_for_predictions(file.config)):
         errors.print(f"--no-predictions has no effect: {reason}", soft_wrap=True)
-    first = "evaluating the base model, and training round 1"
+    first_status = "evaluating the base model, and training round 1"
     if options.cluster:
-        first = "waiting for the cluster's results"
-    with _progress(file.config.planned_rounds, first) as watch:
+        first_status = "waiting for the cluster's results"
+    with _progress(file.config.planned_rounds, first_status) as watch:
         chosen = replace(options, keeps_updates=outputs.include != "summary", watch=watch)
         simulated = simulate(run, file.config, file.sources, chosen, copies)
-    # Neither CUDA nor the threads of torch survive a fork.
+    # The workers that measure the users' accuracies are forked, which neither CUDA nor the threads of torch survive.
     uses_torch = options.device or options.engine == "torch"
     asyncio.run(_write(simulated, outputs, workers=1 if uses_torch else available_cores()))
     if simulated.finished.status != "completed":
@@ -230,7 +238,7 @@ async def _write(simulated: SimulatedBus, outputs: Outputs, workers: int) -> Non
     for path in paths:
         await record_run(bus, run, path, include=outputs.include)
     exported = ""
-    # The steps of a fit that has failed are no models to use.
+    # A failed training still exports its best model. A fit has a usable model only if it has completed.
     has_models = simulated.finished.rounds and not simulated.started.config.fit
     if out is not None and (has_models or simulated.finished.status == "completed"):
         async with fetched_model(bus, simulated.started, BEST) as model:
@@ -241,6 +249,7 @@ async def _write(simulated: SimulatedBus, outputs: Outputs, workers: int) -> Non
         console.print(f"median L2 norm of the updates: {median(norms):.3g}, a good start for --max-update-norm")
     console.print(f"simulated in {simulated.time_shares}", soft_wrap=True)
     for path in paths:
+        # ``make_report`` has printed the path of a fit's coefficients already.
         if path.name != COEFFICIENTS:
             console.print(str(path), soft_wrap=True)
     if exported:
@@ -248,7 +257,11 @@ async def _write(simulated: SimulatedBus, outputs: Outputs, workers: int) -> Non
 
 
 def _norms_to_clip(simulated: SimulatedBus) -> list[float]:
-    """Return the norms of the updates of a plain run with equal weights, which is how a protected run is tried out."""
+    """Return the L2 norms of all updates if they have equal weights, and else none.
+
+    A run with differential privacy weighs all updates equally and clips them. Operators try it out with equal weights
+    alone, and choose the clipping norm from these norms.
+    """
     if not simulated.started.config.equal_weights:
         return []
     events = (stored.event.data for stored in simulated.bus.log.without_envelopes())
@@ -257,7 +270,10 @@ def _norms_to_clip(simulated: SimulatedBus) -> list[float]:
 
 
 async def _held_back_results(simulated: SimulatedBus, workers: int) -> UserResults | None:
-    """Let the last model predict the examples that were held back from each user, which no round did."""
+    """Measure the last model on the examples that each user has kept out of training, or return None.
+
+    Clients predict only before they train, so no round has done this for the last model.
+    """
     if not simulated.started.config.held_back:
         return None
     with suppress(NoUserResultsError, ObjectMissingError):
@@ -270,6 +286,7 @@ async def _held_back_results(simulated: SimulatedBus, workers: int) -> UserResul
 def _progress(rounds: int | None, first: str) -> Iterator[Any]:
     """Show how far a run is, or ``first`` until a model has scores. Yield a function that takes its events."""
     done = 0
+    # This counts the events of the present round by their type.
     counts = Counter[type]()
 
     def with_updates(text: str) -> str:
@@ -279,6 +296,7 @@ def _progress(rounds: int | None, first: str) -> Iterator[Any]:
             return f"{text}, {arrived:,} of {tasks:,} updates"
         return text
 
+    # ``begin`` sets the bar's text. A thread shows it again and again, so the number of updates stays current.
     with progress_bar("rounds", rounds) as show, repeating(lambda text: show(done, text=with_updates(text))) as begin:
         begin(first)
 

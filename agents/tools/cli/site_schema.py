@@ -1,7 +1,10 @@
 """``fedbus site schema``: merge the sites' summaries into the schema of a run.
 
-A site's *summary* has counts and sums of its data. Its owner can *withhold* it. The *schema* says how all sites encode
-their columns and classes for one model, and a *conflict* is a way in which their data disagree.
+Sites are institutions that keep their data. Each sends only a *summary* with counts and sums. The *schema* says how all
+sites encode their columns and classes for one model, and a *conflict* is a way in which their data disagree.
+
+A site *withholds* its newest summary if its operator has declined it or not yet approved it, or if its data have
+changed.
 """
 
 from __future__ import annotations
@@ -63,14 +66,17 @@ async def schema(
 
     if classes and event:
         raise typer.BadParameter("with --event, the label is a time and has no --classes")
+    # Refuse to overwrite a file that does not look like a schema.
     check_output(out, r'\{.*"(columns|classes)":')
     async with reached("cli") as bus:
         states = [state for state in await site_states(bus) if state.state != "revoked"]
         if sites:
             sites = list(await invited_names(bus, sites))
             states = [state for state in states if state.site in sites]
+        # An earlier summary still counts while a newer one is withheld, unless the site has declined.
         offering = [state for state in states if state.withheld != "declined"]
         summaries = {state.site: await bus.objects.get(state.summary) for state in offering if state.summary}
+        # Sites with a privacy budget add noise to all that they send, so the output ends with advice on that.
         budgets = await SiteBudgets.of(states, bus.objects) if any(state.budget for state in states) else None
     _print_withheld(states)
     class_names = [name.strip() for name in classes.split(",")] if classes else []
@@ -112,7 +118,11 @@ def _print_withheld(states: list[SiteState]) -> None:
 
 
 def _model_options(dataset: DatasetManifest) -> str:
-    """Return the options of ``run start`` for the model that suits these data, after a blank."""
+    """Return the options of ``run start`` for the model that suits these data, with a leading blank.
+
+    A table gets an additive model, or a linear (Cox) model if it has survival times, which have an ``event``. Images
+    and texts to classify, which have a ``vocabulary``, get a pretrained model whose head is solved from class sums.
+    """
     if dataset.table:
         return f" --model {'linear' if dataset.table.event else 'additive'}"
     if dataset.image:

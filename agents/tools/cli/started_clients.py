@@ -25,7 +25,9 @@ TAIL_BYTES = 4096
 class StartedClients:
     """The clients that this process started. Each writes a log in the folder ``logs``.
 
-    ``none_started`` is reported if no client is connected and ``mix`` is empty.
+    Args:
+        mix: how many browser clients and native (Python) clients were started. Only the native ones' logs are read.
+        none_started: the text of ``none_joined`` if this process has started no client at all.
     """
 
     def __init__(self, mix: ClientMix, logs: Path, *, none_started: str = NO_CLIENT) -> None:
@@ -48,6 +50,7 @@ class StartedClients:
         return {name: reason for name, reason in reasons.items() if reason}
 
     def _reason(self, log: Path) -> str:
+        """Return why the client with this log cannot join. It is empty if the client can, or has no current log."""
         with contextlib.suppress(OSError), log.open("rb") as file:
             # Ignore a log that was last written before this start.
             if os.fstat(file.fileno()).st_mtime >= self._started_at:
@@ -57,17 +60,17 @@ class StartedClients:
 
     async def report_failures(self, report: Callable[[str], None]) -> None:
         """Report clients that cannot join for ``REPORT_AFTER_S`` seconds, once for each reason, until cancelled."""
-        since: dict[str, float] = {}
+        failing_since: dict[str, float] = {}
         reported: set[str] = set()
         while True:
             await asyncio.sleep(LOG_POLL_S)
             failing = self.failing()
             now = time.monotonic()
-            since = {name: since.get(name, now) for name in failing}
+            failing_since = {name: failing_since.get(name, now) for name in failing}
             if not failing:
                 reported.clear()
             for name, reason in failing.items():
-                if now - since[name] >= REPORT_AFTER_S and reason not in reported:
+                if now - failing_since[name] >= REPORT_AFTER_S and reason not in reported:
                     reported.add(reason)
                     report(f"{name}: {reason}")
 
@@ -75,7 +78,8 @@ class StartedClients:
 def reason_in(log: str) -> str:
     """Return why a client cannot join its gateway, or an empty string if it can.
 
-    As long as a client cannot join, the last line of its log ends with ``TRYING_AGAIN``.
+    As long as a client cannot join, the last line of its log is a warning with the reason, followed by
+    ``TRYING_AGAIN``. The line is plain text, or JSON if ``FEDBUS_LOG_JSON`` is set.
     """
     lines = log.splitlines()
     line = lines[-1] if lines else ""

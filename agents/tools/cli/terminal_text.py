@@ -22,8 +22,8 @@ def sparkline(values: Sequence[float], width: int, *, plain: bool) -> str:
     levels = PLAIN_LEVELS if plain else LEVELS
     low = min(values)
     high = max(values)
-    step = (len(levels) - 1) / (high - low) if high > low else 0.0
-    return "".join(levels[round((value - low) * step)] for value in values)
+    levels_per_unit = (len(levels) - 1) / (high - low) if high > low else 0.0
+    return "".join(levels[round((value - low) * levels_per_unit)] for value in values)
 
 
 def cells(counts: Mapping[str, int], width: int) -> dict[str, int]:
@@ -40,17 +40,21 @@ def cells(counts: Mapping[str, int], width: int) -> dict[str, int]:
         return dict.fromkeys(list(present)[:width], 1)
     free = width - len(present)
     sizes = {name: 1 + free * count // total for name, count in present.items()}
-    sizes[max(present, key=lambda name: present[name])] += width - sum(sizes.values())
+    # Rounding down leaves some characters over, which go to the longest bar.
+    longest = max(present, key=lambda name: present[name])
+    sizes[longest] += width - sum(sizes.values())
     return sizes
 
 
 def packed(entries: Iterable[tuple[int, T]], width: int, gap: int) -> list[list[T]]:
-    """Arrange entries, given with their lengths, on as few lines as possible without breaking any."""
+    """Wrap pairs of length and entry into lines, in their order, with ``gap`` characters between two entries."""
     lines: list[list[T]] = []
+    # Begin as if a line were full, so that the first entry opens one.
     used = width
     for length, entry in entries:
         if used + gap + length > width:
             lines.append([])
+            # The first entry of a line has no gap before it. This cancels the one that is added below.
             used = -gap
         lines[-1].append(entry)
         used += gap + length

@@ -1,6 +1,7 @@
 """``fedbus users``: show how well a run's model serves each of its users.
 
-Simulated users are measured here. Sites keep their examples, so for them this prints the scores that they have sent.
+The server has the examples of simulated users, so this command measures their accuracy. Sites, such as hospitals, keep
+their examples, so for them it prints the scores that they have sent.
 """
 
 from __future__ import annotations
@@ -51,10 +52,12 @@ def users(
 ) -> None:
     """Show the accuracy for each user before and after a run: means, spread, and the worst tenth of the users."""
     if out is not None:
+        # Refuse to overwrite a file that does not begin with this command's header.
         check_output(out, "user,examples,before,after")
         out.parent.mkdir(parents=True, exist_ok=True)
     results = asyncio.run(_measure(run, alone, workers))
     if isinstance(results, RunView):
+        # The users are sites, and the run's state has their scores.
         print_sites(build_report(results, None), results)
         table = table_of(results, "user_results")
     else:
@@ -69,14 +72,15 @@ def users(
 
 
 async def _measure(run: str, alone: bool, workers: int | None) -> UserResults | RunView:
-    """Return the results for each user, or the view of a run whose real users have measured them."""
+    """Measure the accuracy for each simulated user. For a run at sites, return its state, which has their scores."""
     # Imported here, because the engines load slowly, and fedbus --help imports this module.
     from fedbus.agents.runtime.machine import available_cores
     from fedbus.agents.tools.analysis.users import measure_users, results_from_events
 
     async with opened_run(run, command="users") as source:
         events = await events_so_far(source.bus, source.started.run)
-        if contents_of(source.started).named_users:
+        users_are_sites = contents_of(source.started).named_users
+        if users_are_sites:
             return RunView.of(events)
         try:
             with progress_bar("users") as progress:
@@ -86,5 +90,5 @@ async def _measure(run: str, alone: bool, workers: int | None) -> UserResults | 
         except ObjectMissingError:
             if alone:
                 raise
-            # Without the examples, the newest model cannot predict them, but the clients' predictions are known.
+            # A recording may lack the examples. Fall back on the predictions that clients reported during the run.
             return await results_from_events(source.bus, events)

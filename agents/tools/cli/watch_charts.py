@@ -1,7 +1,8 @@
 """Draw how a run's scores have developed, as the charts of one line each that ``fedbus watch`` shows.
 
 ``width`` is the most columns for a curve, and ``plain`` means that the terminal has no block characters. *Own* examples
-are those on which the users train. A *criterion* is a measure that can select the best round.
+are those on which the users train, and *held-out* ones are the test set. Round 0 is the base model. A *criterion* is a
+measure that can select the best round.
 """
 
 from __future__ import annotations
@@ -37,6 +38,7 @@ def score_rows(view: RunView, width: int, *, plain: bool) -> Iterator[Renderable
     """Yield charts of the accuracy on own and on held-out examples and of the loss, and the best round."""
     if accuracies := view.own_accuracy:
         yield _own_examples_row(view, accuracies, width, plain=plain)
+    # ``base`` is the base model's held-out score, which comes with the first evaluation.
     if view.base is not None:
         yield from _held_out_rows(view, width, plain=plain)
 
@@ -55,6 +57,8 @@ def _own_examples_row(view: RunView, accuracies: dict[int, float], width: int, *
 
 
 def _held_out_rows(view: RunView, width: int, *, plain: bool) -> Iterator[RenderableType]:
+    """Yield the charts of the held-out scores, and rows with the result, the best round and an attack's success."""
+    # A curve leaves out models that were scored on other examples than the newest one, and those that were discarded.
     scores = [scored.score for scored in comparable_rounds(view.scored.values()) if view.is_kept(scored.round)]
     first = scores[0]
     last = scores[-1]
@@ -68,9 +72,10 @@ def _held_out_rows(view: RunView, width: int, *, plain: bool) -> Iterator[Render
         loss_text = f", {LOSS.named(losses[-1])}" if has_loss else ""
         yield labelled_row("held-out" if max(view.scored) else "base", metric.named(values[0]), loss_text)
         return
+    # A further measure is the run's criterion, such as F1, or the mean recall if the accuracy hides weak classes.
     if further := further_of(view, last):
         yield from _chart_of(further, scores, width, plain=plain)
-    # R² has no lower limit, and one very negative value would flatten the curve.
+    # A model of a quantity (regression) is measured by R². One very negative value would flatten its curve.
     heights = [max(0, value) for value in values] if view.has.quantity else values
     label = "held-out" if metric.is_percentage else metric.name
     gain = metric.change(values[-1] - values[0])
@@ -78,11 +83,14 @@ def _held_out_rows(view: RunView, width: int, *, plain: bool) -> Iterator[Render
     if has_loss:
         curve = sparkline(losses, width, plain=plain)
         yield labelled_row("loss", f"{LOSS.text(losses[0])} ", (curve, "magenta"), f" {LOSS.text(losses[-1])}")
+    # Only a run that can stop early has such a result: its score on examples that did not decide when to stop.
     if result := result_text(view):
         yield labelled_row("result" if view.finished else "so far", result)
     better = view.best_before_newest
+    # If web pages use the run's model (``shared_model``), the run itself decides which round they get.
     if better and not view.has.shared_model:
         yield labelled_row("best", f"{better.name}, {best_text(view, better)}")
+    # In a simulated backdoor attack, this is the share of marked examples that get the attacker's class.
     if first.backdoor is not None and last.backdoor is not None:
         yield labelled_row("backdoor", f"{first.backdoor:.1%} ", ("→", "dim"), (f" {last.backdoor:.1%}", "red"))
 

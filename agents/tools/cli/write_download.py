@@ -23,7 +23,13 @@ from fedbus.bus.errors import FedbusError
 
 
 async def write(broker: BusSettings, run: str, number: int | None, file: Path) -> None:
-    """Write a file. Its name is a ``FileName``, and ``number`` is the round of a model."""
+    """Write the download that the name of ``file`` selects.
+
+    Args:
+        number: the round of the model, which only ``model.zip`` needs.
+        file: ``model.zip``, ``rounds.csv``, ``report.html`` or ``report-with-photos.html``. Other files may be written
+            into its folder too.
+    """
     async with Bus.connect(broker, name="download", wait_s=CONNECT_S, create_streams=False) as bus:
         started = await find_run(bus, run)
         if file.suffix == ".zip":
@@ -34,9 +40,12 @@ async def write(broker: BusSettings, run: str, number: int | None, file: Path) -
                     archive.write(path, path.name)
                     path.unlink()
         elif file.suffix == ".csv":
-            await asyncio.to_thread(file.write_bytes, rounds_csv((await save_report(bus, run, None)).view))
+            # Without a folder, ``save_report`` only reads the run.
+            saved = await save_report(bus, run, out=None)
+            await asyncio.to_thread(file.write_bytes, rounds_csv(saved.view))
         else:
             saved = await save_report(bus, run, file.parent, photos=file.name == "report-with-photos.html")
+            # report.html is the last path. It is missing if the dashboard is not built, which the last line then says.
             if saved.paths[-1].suffix != file.suffix:
                 raise FedbusError(saved.lines[-1])
             saved.paths[-1].rename(file)

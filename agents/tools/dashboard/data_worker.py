@@ -2,7 +2,11 @@
 
 It reads a ``JobRequest`` from its standard input, and writes ``JobStatus`` lines to its standard output. Results are
 files in the upload's folder. A separate process keeps the gateway responsive, and a file that fills the memory ends
-only it.
+only this process.
+
+The upload's folder has the uploaded files in ``SOURCE``. This process adds the datasets in ``PREPARED_FOLDER``, their
+``SUMMARY_FILE``, and ``MODEL``, a link to the model's artifacts. The empty ``UNLABELLED_FILE`` marks held-out photos
+that ``label_upload.py`` still has to label. A status with ``is_prepared`` means that datasets and summary are written.
 """
 
 from __future__ import annotations
@@ -53,18 +57,23 @@ def prepare(request: JobRequest, report: Callable[[JobStatus], None]) -> None:
     Raises:
         FedbusError: the data or the options are unusable.
     """
+    # Two options choose the model and the labeller for photos. All others say how to read the files.
     chosen = {name: str(request.options.get(name, "")) for name in (MODEL_OPTION, LABELLER_OPTION)}
     options = _read_options({name: value for name, value in request.options.items() if name not in chosen})
     out = request.folder / PREPARED_FOLDER
+    # An upload can be prepared again with other options, so earlier results have to go.
     for name in (SUMMARY_FILE, MODEL, UNLABELLED_FILE):
         (request.folder / name).unlink(missing_ok=True)
     source, left_out = _source(request.folder, UploadListener(report).progress)
     report(JobStatus(stage="reading the files"))
+    # Both ``classes`` and ``photos``, the checked choice of model and labeller, are None unless the data are photos.
     classes = photo_classes(source, options)
     photos = None if classes is None else choose(classes, chosen)
+    # The labeller ``TRUTH`` takes the names of the photos' folders. Any other one is a model that labels them later.
     has_labels = photos is None or photos.labeller == TRUTH
 
     preparation = Preparation(source, out, name=request.name, **vars(options))
+    # Only a pretrained model is built together with the data. ``_choose_model`` provides the small one afterwards.
     model = None
     if photos is not None and photos.model != SMALL_MODEL:
         model = photos.model
@@ -73,12 +82,14 @@ def prepare(request: JobRequest, report: Callable[[JobStatus], None]) -> None:
     except ExportError as error:
         if photos is None:
             raise
+        # The chosen model cannot be built. The dashboard shows the error at that option, with the other choices.
         raise asking_again(error, MODEL_OPTION, photos.models) from None
 
     users, held_out = prepared.datasets
     notes = [without_folder(note, request) for note in prepared.notes]
     notes += [f"{name} in the archive is a link, which was left out" for name in left_out]
     summary = summarise(request.name, users, held_out, notes).model_copy(update={"photos": photos})
+    # A table of texts or images has no schema of columns in its manifest, so the names come from the file.
     if users.manifest.table is None and source.is_file() and has_table(source):
         summary = summary.model_copy(update={"source_columns": _column_names(source, options)})
 
@@ -90,12 +101,13 @@ def prepare(request: JobRequest, report: Callable[[JobStatus], None]) -> None:
     if pretrained is None:
         _choose_model(prepared.folders[0], request, report)
     elif not (request.folder / UNLABELLED_FILE).exists():
-        # Otherwise, the process that labels the held-out photos reports this.
+        # If the photos still need labels, ``label_upload.py`` sends this status instead.
         report(JobStatus(is_prepared=True))
 
 
 def _column_names(source: Path, options: SourceOptions) -> tuple[str, ...]:
     """Return the columns of a table of texts or images, so that the dashboard can offer another choice among them."""
+    # A JSON file can contain a training part and a test part. Any other file is one table.
     parts = read_json_parts(source, options, lambda sentence: None)
     table = parts.get(TRAIN) or read_table(source, encoding=options.encoding, sheet=options.sheet)
     return tuple(table.columns)[:SHOWN_COLUMNS]
@@ -114,9 +126,10 @@ def _choose_model(dataset: Path, request: JobRequest, report: Callable[[JobStatu
             stage=lambda text: report(JobStatus(is_prepared=True, stage=f"building a model: {text}")),
         )
     except FedbusError as error:
+        # The dashboard shows a command with which the operator can build a model by hand.
         command = build_command(dataset, dataset.parent / MODEL)
         if "torch" in sys.modules:
-            # PyTorch is installed, so only a model of the operator's choice can help.
+            # The build did not fail for lack of PyTorch, so repeating it is of no use. Suggest a custom model.
             words = ["fedbus", "artifacts", "build", "--model", "FILE.py:FUNCTION", "--train", "full"]
             command = shlex.join([*words, "-o", str(dataset.parent / MODEL)])
         report(JobStatus(is_prepared=True, problem=problem_of(error, request).model_copy(update={"command": command})))

@@ -1,7 +1,8 @@
 """The process that labels held-out photos of an upload: ``python -m fedbus.agents.tools.dashboard.label_upload``.
 
-The gateway starts it after ``fedbus.agents.tools.dashboard.data_worker``, with the same messages. It may have the key
-of an API, so it reads only the prepared dataset, and no uploaded file.
+If uploaded photos have no labels, a model (the *labeller*) provides them. The gateway starts this process after
+``data_worker.py`` has prepared the photos. It reads a ``JobRequest`` from standard input, and writes ``JobStatus``
+lines to standard output. It may hold an API key, so it reads only the prepared dataset, and no untrusted uploaded file.
 """
 
 from __future__ import annotations
@@ -36,12 +37,15 @@ def label(request: JobRequest, report: Callable[[JobStatus], None]) -> None:
     report(JobStatus(is_prepared=True, stage=f"loading {spec.model}"))
     try:
         if spec.provider == "openai":
+            # This only raises an error if the key is missing, with a hint that suits the dashboard.
             LabellerSettings().api_key(other_labeller=_KEY_BELONGS)
         label_held_out(request.folder / PREPARED_FOLDER / HELD_OUT, spec, UploadListener(report, spec.model))
     except FedbusError as error:
+        # The dashboard shows the error at its option for the labeller, together with the other choices.
         question = asking_again(error, LABELLER_OPTION, photos.labellers)
         report(JobStatus(is_prepared=True, problem=problem_of(question, request)))
     else:
+        # This empty file has marked the upload as waiting for labels.
         (request.folder / UNLABELLED_FILE).unlink()
 
 

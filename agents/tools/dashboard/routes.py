@@ -33,7 +33,11 @@ from fedbus.agents.tools.dashboard.visitor_runs import VisitorRuns
 
 @asynccontextmanager
 async def with_dashboard(driver: CoreDriver, gateway_routes: list[BaseRoute]) -> AsyncIterator[list[BaseRoute]]:
-    """Yield the dashboard's routes and the gateway's own. Uploaded data are prepared until the block ends."""
+    """Yield the dashboard's routes and the gateway's own. Background jobs prepare uploads until the block ends.
+
+    Args:
+        driver: the running gateway, with its settings, its bus and its check of tokens.
+    """
     may_manage_runs = driver.settings.may_manage_runs(driver.bus.connection.settings)
     data = DataControl(driver.settings, may_manage_runs=may_manage_runs)
     runs = RunControl(driver, data.folder)
@@ -45,17 +49,23 @@ async def with_dashboard(driver: CoreDriver, gateway_routes: list[BaseRoute]) ->
     embedding = Embedding(driver, runs)
 
     def route(method: str, path: str, handler: Handler, role: Required = "admin", *, one_run: bool = False) -> Route:
+        """Return a route that needs this role. Its errors name settings by their labels in the dashboard's form.
+
+        With ``one_run``, it also accepts a token that is limited to the run in the path. Anybody may have such a token.
+        """
         endpoint = reporting_errors(handler, not_found=(RunUnknownError, DataUnknownError), spell=as_labels)
         return Route(path, guard(role, request_response(endpoint), one_run=one_run), methods=[method])
 
     def of_researcher(method: str, path: str, handler: Handler) -> Route:
+        """Return a route below /research. A run in its path must be one that the same researcher has started."""
         endpoint = reporting_errors(research.for_owner(handler), not_found=(RunUnknownError,))
         return Route(
             f"/research/{path}", guard("research", aborted_with_token(request_response(endpoint))), methods=[method]
         )
 
     def download(role: Required, name: FileName, folder: str = "/runs/{run}") -> Route:
-        # A token for one run is public, so it may not start processes.
+        """Return the route of a file. Its transfer is aborted if the token expires or is revoked meanwhile."""
+        # A download starts a process on the server, so the public tokens for one run are not accepted.
         return Route(f"{folder}/{name}", guard(role, aborted_with_token(partial(downloads.serve, name))))
 
     async with data.running():
@@ -65,6 +75,8 @@ async def with_dashboard(driver: CoreDriver, gateway_routes: list[BaseRoute]) ->
             route("POST", "/runs", runs.start),
             route("POST", "/runs/{run}/rounds", runs.start_round),
             route("POST", "/runs/{run}/cancel", runs.cancel),
+            # These serve runs that learn from a website's visitors: return to an earlier model, remove contributions,
+            # start such a run, and embed it in a web page.
             route("POST", "/runs/{run}/back", undo.go_back),
             route("POST", "/runs/{run}/removals", undo.take_out),
             route("POST", "/visitor-runs/check", visitor_runs.check),
@@ -72,6 +84,7 @@ async def with_dashboard(driver: CoreDriver, gateway_routes: list[BaseRoute]) ->
             route("GET", "/visitor-runs/{run}", visitor_runs.state),
             route("POST", "/pages/check", embedding.check),
             route("POST", "/runs/{run}/pages", embedding.create),
+            # This invites a site, which is an institution that trains on its own data.
             route("POST", "/invitations", Invitations(driver, runs).invite),
             of_researcher("GET", "sites", research.sites),
             of_researcher("GET", "runs", research.runs),

@@ -1,10 +1,12 @@
 """Receive a run that a researcher has prepared: its settings, and the bytes of all objects that it names.
 
-A researcher starts runs at sites through the gateway. The request's body is a ``Study`` as one line of JSON, followed
-by the objects in the order in which it lists them.
+A researcher has no access to the broker, and starts runs at sites (institutions with their own data) through the
+gateway. The request's body is a ``Study`` as one line of JSON, followed by the bytes of the objects in the order in
+which it lists them. These are the ``dataset`` with the schema of the sites' data, the model's manifest (``artifacts``),
+the ``files`` of that manifest, and the first weights (``base_model``).
 
-Whoever owns a run may read its objects. So a researcher has to send each one, even if the server has it already.
-Knowing the digest of a foreign object is then of no use.
+Researchers may read every object that their own runs name. So they have to send each one, even if the server has it
+already. Otherwise, a researcher could gain access to another run's object merely by naming its digest.
 """
 
 from __future__ import annotations
@@ -35,14 +37,14 @@ MAX_DOCUMENT_BYTES = 16 << 20
 
 
 class StudyUpload:
-    """Reads the body of one request. Each method raises ``InvalidRequestError`` for an invalid one."""
+    """Reads the body of one request: call ``study``, then ``save_objects``. Both can raise ``InvalidRequestError``."""
 
     def __init__(self, blocks: AsyncIterator[bytes]) -> None:
         self._blocks = blocks
         self._buffer = b""
 
     async def study(self) -> Study:
-        """Read the first line."""
+        """Read the first line, and check the sizes that it announces."""
         while b"\n" not in self._buffer:
             if len(self._buffer) > MAX_EVENT_BYTES:
                 raise InvalidRequestError(f"the settings of a run have at most {MAX_EVENT_BYTES} bytes")
@@ -62,6 +64,7 @@ class StudyUpload:
         await asyncio.to_thread(_check_complete, study, folder)
 
     async def _save(self, ref: Ref, path: Path) -> None:
+        """Write the next ``ref.size`` bytes of the body to a file, and check that they match the reference."""
         digest = hashlib.sha256()
         with path.open("wb") as file:
             while missing := ref.size - file.tell():
@@ -96,8 +99,10 @@ def _check_complete(study: Study, folder: Path) -> None:
         listed = {reference.ref for reference in references(ManifestFiles.model_validate_json(content))}
     except ValidationError as error:
         raise _unreadable(error) from None
+    # Sites keep their examples, so a valid dataset refers to no object at all.
     if any(references(dataset)) or listed != set(study.files):
         raise InvalidRequestError("the run names objects that the request does not contain")
+    # ``TRAINABLE`` is the manifest's file of trainable weights, which the first model replaces.
     if TRAINABLE not in manifest.files or manifest.files[TRAINABLE].size != study.base_model.size:
         raise InvalidRequestError("the first model does not fit its manifest")
 

@@ -1,6 +1,8 @@
 """The process that carries out the dashboard's form "Learn from visitors". ``visitor_runs.py`` queues it as a job.
 
-It builds the model, and also starts the run, because that loads the model and would block the gateway for seconds.
+The form starts a run in which the visitors of a website train a model in their browsers. This process builds the model.
+It also starts the run, because that loads the model and would block the gateway for seconds. ``serve`` reads the
+request from standard input, and writes each reported status to standard output.
 """
 
 from __future__ import annotations
@@ -24,11 +26,12 @@ class _StageListener(UploadListener):
     """Reports the stages of the build without the name of the model, which the form does not ask for."""
 
     def building(self) -> AbstractContextManager[Callable[[str], None]]:
+        """Provide the function that receives each stage. ``RunPreparer`` enters this context to build the model."""
         return nullcontext(lambda stage: self._report(JobStatus(stage=stage)))
 
 
 def start(request: JobRequest, report: Callable[[JobStatus], None]) -> None:
-    """Start a run and its first round. The request's options are the ``form``, and the login at the ``broker``."""
+    """Start a run and its first round. The option ``form`` has the form's fields, and ``broker`` the login for NATS."""
     form = VisitorForm.model_validate(request.options["form"])
     with closing(RunPreparer(_StageListener(report))) as preparer:
         run = preparer.prepare(form.request())

@@ -40,7 +40,10 @@ _News = Step | str | Future[Any]
 
 
 class ClusterRunner:
-    """A ``Runner`` that gives each run one place on a cluster."""
+    """A ``Runner`` that gives each run one *place* on a cluster, which is a worker's capacity for one job.
+
+    The experiment calls ``share`` to ask whether another run can begin, then ``start``, and polls ``steps`` for news.
+    """
 
     def __init__(self, cluster: Cluster) -> None:
         self._cluster = cluster
@@ -49,15 +52,16 @@ class ClusterRunner:
         self._news = queue.SimpleQueue[tuple[PlannedRun, _News]]()
 
     def share(self, waiting: int) -> int:
-        """Return 1 if a place is free, and else 0."""
+        """Return the number of workers for the next run: 1 if a place is free, and 0 if the run has to wait."""
         return 1 if len(self._paths) < self._cluster.places else 0
 
     def start(self, run: PlannedRun, path: Path, workers: int) -> None:
-        """Send a run with its files, its strategy and its labels."""
+        """Submit a run with its files, its strategy and its labels. ``steps`` writes its recording to ``path``."""
         parcels = Parcels()
         files: dict[str, Path] = {}
 
         def pack(name: str) -> str:
+            """Add a file to the job, and note its path on the worker. Other names are ignored."""
             if Path(name).is_file():
                 files[name] = parcels.file(Path(name))
             return name
@@ -65,22 +69,27 @@ class ClusterRunner:
         def report(news: _News) -> None:
             self._news.put((run, news))
 
+        # The description of the simulated devices can name files. This calls ``pack`` for each part that may be one.
         with_files(run.devices, pack)
         remote_run = replace(run, sources=parcels.sources(run.sources))
         try:
-            options = SimulationOptions(1, labels=_labels_of(run), files=files)
+            options = SimulationOptions(workers=1, labels=_labels_of(run), files=files)
         except FedbusError as error:
             report(problem_of(error))
             return
         strategy = type(create_strategy(run.config.strategy, run.config.strategy_settings))
-        # Pydantic keeps the variables of a function that defines a class, and they would travel with it.
+        # If a function has defined the class, pydantic keeps that function's variables, which would be pickled too.
         strategy.__pydantic_parent_namespace__ = None
         self._paths[run.digest] = path
         job = pickled(partial(_simulate, remote_run, path.name, options, strategy), "the strategy")
+        # ``report`` gets each score while the job runs, and the job's future when it has ended.
         self._cluster.submit(job, parcels, run.speed.device, report).add_done_callback(report)
 
     def steps(self) -> Iterator[tuple[PlannedRun, Step | str]]:
-        """Wait for the next news of a run, and yield it."""
+        """Wait briefly, and yield a run with its news, if there is any.
+
+        A ``Step`` is a round with its score. A text ends the run: it says why the run failed, or is empty on success.
+        """
         with contextlib.suppress(queue.Empty):
             run, news = self._news.get(timeout=STOP_CHECK_S)
             if isinstance(news, Future):
@@ -95,10 +104,12 @@ def _labels_of(run: PlannedRun) -> list[Payload]:
     A labeller needs this machine's files or API key, and the cache here ensures that each photo is paid for only once.
     """
     if run.config.labelling.provider == "truth":
+        # The run uses the dataset's own labels, which the worker can read itself.
         return []
     bus = MemoryBus(EventLog(InOrder().clock), MemoryObjects())
     run_to_end(start_and_label(bus, run_name(run), run.config, run.sources, Simulated()))
-    return [stored.event.data for stored in bus.log.without_envelopes()[1:]]
+    _start, *labelled = bus.log.without_envelopes()
+    return [stored.event.data for stored in labelled]
 
 
 def _simulate(
@@ -118,9 +129,11 @@ def _write(ended: Future[Any], recording: Path) -> str:
     try:
         files = ended.result()
     except ClusterError:
+        # A failure of the cluster ends the whole experiment, while any other one concerns only this run.
         raise
     except FedbusError as error:
         return problem_of(error)
+    # The file with the users' accuracies comes first, so that a recording never exists without it.
     for path in (users_file(recording), recording):
         if path.name in files:
             write_atomically(path, files[path.name])

@@ -1,6 +1,7 @@
 """Describe the dimensions of a sweep: the settings that it varies, with a label for each of their values.
 
-In a sweep file, ``fraction = [0.1, 0.5]`` under ``[grid]`` is a dimension with two choices.
+A sweep simulates a run for each combination of some settings' values. In its file, ``fraction = [0.1, 0.5]`` under
+``[grid]`` is a dimension with two choices.
 """
 
 from __future__ import annotations
@@ -17,13 +18,13 @@ from fedbus.agents.core.schemas.setting_tables import Settings, flat, nested
 from fedbus.agents.runtime.run_control.parsing import RunFileError, config_names
 
 _VALUE = re.compile(r"true|false|null|[-+]?[0-9.]+(e[-+]?[0-9]+)?|\[.*\]", re.IGNORECASE)
-"""Labels that say nothing without the name of their setting."""
+"""Matches labels that say nothing without the name of their setting: booleans, null, numbers and lists."""
 
 
 class Choice(NamedTuple):
     """One value of a dimension: its label in tables, and the settings that it stands for.
 
-    ``value`` is that of a single setting, or the label.
+    ``value`` is the setting's value. If the choice stands for several settings, it repeats the label.
     """
 
     label: str
@@ -49,7 +50,11 @@ class Dimension(NamedTuple):
         return float if are_numbers else str
 
     def value_of(self, label: str) -> bool | int | float | str | None:
-        """Return the value with this label, which has the type ``kind``. A baseline for several values has None."""
+        """Return the value with this label, converted to the type ``kind``.
+
+        A central baseline, which trains on all examples in one place, has a label such as "central, 0.5". If it serves
+        several values of a numeric or boolean dimension, its label matches no choice, and the result is None.
+        """
         if self.kind is str:
             return label
         plain_label = label.removeprefix(f"{CENTRAL}, ")
@@ -60,8 +65,8 @@ class Dimension(NamedTuple):
 def dimensions_of(grid: Settings) -> list[Dimension]:
     """Return the dimensions of the table ``[grid]``.
 
-    The name of a setting is dotted, or given by tables in the grid. A list of tables that all have a ``name`` is a
-    dimension whose values stand for several settings each.
+    A setting can be written with dots, as ``training.epochs``, or in nested tables. A list of tables that all have a
+    ``name`` is a dimension whose choices stand for several settings each.
 
     Raises:
         RunFileError: a value is not a list, is empty, or has the same entry twice.
@@ -107,6 +112,7 @@ def in_words(dimension: str, label: str) -> str:
 
 
 def _dimension(name: str, values: Any) -> Dimension:
+    """Return the dimension for one entry of the grid. Its choices have nested settings, named as in ``RunConfig``."""
     if not isinstance(values, list | tuple) or not values:
         raise RunFileError(f"{name} in the grid is not a list of values", hint=f"write {name} = [VALUE, VALUE]")
     if all(isinstance(value, Mapping) and "name" in value for value in values):

@@ -2,6 +2,10 @@
 
 A measure is ``[final-|best-|late-]SCORE``, ``users``, or ``COST[-until-[SCORE=]VALUE]``. A score is a ``Criterion``,
 and accuracy if it is left out. A cost is ``rounds``, ``megabytes`` or ``seconds``.
+For example, ``best-f1`` is the F1 of the best round, and ``rounds-until-0.8`` counts the rounds until 80 % accuracy.
+
+Three types have similar names. A ``Criterion`` selects a score of one model, such as ``recall:fraud``. A ``Measure``
+has a score's name and format. A ``RunMeasure``, which this module defines, reduces a whole run to one number.
 """
 
 from __future__ import annotations
@@ -15,12 +19,14 @@ from fedbus.agents.core.schemas.measures import Measure
 from fedbus.agents.runtime.run_control.parsing import RunFileError
 from fedbus.agents.tools.analysis.text_tables import NONE
 
+# These are the scores that only classifiers have, such as F1. The last one is split off to follow an "or".
 *_SCORES, _LAST_SCORE = (key for key in CRITERIA if Criterion(key).needs_classes)
 FORMS = (
     f"final, best, late, loss, users, {', '.join(_SCORES)} or {_LAST_SCORE}; one class as in recall:fraud; best- or "
     "late- before a score, as in late-f1; rounds, megabytes or seconds, also as in megabytes-until-0.8 or "
     "rounds-until-f1=0.7"
 )
+"""The accepted forms of a measure, for the help and for error messages."""
 MOMENTS = ("final", "best", "late")
 """The rounds that a score can be from: the last, the run's best, or the mean of the last ten."""
 
@@ -31,7 +37,8 @@ class Unit(NamedTuple):
     Attributes:
         factor: multiplies a value, such as 100 for percentage points.
         digits: the usual decimal places.
-        detect: the difference that a larger comparison should show, if a comparison shows none.
+        detect: the smallest difference worth detecting, before ``factor``. A comparison that finds no significant
+            difference says how many seeds it would need to detect this one.
     """
 
     factor: int
@@ -46,10 +53,15 @@ COSTS = {"rounds": Unit(1, 1, " rounds", 1), "megabytes": Unit(1, 2, " MB", 1), 
 
 
 class RunMeasure(NamedTuple):
-    """One number of a finished run. Its methods take the run's own metric, which is accuracy or R².
+    """One number of a finished run.
+
+    The argument ``metric`` of its methods is the run's main score: the accuracy, or R² for regression. The default
+    ``Criterion()`` stands for that score.
 
     Attributes:
-        kind: one of ``MOMENTS`` or ``COSTS``, or ``users`` for the mean accuracy of the users on held-back examples.
+        kind: one of ``MOMENTS`` or ``COSTS``, or ``users`` for the users' mean accuracy on own examples that they
+            have kept out of training.
+        criterion: the score to read, or the one that has to reach ``target``.
         target: the value of the criterion until which a cost counts. Without it, the cost is that of the whole run.
     """
 
@@ -89,6 +101,7 @@ class RunMeasure(NamedTuple):
         if self.kind in COSTS:
             return self.kind if self.target is None else f"{self.kind} until {score.named(self.target)}"
         if self.kind == "best" and self.criterion != Criterion():
+            # The run may have selected its best round by another score, so "best F1" would be misleading.
             return f"{score.name} in the best round"
         return f"users' {score.name}" if self.kind == "users" else f"{self.kind} {score.name}"
 

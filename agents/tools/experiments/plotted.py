@@ -1,7 +1,11 @@
 """Arrange the runs of an experiment into the panels and methods that ``figure.py`` draws.
 
-``fedbus plot`` does this later, from the experiment's folder. A sweep's state file names its recordings there. A
-comparison or a cross-validation leaves a list of them for this purpose (``METHODS``).
+A *panel* is a subplot, and a *method* is one of its curves. A sweep varies some settings, its *dimensions*, and has an
+*entry* for each combination of their values. An entry can have a *central* baseline: another entry, which trains on all
+examples in one place.
+
+``fedbus plot`` reads the runs of a finished experiment from its folder. A sweep's state file names the recordings
+there. A comparison or a cross-validation leaves a list of them for this purpose (``METHODS``).
 """
 
 from __future__ import annotations
@@ -77,11 +81,12 @@ def of_sweep(
     entries: Sequence[SweepEntry | EntryState],
     scores: Sequence[Sequence[RunScores]],
 ) -> Plotted:
-    """Return a panel for each column of a sweep, with its entries and their baselines.
+    """Return a panel for each column of a sweep's table of results, with its entries and their baselines.
 
     Args:
-        dimensions: the names of the settings that the sweep varies. Those in ``columns`` choose the panel.
-        scores: those of each entry's finished runs.
+        dimensions: the names of the settings that the sweep varies.
+        columns: the dimensions that choose the panel. The other ones name the curves in it.
+        scores: the scores of each entry's finished runs, in the order of ``entries``.
     """
     rows = [name for name in dimensions if name not in columns]
     indices_by_title: dict[str, list[int]] = {}
@@ -98,7 +103,10 @@ def of_sweep(
 
 
 def _baseline_names(entries: Sequence[SweepEntry | EntryState], names: Mapping[int, str]) -> dict[int, str]:
-    """Name the baselines of a panel's methods, both by index in ``entries``. Several are named after their methods."""
+    """Return the names of a panel's baselines, given those of its methods. Both are keyed by index in ``entries``.
+
+    A single baseline is called "central". If there are several, each is named after the methods that it belongs to.
+    """
     methods_by_baseline: dict[int, list[str]] = {}
     for index, name in names.items():
         baseline = entries[index].baseline
@@ -131,7 +139,7 @@ def read_plotted(paths: Sequence[Path], *, short: bool = False) -> Plotted:
     """Read the runs in some recordings, or those of one sweep file or of one experiment's folder.
 
     Args:
-        short: whether a sweep file stands for its short form.
+        short: for a sweep file, read the results of ``fedbus sweep --short``, which have a folder of their own.
 
     Raises:
         PlotError: the paths have no runs to draw, or the sweep has not been simulated.
@@ -163,6 +171,7 @@ def _of_sweep_folder(folder: Path) -> Plotted:
 
 
 def _of_listed_methods(folder: Path) -> Plotted:
+    """Read the runs that the folder's file ``METHODS`` lists, as one panel without a title."""
     try:
         listed = _Methods.model_validate_json((folder / METHODS).read_bytes())
     except ValidationError:
@@ -182,17 +191,19 @@ def sweep_folder(file: Path, *, short: bool) -> Path:
 
 
 def _of_recordings(paths: Sequence[Path]) -> Plotted:
-    """Return a method for all recordings whose runs differ only in their seeds. It is named after the first."""
+    """Return one panel, in which recordings that differ only in their seeds form a method, named after the first."""
     groups: dict[tuple[str, int], dict[Path, RunScores]] = {}
     repeats = Counter[tuple[str, int]]()
     for path in dict.fromkeys(paths):
         scores = read_scores(path)
-        # Runs with the same settings and the same seed differ in something else, such as their data.
+        # ``scores.method`` stands for all settings but the seed. Two runs that also share the seed must differ in
+        # something else, such as their data. So the second one goes into a second group, and so on.
         repeats[scores.method, scores.seed] += 1
         repeat = repeats[scores.method, scores.seed]
         groups.setdefault((scores.method, repeat), {})[path] = scores
     firsts = [next(iter(group)) for group in groups.values()]
     names = [_ENDING.sub("", path.name) for path in firsts]
     if len(set(names)) < len(names) or "" in names:
+        # The short names do not tell the methods apart, so the legend gets the whole paths.
         names = list(map(str, firsts))
     return Plotted({"": [Method(name, [*runs.values()]) for name, runs in zip(names, groups.values(), strict=True)]})

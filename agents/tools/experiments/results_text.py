@@ -2,6 +2,9 @@
 
 A cell summarises one measure over the seeds of one entry, which is a combination of the settings that the sweep varies
 (its dimensions). Central baselines, which train on all examples in one place, get the last rows.
+
+``sweep.rows`` and ``sweep.columns`` name the dimensions along each side of the table. ``results.shown`` lists the
+measures to print, such as the final accuracy. ``results.metric`` is the accuracy or R², and decides on names and units.
 """
 
 from __future__ import annotations
@@ -45,6 +48,7 @@ def text_table(results: SweepResults) -> TextTable:
     names = [dimension.name for dimension in sweep.dimensions]
     label_headings = [_short_name(name, names) for name in sweep.rows]
     rows = _rows(sweep)
+    # The baselines follow all other entries, so the last entry shows whether there are any.
     if not label_headings and sweep.entries[-1].is_central:
         # No setting would distinguish the baseline's row from the other one.
         label_headings = ["training"]
@@ -61,6 +65,7 @@ def _labelled_by_training(row: _Row) -> _Row:
 
 
 def _with_measures_as_columns(results: SweepResults, label_headings: list[str], rows: Sequence[_Row]) -> TextTable:
+    """Return a table with one entry in each row, and a column for each measure."""
     headings = [measure.heading(results.metric) for measure in results.shown]
     cells = []
     for row in rows:
@@ -91,8 +96,10 @@ def _with_settings_as_columns(
 
 
 def _caption(results: SweepResults) -> str:
+    """Return the caption: the number of seeds, and notes on how to read the cells."""
     seeds = max(len(entry.runs) for entry in results.sweep.entries)
     parts = ["one seed" if seeds == 1 else f"mean ± standard deviation over {seeds} seeds"]
+    # If users have personal models, only the measure ``USERS`` is about these. All others are about the shared model.
     if results.shown != [USERS] and any(scores.has_personal for scores in results.scores.values()):
         parts.append(SHARED_MODEL_NOTE)
     return "; ".join(parts + results.notes)
@@ -118,7 +125,8 @@ def _rows(sweep: SweepPlan) -> list[_Row]:
 
 
 def _central_rows(sweep: SweepPlan, federated: Sequence[_Row]) -> list[_Row]:
-    """Return one row for all federated rows that have the same baselines."""
+    """Return the rows of the baselines. Federated rows with the same baselines in all columns share one."""
+    # An entry's ``baseline`` is the index of its central counterpart in ``sweep.entries``.
     entries_by_baselines: dict[tuple[int, ...], list[SweepEntry]] = {}
     for row in federated:
         baselines = tuple(entry.baseline for entry in row.entries if entry.baseline is not None)
@@ -126,6 +134,7 @@ def _central_rows(sweep: SweepPlan, federated: Sequence[_Row]) -> list[_Row]:
             entries_by_baselines.setdefault(baselines, []).extend(row.entries)
     rows = []
     for baselines, entries in entries_by_baselines.items():
+        # The labels say which federated rows the baseline belongs to, as in "central, 0.1 / 0.5".
         labels = as_central(shared_labels(sweep, entries, sweep.rows))
         rows.append(_Row(labels, [sweep.entries[index] for index in baselines]))
     return rows
@@ -142,6 +151,7 @@ def spread_text(runs: Sequence[RunScores], measure: RunMeasure, metric: Measure,
     spread = spread_of(values)
     if spread is None:
         return NONE
+    # A cost until a target, such as the rounds until 80 % accuracy, is infinite if a run never reached the target.
     if never := values.count(math.inf):
         return f"never in {never} of {spread.seeds} {repeats}" if planned > 1 else "never"
     numbers = [spread.mean] if spread.deviation is None else [spread.mean, spread.deviation]

@@ -33,17 +33,23 @@ class Runner(Protocol):
     """Simulates several runs at a time."""
 
     def share(self, waiting: int) -> int:
-        """Return the number of workers for the next of so many runs, or 0 if it has to wait."""
+        """Return how many workers the next run gets while ``waiting`` runs are left to start, or 0 if none is free."""
 
     def start(self, run: PlannedRun, path: Path, workers: int) -> None:
         """Start a run that writes its recording to ``path``."""
 
     def steps(self) -> Iterator[tuple[PlannedRun, Step | str]]:
-        """Wait at most ``STOP_CHECK_S``, and yield the new steps of runs. A run ends with the text from ``record``."""
+        """Wait at most ``STOP_CHECK_S``, and yield runs with their new steps.
+
+        A text in place of a step means that the run has ended. It says why the run failed, or is empty on success.
+        """
 
 
 def record(run: PlannedRun, path: Path, options: SimulationOptions, report: Callable[[Step], object]) -> str:
-    """Simulate a run, and write its summary to ``path``. Return why it failed, or an empty text."""
+    """Simulate a run, and write its recording without the updates to ``path``. Return why it failed, or an empty text.
+
+    ``report`` gets a step after each evaluation.
+    """
     name = run_name(run)
 
     def watch(stored: Stored) -> None:
@@ -51,12 +57,15 @@ def record(run: PlannedRun, path: Path, options: SimulationOptions, report: Call
         if isinstance(data, ModelEvaluated):
             report((data.round, data.updated.value))
 
-    # The page of a run computes the accuracy on held-back examples from the users' predictions.
+    # Predictions cost time. They are needed if users keep examples out of training (``held_back``), because the
+    # dashboard computes the accuracy on these from them. ``speed`` has the experiment's choices, such as the engine.
     choices = {"predictions": run.config.held_back > 0, **run.speed.given()}
+    # All runs start at the same virtual time, because that decides which simulated devices are online.
     options = replace(options, devices=run.devices or None, starts_at=STARTS_AT, watch=watch, **choices)
     try:
         events: Iterable[Stored]
         if run.is_central:
+            # This baseline trains on the examples of all users in one place.
             simulated, events = simulate_central(name, run, options)
         else:
             simulated = simulate(name, run.config, run.sources, options)
@@ -66,7 +75,7 @@ def record(run: PlannedRun, path: Path, options: SimulationOptions, report: Call
         if run.config.held_back:
             workers = options.workers or 1
             if run.speed.engine:
-                # A process with torch cannot fork.
+                # The run has used the torch engine, whose threads do not survive the fork of a worker.
                 workers = 1
             # The users' accuracies are written first, so that no recording of such a run is ever without them.
             write_users(simulated.bus, list(events), path, workers)

@@ -1,6 +1,8 @@
 """Check before a comparison starts that its two methods, the sides A and B, can be compared fairly.
 
-A side either has ``runs`` that are still to be simulated, or the scores of ``finished`` ones.
+A side either has ``runs`` that are still to be simulated, or the scores of ``finished`` ones. The runs of a side differ
+only in their seeds, so the first one stands for all. A *central* run is a baseline that trains on all examples in one
+place. It is meant to differ from a federated run in many settings, so it gets no note about them.
 """
 
 from __future__ import annotations
@@ -34,10 +36,12 @@ def check_sides(first: Side, second: Side) -> str:
 
 
 def _have_same_evaluation(first: Side, second: Side) -> bool:
+    """Return whether both sides have the same test set. For a finished side, compare only task type and size."""
     if first.runs and second.runs:
         return same_evaluation(first.runs[0], second.runs[0])
     task_type, size = _evaluation(first)
     other_task_type, other_size = _evaluation(second)
+    # A size of 0 is unknown, and so fits any other.
     sizes_fit = size == other_size or 0 in (size, other_size)
     return task_type == other_task_type and sizes_fit
 
@@ -52,10 +56,15 @@ def _note_on_sizes(first: Side, second: Side) -> str:
 
 
 def _note_on_settings(first: PlannedRun, second: PlannedRun) -> str:
-    """Name the settings that differ, if there are several. A run file has other defaults than the command line."""
+    """Name the settings that differ, if there are several, because no single one then explains the result.
+
+    That easily happens by accident, since a run file has other defaults than the command line.
+    """
     if first.is_central or second.is_central:
         return ""
     if first.config.fit or second.config.fit:
+        # A fit is a statistical model that is solved from sums, so it hardly varies between seeds. The comparison's
+        # confidence interval could then look more certain than the result is.
         return "The interval covers the seeds, and not the choice of the held-out examples."
     a = _flat_settings(first)
     b = _flat_settings(second)
@@ -76,10 +85,12 @@ def _value_text(value: object) -> str:
 
 
 def _evaluation(side: Side) -> tuple[str, int]:
-    """Return the task type of a side, and the number of held-out examples or 0 if only own code knows it."""
+    """Return a side's task type and its number of held-out examples, which is 0 if custom code reads the data."""
     if side.runs:
         run = side.runs[0]
-        return run.config.kind, sum(len(manifest_in(folder).images) for folder in run.sources.datasets[1:])
+        # ``datasets`` has the training data and then the held-out data, or nothing if custom code reads them.
+        held_out_folders = run.sources.datasets[1:]
+        return run.config.kind, sum(len(manifest_in(folder).images) for folder in held_out_folders)
     scores = next(iter(side.finished.values()))
     return scores.task_type, scores.held_out
 

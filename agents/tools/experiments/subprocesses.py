@@ -26,7 +26,7 @@ def start_child(function: Callable[..., None], *arguments: object, daemon: bool 
     context: Any = multiprocessing.get_context(START_METHOD)
     process: BaseProcess = context.Process(target=_run_child, args=(os.getpid(), function, *arguments), daemon=daemon)
     with warnings.catch_warnings():
-        # Python warns of any thread. A progress display has one, which the new process does not need.
+        # Python warns of a fork while any other thread runs. The progress display has one, which the child never uses.
         warnings.simplefilter("ignore", DeprecationWarning)
         process.start()
     return process
@@ -41,12 +41,16 @@ def end_child(process: BaseProcess) -> None:
 
 
 def _run_child(parent: int, function: Callable[..., None], *arguments: object) -> None:
+    """Call the function in the child process, and exit as soon as the process with the ID ``parent`` is gone."""
+
     def end_with_parent() -> None:
+        # An orphan is adopted by another process, which changes its parent's ID.
         while os.getppid() == parent:
             time.sleep(PARENT_CHECK_S)
         os._exit(1)
 
-    # The parent's garbage may have native objects with threads. A fork lacks these, and can crash if it frees them.
+    # Inherited garbage may contain native objects with threads. A forked process lacks these threads, and can crash if
+    # it frees such an object. So the garbage collector must leave all inherited objects alone.
     gc.freeze()
     # Ctrl-C reaches all processes of the terminal. The parent ends this one itself.
     signal.signal(signal.SIGINT, signal.SIG_IGN)

@@ -11,7 +11,10 @@ from fedbus.agents.tools.exports.files import TableFiles
 
 
 class Export(TableFiles):
-    """``rounds.csv``, ``users.csv``, ``clients.csv`` and ``classes.csv``."""
+    """Writes ``rounds.csv``, ``users.csv``, ``clients.csv`` and ``classes.csv``.
+
+    ``TableFiles`` builds the tables and writes the files. This subclass supplies only their format.
+    """
 
     ENDING = ".csv"
 
@@ -20,7 +23,10 @@ class Export(TableFiles):
         return as_csv(table).encode()
 
     def columns_of(self, path: Path) -> list[str]:
-        """Return the first row of the file."""
+        """Return the header of an existing file, or an empty list if it is no CSV.
+
+        ``TableFiles`` calls this before it replaces a file, to check that an earlier export has written it.
+        """
         with suppress(csv.Error, ValueError), path.open(encoding="utf-8", newline="") as file:
             return next(csv.reader(file), [])
         return []

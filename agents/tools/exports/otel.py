@@ -39,6 +39,10 @@ class CollectorError(FedbusError):
 class Export:
     """Sends one trace for each finished round.
 
+    ``fedbus export`` calls ``begin`` once, ``take`` whenever further rounds are final, and ``end`` last. It calls them
+    in threads, and after an interruption ``end`` can come while ``take`` still runs. ``hint`` tells the user where to
+    find the result. All exporters get a run's name and a folder, but this one needs neither.
+
     After a failure, and in a later export of the run, spans may be sent again, with the same ids.
     """
 
@@ -48,9 +52,11 @@ class Export:
         resources = import_package("opentelemetry.sdk.resources", TRACE_EXTRA)
         self._resource = resources.Resource.create({"service.name": "fedbus"})
         url = TraceSettings().url
+        # A collector on this machine must not be reached through a proxy.
         connect_directly(url)
         self._sender = import_package(TRACE_SENDER, TRACE_EXTRA).OTLPSpanExporter(endpoint=url)
         self._sent: set[int] = set()
+        """The numbers of the rounds whose traces the collector has accepted."""
         self._sending = threading.Lock()
         self._url = without_login(url)
         self.hint = f"the traces of fedbus at {self._url}"
@@ -66,6 +72,7 @@ class Export:
         """
         with self._sending:
             for row in rounds:
+                # Round 0 is the base model, which has no trace.
                 if row.round and row.round not in self._sent:
                     self._send(spans_of(view.rounds[row.round]), row.round)
                     self._sent.add(row.round)
@@ -84,6 +91,8 @@ class Export:
                 )
 
     def _otel_span(self, span: Span) -> Any:
+        """Convert a span to the SDK's type. It is built directly, because a tracer would choose random ids."""
+
         def context(span_id: str) -> Any:
             flags = self._api.TraceFlags(self._api.TraceFlags.SAMPLED)
             return self._api.SpanContext(int(span.trace, 16), int(span_id, 16), is_remote=False, trace_flags=flags)
@@ -95,6 +104,7 @@ class Export:
             parent=context(span.parent) if span.parent else None,
             resource=self._resource,
             attributes=span.attributes,
+            # ``failed`` is the reason of a failure, or empty.
             status=self._api.Status(code.ERROR if span.failed else code.UNSET, span.failed or None),
             start_time=_nanoseconds(span.began),
             end_time=_nanoseconds(span.ended),
@@ -102,4 +112,5 @@ class Export:
 
 
 def _nanoseconds(time: datetime) -> int:
+    """Return the nanoseconds since 1970. A float timestamp is exact only to microseconds, so it is rounded to these."""
     return round(time.timestamp() * 1_000_000) * 1_000

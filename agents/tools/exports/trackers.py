@@ -1,6 +1,6 @@
 """Make the libraries of experiment trackers, such as MLflow, behave like the rest of fedbus.
 
-Their errors become one line with a code and without credentials, and they use no proxy for this machine.
+Their errors become a ``FedbusError`` of one line without credentials, and they reach localhost without a proxy.
 """
 
 from __future__ import annotations
@@ -22,6 +22,7 @@ MAX_ERROR_TEXT = 200
 SECRETS = ("MLFLOW_TRACKING_PASSWORD", "MLFLOW_TRACKING_TOKEN", "WANDB_API_KEY")
 """Environment variables whose values a tracker's library may repeat in its errors."""
 _ASSIGNED = re.compile(r"(?i)([\w-]*(?:password|passwd|pwd|api_?key|secret|token)=)[^&\s'\")]+")
+"""Matches a credential such as ``password=…`` in a URL or a connection string. Its group is the name with ``=``."""
 log = logging.getLogger(__name__)
 
 
@@ -83,7 +84,7 @@ def errors_of(tracker: str, hint: str, unreachable: tuple[type[BaseException], .
         log.debug("%s failed", tracker, exc_info=True)
         causes = list(causes_of(error))
         if any(isinstance(cause, unreachable) for cause in causes):
-            # The innermost error has the reason, such as a refused connection.
+            # The innermost error has the reason, such as a refused connection. A timeout adds nothing to the message.
             reason = "" if isinstance(causes[-1], TimeoutError) else f": {one_line(causes[-1])}"
             raise TrackerUnavailableError(
                 f"{tracker} does not answer{reason}", hint="check the network, and that the server runs"

@@ -1,7 +1,8 @@
 """Write the model of a lesson into one HTML file, which classifies photos without a server.
 
-The file contains the graphs that the phones use, so it gives the same answers. An export to plain ONNX would contain
-the float32 backbone, which is two to four times as large.
+In a lesson, the pupils' phones train an image classifier together, whose classes are called *things*. This file lets
+the pupils keep the result. It contains the ONNX graphs that the phones use, so it predicts as they do. An export to
+plain ONNX would contain the float32 backbone, which is two to four times as large.
 """
 
 from __future__ import annotations
@@ -19,6 +20,7 @@ _TEMPLATE = "kept.html"
 _RUNTIME = "ort-wasm-simd-threaded.wasm.gz"
 """The binary of onnxruntime-web that the gateway serves. The template lacks it, so that a wheel contains no copy."""
 _FILES_MARK = b"<!-- files -->"
+"""The place in the template where the embedded files go. The page's script finds each by its ``data-role``."""
 
 
 def kept_page(artifacts: Path, model: bytes, things: Sequence[str]) -> bytes:
@@ -42,6 +44,7 @@ def kept_page(artifacts: Path, model: bytes, things: Sequence[str]) -> bytes:
             f"the artifacts have {classes} things and {size} bytes of parameters, not {len(things)} and {len(model)}",
             hint="use the artifacts with which the model was trained",
         )
+    # Artifacts can have files for several engines. The page uses ``STEP``, which needs only standard ONNX operators.
     if STEP not in manifest.offered:
         raise ModelExportError(f"the artifacts have no files for the engine {STEP}", hint="build them again")
     try:
@@ -63,6 +66,7 @@ def _public_manifest(manifest: ArtifactManifest, things: Sequence[str]) -> bytes
     """Return the manifest as JSON, with the things as classes. Omit its origin, which can name a user's folders."""
     changes = {
         "model": manifest.images.model_copy(update={"classes": tuple(things)}),
+        # ``base`` describes the original model. Of that, the page needs only how photos are resized.
         "base": {RESIZING_KEY: describe_resizing(input_of(manifest).resizing)},
     }
     return manifest.model_copy(update=changes).model_dump_json(exclude={"build"}).encode()

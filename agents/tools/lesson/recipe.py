@@ -3,14 +3,14 @@
 The model's classes are called *things*. A *saboteur* is a phone that swaps its labels, and it *shouts* by scaling up
 its update.
 
-The class has to see three things: the model learns at once, shouting saboteurs ruin it, and a robust rule repairs it.
-Three choices make that hold for any number of phones and earlier rounds:
+The pupils have to see three effects: the model learns at once, shouting saboteurs ruin it, and robust aggregation
+(Multi-Krum) repairs it. Three choices make that hold for any number of phones and earlier rounds:
 
 - Weight decay lets each round forget about a third of the model. So a long honest past does not protect the model, and
   a long attack does not delay its recovery.
 - The loss has a high temperature, so an update hardly depends on how wrong the model is. Otherwise, the honest phones
   undo an attack in the next round, and the curve jumps up and down.
-- About a fifth of the phones cheat, so that one ``LOUDNESS`` suits all classes.
+- About a fifth of the phones are saboteurs, so that one ``LOUDNESS`` suits any number of pupils.
 
 ``python -m benchmarks.bench_lesson`` measures the result.
 """
@@ -31,28 +31,31 @@ if TYPE_CHECKING:
     from torch import Tensor
 
 FEWEST_TO_CHEAT = 3
-"""Fewest phones of which the honest ones are a majority."""
+"""Fewest phones for a round with a saboteur. With fewer, the honest phones would be no majority."""
 LOUDNESS = 10
 """Factor by which a shouting saboteur multiplies its update."""
 _EPOCHS = 3
 _LEARNING_RATE = 0.2
 _WEIGHT_DECAY = 0.7
+"""Each epoch is one step, so a round keeps (1 - 0.2 * 0.7)³ = 64 % of the weights."""
 _LARGEST_NORM = 20
-"""L2 norm to which larger updates are clipped: twice that of a loud shout. It limits a pupil's own script."""
+"""L2 norm to which larger updates are clipped. It is twice that of a shouting saboteur's update, so it only limits a
+pupil who sends updates with a script."""
 
 
 def run_config(phones: int, things: int, *, is_defended: bool) -> RunConfig:
     """Return the settings of one round. Each step of a phone takes all its photos, and all phones count the same.
 
     Args:
-        phones: the number of phones that get a place.
+        phones: the number of phones that train in this round.
         things: the number of things.
         is_defended: average only the half of the updates that are most alike, instead of all.
     """
     config = RunConfig(
         rounds=1,
         users=phones,
-        # A router can give the whole class one address.
+        # The phones join as anonymous web visitors, with one slot (place) each. A router can give all of them one IP
+        # address, so that address may take all slots.
         visitors=VisitorSpec(places=phones, per_address=phones),
         images_per_user=things * MAX_PHOTOS,
         labelling=LabellingSpec(error_rate=0),
@@ -70,13 +73,18 @@ def run_config(phones: int, things: int, *, is_defended: bool) -> RunConfig:
             weight_decay=_WEIGHT_DECAY,
         ),
     )
-    # By default, Multi-Krum keeps all of up to four updates, also that of a saboteur.
+    # With up to four phones, Multi-Krum's default would keep every update, including the saboteur's.
     defence = {"strategy": MultiKrum.NAME, "strategy_settings": {"keep": max(2, phones // 2)}}
     return config.model_copy(update=defence) if is_defended else config
 
 
 def ignored_users(config: RunConfig, updates: Mapping[str, bytes], parameters: int) -> set[str]:
-    """Return whose updates a defended round has left out. No event says that, so this repeats the selection."""
+    """Return whose updates a defended round has left out. No event says that, so this repeats the selection.
+
+    Args:
+        updates: the encoded update of each user.
+        parameters: the number of trainable parameters.
+    """
     rule = MultiKrum.model_validate(config.strategy_settings)
     stored = rule.new_accumulator(parameters)
     for user, update in updates.items():
@@ -92,11 +100,14 @@ def saboteurs_among(phones: int) -> int:
 def head_loss(logits: Tensor, targets: Tensor, *, feature_length: float) -> Tensor:
     """Return the cross-entropy at a high temperature, for logits and class probabilities [photos, things].
 
-    Each thing counts the same, whatever its number of photos. The factor makes the learning rate independent of the
-    temperature and of the features' L2 norm. The model's folder contains this loss: see ``model_folder._BUILD``.
+    Each thing counts the same, whatever its number of photos. ``feature_length`` is the L2 norm of the features that
+    the head gets. The last factor makes the learning rate independent of that norm and of the temperature.
+
+    This loss is built into the cached model. After changing it, increase the number in ``model_folder._BUILD``.
     """
     things = logits.shape[1]
-    # Weights grow with the temperature. With this one, a phone's bars show a clear answer for a clear photo.
+    # The weights grow with the temperature, which predictions do not apply. With this value, a phone shows a clear
+    # winner for a clear photo.
     temperature = 16 * things
     log_probabilities = (logits / temperature).log_softmax(1)
     mean_by_thing = (targets * log_probabilities).sum(0) / targets.sum(0).clamp(min=1)

@@ -1,7 +1,8 @@
 """Decide when the updates of a simulated run arrive: as soon as they are trained, or in the virtual time of devices.
 
-``SimulatedRun`` passes the tasks of a round to ``begin``, which has a ``Crew`` train them. It then takes the updates
-one by one from ``next``. A fleet describes the speed and the availability of each user's device.
+``SimulatedRun`` passes the tasks of a round to ``begin``, which has them trained by a ``Crew``: this process, or its
+workers. It then takes the updates one by one from ``next``. A ``Fleet`` describes the speed and the availability of
+each user's device. ``shared`` has the inputs that all tasks of a round share, such as its model and its settings.
 """
 
 from __future__ import annotations
@@ -56,7 +57,7 @@ class InOrder:
         self._coming = map(Arrival, tasks, updates, repeat(shared.spec.base_model.sha256))
 
     def next(self, until: datetime | None) -> Arrival | None:
-        """Return the next update, and wait until it is trained."""
+        """Wait for the next update and return it, or None after the last. The deadline ``until`` does not apply."""
         return next(self._coming, None)
 
 
@@ -75,7 +76,8 @@ class VirtualTime:
     """Seconds since ``start``."""
     _coming: list[tuple[float, int, Arrival]] = field(default_factory=list, init=False)
     """Updates by their time of arrival. Of several at the same time, the one of the earlier task comes first."""
-    _begun: int = field(default=0, init=False)
+    _scheduled: int = field(default=0, init=False)
+    """The number of updates queued so far. It breaks ties in the heap ``_coming``."""
 
     def clock(self) -> datetime:
         """Return the virtual time."""
@@ -88,12 +90,13 @@ class VirtualTime:
             begin_s = self.fleet.begins_at(task.user, self._now_s)
             if begin_s is not None and not self.fleet.drops_out(task.user, task.round):
                 begins[task.user] = begin_s
-        done = [task for task in tasks if task.user in begins]
+        attempted = [task for task in tasks if task.user in begins]
         limit_s = shared.spec.time_limit_s
         if limit_s is not None:
-            most_trained = {task.user: self._most_trained(task, shared, limit_s) for task in done}
+            # A slow device stops training at the time limit. The crew imitates that with a limit on the examples.
+            most_trained = {task.user: self._most_trained(task, shared, limit_s) for task in attempted}
             shared = replace(shared, most_trained=most_trained)
-        for task, trained in zip(done, crew.train(done, shared), strict=True):
+        for task, trained in zip(attempted, crew.train(attempted, shared), strict=True):
             self._schedule(task, trained, shared, begins[task.user])
 
     def _most_trained(self, task: TaskAssigned, shared: RoundInputs, limit_s: float) -> float:
@@ -104,6 +107,7 @@ class VirtualTime:
         return left_s * device.examples_per_s
 
     def _fetch_s(self, task: TaskAssigned, shared: RoundInputs) -> float:
+        """Return the seconds for downloading the model, the user's examples and state, and any control variate."""
         size = shared.base.nbytes + sum(ref.size for ref in (task.shard, task.state) if ref)
         if shared.control is not None:
             size += shared.control.nbytes
@@ -126,14 +130,15 @@ class VirtualTime:
         if metrics is not None:
             measured = {"fetch_s": fetch_s, "predict_s": predict_s, "train_s": train_s}
             trained = replace(trained, metrics=metrics.model_copy(update=measured))
+        # These are the start of the upload, its end and its acceptance, in seconds since the task was assigned.
         times = UploadTimings(
             upload_s=trained_s - self._now_s,
             complete_s=arrives_s - self._now_s,
             submitted_s=arrives_s - self._now_s,
         )
-        self._begun += 1
-        arrival = Arrival(task, trained, shared.spec.base_model.sha256, task.user, times)
-        heapq.heappush(self._coming, (arrives_s, self._begun, arrival))
+        self._scheduled += 1
+        arrival = Arrival(task, trained, shared.spec.base_model.sha256, client=task.user, times=times)
+        heapq.heappush(self._coming, (arrives_s, self._scheduled, arrival))
 
     def next(self, until: datetime | None) -> Arrival | None:
         """Return the next update that arrives by ``until``, or None. The clock jumps to it, or to ``until``."""

@@ -1,7 +1,8 @@
 """Copy the data and the model of an earlier run into memory, so that a simulation can start from them.
 
-The earlier run is on a broker or in a recording. ``RunObjects`` reuses both its examples and its model, as a fork does.
-``DataForModel`` reuses only the model, with new data.
+The earlier run is on a broker or in a recording. Sources of the type ``RunObjects`` reuse both its examples and its
+model, and ``DataForModel`` only the model. Both name three stored objects: the *dataset*, a document that refers to
+each user's examples, the *artifacts*, a manifest of the model's files, and the weights of the base model.
 """
 
 from __future__ import annotations
@@ -23,7 +24,7 @@ from fedbus.bus.schemas.values import Ref
 
 @dataclass(frozen=True)
 class CopiedSources:
-    """The objects that a run needs to start, the folder with the files of its model, and any own code."""
+    """The objects that a run needs to start, the folder with its model's files, and any custom training code."""
 
     objects: MemoryObjects
     artifacts: Path
@@ -45,6 +46,7 @@ async def copy_sources(bus: EventBus, sources: RunObjects | DataForModel, folder
                 await copies.put(await bus.objects.get(ref), media_type=ref.media_type)
 
     if isinstance(sources, DataForModel):
+        # The new data are later checked against this document. Its examples are not needed.
         dataset = sources.trained_on
         artifacts = sources.artifacts
         base_model = sources.base_model
@@ -55,11 +57,13 @@ async def copy_sources(bus: EventBus, sources: RunObjects | DataForModel, folder
     await copy((dataset, artifacts, base_model))
     if not isinstance(sources, DataForModel):
         document = await read_document(bus, dataset, RunDataset)
+        # These are the test set, and the true labels of the users' examples.
         await copy((document.held_out, document.truth))
-        # `clean` has a user's examples from before a simulated attack changed them.
+        # `shard` has a user's examples. If a simulated attack has changed them, `clean` has the originals.
         await copy(user.clean or user.shard for user in document.users)
         await copy(user.state for user in document.users)
         if sources.forked_from is not None:
+            # A fork continues the earlier run, so it also needs the strategy's state, such as a momentum.
             await copy((sources.forked_from.server_state,))
     manifest = await read_document(bus, artifacts, ArtifactManifest)
     # Recordings and exports of the new run need the files too.

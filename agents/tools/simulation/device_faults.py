@@ -39,7 +39,11 @@ DeviceFault = LostUpdate | SlowDevice | Offline
 
 
 class FaultyFleet:
-    """Devices with faults. Those of other users stay as they are in ``fleet``."""
+    """Wraps a ``Fleet``, the users' simulated devices, and adds faults to some of them.
+
+    The simulation calls its methods for each task, to decide when the update arrives or whether it is lost. All times
+    are virtual seconds since the start of the run.
+    """
 
     def __init__(self, fleet: Fleet, faults: Iterable[DeviceFault]) -> None:
         self._fleet = fleet
@@ -56,7 +60,7 @@ class FaultyFleet:
                     self._offline[user].append(fault)
 
     def device(self, user: str) -> Device:
-        """Return the user's device."""
+        """Return the user's device, a tuple of its speeds of training, download and upload, after any slowdown."""
         device = self._fleet.device(user)
         factor = self._slowdowns.get(user, 1.0)
         return Device(*(speed / factor for speed in device))
@@ -64,6 +68,7 @@ class FaultyFleet:
     def begins_at(self, user: str, at_s: float) -> float | None:
         """Return when the device is available next, or None if it never is again."""
         begin = self._fleet.begins_at(user, at_s)
+        # A start within an offline period moves behind it, where it may fall into a later one.
         for fault in sorted(self._offline.get(user, ()), key=lambda fault: fault.from_s):
             if begin is None:
                 return None
@@ -75,6 +80,7 @@ class FaultyFleet:
 
     def available_until(self, user: str, at_s: float) -> float:
         """Return the end of the available period at ``at_s``, or ``at_s`` if the device is not available then."""
+        # Each offline period that is not over ends the availability: at its start, or at once if it has begun.
         ends = [max(at_s, fault.from_s) for fault in self._offline.get(user, ()) if at_s < fault.to_s]
         return min([self._fleet.available_until(user, at_s), *ends])
 

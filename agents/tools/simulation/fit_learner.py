@@ -1,7 +1,8 @@
 """Do the work of simulated users in a fit: a linear or additive model that the server solves from sums.
 
-In each round, every user (an ``Owner`` of rows) returns the gradient and the Hessian at the server's model. Unlike
-sites, simulated users merge no rare values, so every partition of the rows gives the same model.
+In each round, every user (an ``Owner`` of rows) returns the gradient and the Hessian at the server's model, summed over
+the user's rows. Real sites first merge rare values with frequent ones, for privacy. Simulated users do not, so every
+partition of the rows gives the same model.
 """
 
 from __future__ import annotations
@@ -37,18 +38,20 @@ from fedbus.data.user_dataset import decode_examples
 
 
 class SimulatedOwners(SimulatedLearner):
-    """Answers the models of a fit for all users, and scores them on the held-out examples."""
+    """Computes the sums of all users. The simulation calls ``train`` for each round, and ``scores`` for its model."""
 
     engine = "sums native"
+    """The name that the run's events give as the engine."""
 
     def __init__(self, data: RunData, name: FitName) -> None:
         super().__init__(data)
         self._fit = fit_named(name)
         self._prepared = PreparedRows(data.dataset)
+        """Converts the dataset's encoded examples back into the rows of a table."""
 
     @cached_property
     def _owners(self) -> dict[str, Owner]:
-        """The users whose rows are decoded. As a cached property, it is not pickled for workers."""
+        """A cache of each user's decoded rows. The base class omits cached properties when it is pickled."""
         return {}
 
     @cached_property
@@ -64,23 +67,29 @@ class SimulatedOwners(SimulatedLearner):
             if task.user not in self._owners:
                 self._owners[task.user] = self._owner_of(task)
             try:
+                # Sums are sent in fixed point. They must be so small that the total of all users cannot overflow.
                 sums = as_integers(self._fit.sums(self._owners[task.user], model), len(self._data.dataset.users))
             except SumsTooLargeError as error:
                 yield failed_update(task.user, error)
             else:
-                metrics = metrics_of(len(task.labels) - task.labels.count(None))
+                labelled_rows = len(task.labels) - task.labels.count(None)
+                metrics = metrics_of(labelled_rows)
+                # The update consists of the sums alone, without a change of weights.
                 yield checked_update(task.user, TaskResult(NO_DELTA, metrics, sums=sums), shared)
 
     def _owner_of(self, task: TaskAssigned) -> Owner:
+        """Decode the labelled rows of a task's user."""
         if self._data.pooled:
+            # A central baseline has a single user with all examples, which are passed beside the task.
             examples, labels = self._data.pooled
         else:
             examples, labels = decode_examples(find(self._data.contents, on_server(task.shard)), None)
         if labels is None:
+            # A user's stored examples (the shard) have no labels. The task has them, with None for an unlabelled row.
             examples = examples[[label is not None for label in task.labels]]
             labels = np.array([label for label in task.labels if label is not None], np.int64)
         return self._fit.owner_of(self._prepared.rows(examples, labels))
 
     def scores(self, model: Vector, end: RoundEnd = BEFORE_TRAINING) -> Scores:
-        """Return the scores of a model on the held-out examples."""
+        """Return the scores of a model on the held-out examples. Only learners with custom code need ``end``."""
         return self._scorer.scores_now(model)

@@ -1,7 +1,8 @@
 """Limit the memory of a simulation, by keeping only the models and the users' states that it still needs.
 
-``objects`` is the simulation's object store, a dict by SHA-256. A recording that can be replayed needs everything in
-it, and ``keeps_all`` then switches the dropping off.
+``objects`` is the simulation's object store, a dict by SHA-256. A user's *state* is what the user keeps between rounds:
+a control variate or a personal model. With ``keeps_all``, the store keeps every model and state, because a recording
+that can be replayed needs them all.
 """
 
 from __future__ import annotations
@@ -22,7 +23,10 @@ from fedbus.bus.schemas.values import Ref
 
 
 class KeptModels:
-    """Drops the models of earlier rounds from ``objects``, except for the base model and the best."""
+    """Drops the models of earlier rounds from ``objects``, except for the base model (round 0) and the best.
+
+    The simulation calls ``add`` for each new model, and ``fold`` with the result of its evaluation.
+    """
 
     def __init__(self, started: RunStarted, objects: MemoryObjects, *, keeps_all: bool) -> None:
         self._started = started
@@ -45,7 +49,8 @@ class KeptModels:
         oldest_needed = result.round
         asynchronous = self._started.config.asynchronous
         if asynchronous and self._started.batch_norms:
-            # The running statistics of a stale update need the model that it was trained from.
+            # An update can arrive up to ``max_staleness`` rounds late. To average its batch norm statistics, the
+            # aggregator needs the model that it was trained from.
             oldest_needed -= asynchronous.max_staleness
         best = best_round(self._contenders)
         kept = {0, best.round} if best else {0}
@@ -61,9 +66,12 @@ class KeptModels:
 class KeptStates:
     """Keeps the newest state of each user in memory.
 
+    The simulation calls ``begin`` before each round, ``add`` for each update, and ``end`` after the run. Their argument
+    ``newest`` refers to the current state of every user who has one.
+
     Args:
         objects: gets all states if ``keeps_all``, for a recording that has them. Otherwise, it gets the last ones.
-        first: the states in ``objects`` with which the users of a forked run begin.
+        first: the states in ``objects`` with which the users begin, if the run continues an earlier one.
     """
 
     def __init__(self, objects: MemoryObjects, first: Collection[Ref] = (), *, keeps_all: bool) -> None:

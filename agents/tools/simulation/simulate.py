@@ -3,6 +3,11 @@
 ``fedbus simulate``, ``fedbus.simulate`` and experiments all come here. This module checks the options, starts and
 labels the run on a bus in memory, and chooses the parts of its ``SimulatedRun``: the *learner* that trains the users,
 the *crew* of processes in which it does so, and the order in which updates arrive.
+
+Usually an engine, onnxruntime or torch, trains the model's graph. A Python function (``options.train``) or *own code*
+(a file or Flower app from ``--code``) can replace the engine. Two kinds of run take no gradient steps, and are solved
+from sums over the examples: a *fit*, which is a statistical model of a table, and *class sums*, which give a linear
+head. Note that ``device`` is torch's processor, while ``devices`` are the users' simulated phones.
 """
 
 from __future__ import annotations
@@ -88,8 +93,8 @@ class SimulationOptions:
         train: a function that trains the users instead of the model's engine.
         own_data: whether ``train`` has its own data. Users then have no examples, and the log has no
             events about single users.
-        pooled: the examples and labels of the run's only user, whose dataset has none. They can be more than fit into
-            an event, so the log has no events about this user.
+        pooled: for a central baseline, all examples and labels, on which a single user trains. Their labels may not
+            fit into an event, so they bypass the dataset, and the log has no events about this user.
         restarts: agents that crash and start again during the run, for tests. They need the updates.
         watch: called with each event.
         cluster: the Dask cluster whose workers train and evaluate, as ``connect`` takes it.
@@ -117,7 +122,7 @@ class SimulationOptions:
 
 @dataclass(frozen=True)
 class SimulatedBus:
-    """The events and objects of a simulated run, and what the cores did."""
+    """The events and objects of a simulated run, and how the CPU cores have spent their time."""
 
     started: RunStarted
     finished: RunFinished
@@ -139,7 +144,7 @@ def simulate(
 
     Raises:
         DataMismatchError: data and model do not match.
-        SimulationRefusedError: the run cannot be labelled, or has users at edge sites.
+        SimulationRefusedError: the run cannot be labelled, or has users at edge sites, whose data stay there.
         TrainingFunctionError: the run has a setting that the function ``options.train`` would not follow.
         FedbusError: artifacts or data are missing or damaged, or a setting is unknown.
     """
@@ -155,8 +160,10 @@ def simulate(
         cluster = stack.enter_context(connect(options.cluster, options.workers)) if options.cluster else None
 
         def crew_for(data: RunData) -> ScoringCrew:
+            """Return the crew. ``_carry_out`` calls this once the run has started and its data are stored."""
             learner = partial(_learner, config, options.train, device, options.together)
             if cluster is not None:
+                # The workers share no disk with this machine, so ``Parcels`` sends them the files.
                 parcels = Parcels()
                 remote_data = parcels.data(data)
                 remote_code = parcels.code(code) if code else None
@@ -180,6 +187,7 @@ def _check_options(
         raise SimulationRefusedError(f"the {config.fit} model comes from sums", hint="omit train, or the model")
     if config.has_class_sums and (options.train or device):
         raise SimulationRefusedError("class sums train nothing", hint="omit train, engine and device")
+    # Sites have their own copies of the code. Any other run with the digest of own code needs its file here.
     if config.code_digest and not (code or config.sites):
         raise SimulationRefusedError("the settings have the digest of own code, but no file", hint="add `sources.code`")
     if device and options.train is not None:
@@ -198,6 +206,7 @@ def _check_options(
 def _learner(
     config: RunConfig, train: TrainUser | None, device: str | None, together: bool, data: RunData, code: OwnCode | None
 ) -> SimulatedLearner:
+    """Return the learner for the run's way of training. On a cluster, each worker calls this."""
     if config.fit:
         return SimulatedOwners(data, config.fit)
     if code:
@@ -220,6 +229,7 @@ def _carry_out(
     copies: CopiedSources | None,
     crew_for: Callable[[RunData], ScoringCrew],
 ) -> SimulatedBus:
+    """Start the run on a bus in memory, assemble its ``SimulatedRun``, and run all rounds."""
     folder = copies.artifacts if copies else _files(sources).artifacts
     devices = options.devices or ""
     if not devices and _needs_time(config):
@@ -230,6 +240,7 @@ def _carry_out(
     objects = copies.objects if copies else MemoryObjects()
     has_data = not options.own_data and options.pooled is None
     if not has_data:
+        # Drop the events about single users, which would be too many (``own_data``) or too large (``pooled``).
         log.keeps = lambda data: not isinstance(data, UserPayload)
     bus = MemoryBus(log, objects)
     started = run_to_end(_start(bus, run, config, sources, options, simulated))
@@ -256,7 +267,7 @@ def _description(config: RunConfig, options: SimulationOptions, devices: str | F
     """Return what the run's first event states about the simulation, so that displays expect the right metrics."""
     uses_engine = not (config.code_digest or config.fit)
     wants_predictions = options.predictions and uses_engine
-    # The clients of a protected run can report their accuracy, which the user's own training does not measure.
+    # With masked updates, clients can add *reports* of their accuracy to the sum. Custom training measures none.
     has_own_training = options.train or config.code_digest
     lacks_reports = has_own_training and protection_of(config).has_reports
     return Simulated(
@@ -298,7 +309,7 @@ def reason_for_predictions(config: RunConfig) -> str:
 
 
 def _needs_time(config: RunConfig) -> bool:
-    """Return whether the run's settings make no sense without virtual time."""
+    """Return whether the run needs virtual time, because the devices' speed decides which updates or examples count."""
     return not _waits_for_all(config) or config.training.time_limit_s is not None
 
 
@@ -307,6 +318,7 @@ def _waits_for_all(config: RunConfig) -> bool:
 
 
 def _arrivals(config: RunConfig, devices: str | Fleet, options: SimulationOptions) -> Arrivals:
+    """Return what decides when updates arrive: the order of the tasks, or the virtual time of these devices."""
     if not devices:
         return InOrder()
     if isinstance(devices, str):
@@ -323,6 +335,7 @@ def _arrivals(config: RunConfig, devices: str | Fleet, options: SimulationOption
 
 
 def _files(sources: AnySources) -> RunSources:
+    """Return the sources if they are local files. Raise SimulationRefusedError otherwise."""
     if not isinstance(sources, RunSources):
         raise SimulationRefusedError(
             "the settings name data and model on a bus, and not in files", hint="replace [objects] by [sources]"
@@ -340,11 +353,12 @@ async def start_and_label(
 ) -> RunStarted:
     """Start the run, and label its examples unless ``labels`` has the labeller's events."""
     started = await begin_run(bus, run, config, sources, awaits_labeller=False, simulated=simulated)
-    (stored,) = bus.log
+    (start_event,) = bus.log
     for labelled in labels:
-        bus.log.append(labelled, cause=stored)
+        bus.log.append(labelled, cause=start_event)
     if not labels:
-        await Labeller(bus, LabellerSettings()).handle(stored)
+        await Labeller(bus, LabellerSettings()).handle(start_event)
+    # A labeller that fails ends the run with an event, instead of raising an error.
     for event in bus.log.without_envelopes():
         if isinstance(event.event.data, RunFinished):
             raise SimulationRefusedError(event.event.data.reason)

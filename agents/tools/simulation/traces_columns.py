@@ -1,5 +1,6 @@
 """Interpret the name of a column in a file with real devices (``--devices FILE``).
 
+The file is a table of measurements, from which a simulation takes the speed and the availability of its users' devices.
 ``download (Mbit/s)`` is a bandwidth, ``ms_per_example`` a time for training, and ``from_h`` the start of a period in
 which the device is available. The patterns match names from which spaces and most punctuation are removed.
 """
@@ -19,12 +20,18 @@ _TIMES: dict[str, Property] = {
 }
 _NETWORK: dict[str, Property] = {"down": "download", "up": "upload", "": "network"}
 _NAME = re.compile(r"(?:(?:user|device|client|phone)(?:s?name|id)?|name|g?uid|id)", re.I)
+"""Matches the column that identifies a device, such as ``device_id``."""
 _EXAMPLE = r"(?:example|sample|image)s?"
 _SPEED = re.compile(rf"{_EXAMPLE}(?:/|per)s(?:ec(?:ond)?)?", re.I)
+"""Matches a speed of training, such as ``images/s``."""
 _TIME = re.compile(rf"(?:train(?:ing)?)?(?P<unit>m?s|sec(?:ond)?s?|milliseconds?)(?:/|per){_EXAMPLE}", re.I)
+"""Matches the training time of one example, such as ``train_ms_per_sample``."""
 _PERIOD = re.compile(rf"(?:online|available)?(?P<end>{'|'.join(_TIMES)})(?:time)?(?P<unit>[a-z]*)", re.I)
+"""Matches a time of the availability, such as ``online_from_h``. Without a unit, it is in seconds."""
 _BANDWIDTH = re.compile(r"(?:(?P<way>down|up)(?:load)?|bandwidth|network)(?:speed|rate)?(?P<unit>.*)", re.I)
+"""Matches a bandwidth, such as ``upload_speed_kbps``. Without a direction, it applies to both."""
 _RATE = re.compile(r"(?P<size>[kmg]?)(?P<what>bits?|bytes?|b)(?P<per>ps|/?(?:per)?s(?:ec(?:ond)?)?)", re.I)
+"""Matches the unit of a bandwidth, such as ``Mbit/s``, ``kbps`` or ``bytes_per_second``."""
 
 
 class Meaning(NamedTuple):
@@ -32,8 +39,10 @@ class Meaning(NamedTuple):
 
     Attributes:
         property: ``speed`` is in examples per second and ``time`` in seconds per example; ``network`` is the bandwidth
-            in both directions.
-        factor: converts the column's numbers to seconds, or to bytes per second. None if the name has no unit.
+            in both directions. ``from`` and ``to`` bound a period in which the device is available, and ``repeat`` is
+            the time after which its periods begin again.
+        factor: converts the column's numbers to seconds, or to bytes per second. None for a bandwidth whose unit is
+            missing or ambiguous.
     """
 
     property: Property
@@ -79,7 +88,7 @@ def bytes_per_second_in(unit: str) -> float | None:
         return None
     scale = {"": 1.0, "k": 1e3, "m": 1e6, "g": 1e9}[match["size"].lower()]
     if match["what"] == "b":
-        # Only "bps" always means bits.
+        # A small "b" certainly means bits only in "bps". A capital "B" means bytes, and is handled below.
         return scale / 8 if match["per"].lower() == "ps" else None
     are_bits = match["what"].lower().startswith("bit")
     return scale / 8 if are_bits else scale

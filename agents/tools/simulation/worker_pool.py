@@ -1,9 +1,12 @@
 """Run the learner of a simulation, which trains users and evaluates models, in worker processes on this machine.
 
-Forked workers share the memory of the examples and of the open model. A training function of the caller runs in fresh
-processes, which get a copy of it. A forked process lacks the threads of its parent, so OpenMP, thread pools and CUDA
-would wait for them without end. The other start methods of ``multiprocessing`` run the user's script again, and find no
-function of a notebook.
+There are two ways to start a worker. A *forked* one shares the memory of the examples and of the open model. But it
+lacks its parent's threads, for which OpenMP, thread pools and CUDA would wait without end. A caller's own training
+function may use any of these, so it runs in *fresh* processes, which get a pickled copy of the learner. The other start
+methods of ``multiprocessing`` do not serve here: they run the user's script again, and find no function of a notebook.
+
+Jobs and results are too large for a pipe, so they pass through *mailboxes*, which are files that both processes have
+open. The pipe only carries signals: an empty message means that the next mailbox is filled, and any other is an error.
 """
 
 from __future__ import annotations
@@ -53,7 +56,7 @@ SUMMED_USERS = 16
 END_S = 5.0
 """Seconds until a worker that does not end is killed."""
 CHECK_S = 1.0
-"""Seconds between checks whether the workers still run. A process that one has started can keep its connection open."""
+"""Seconds between checks whether the workers still run. A dead worker's pipe stays open if its child holds it."""
 
 
 class NotCopiedError(Exception):
@@ -61,7 +64,12 @@ class NotCopiedError(Exception):
 
 
 class _TrainingJob(NamedTuple):
-    """The job to train some users of a round. ``shared`` is None if the worker has it from its last such job."""
+    """The job to train some users of a round.
+
+    Attributes:
+        shared: the round's model and settings, or None if the worker has them from its previous job.
+        states: what these users have kept from earlier rounds, such as personal models.
+    """
 
     tasks: Sequence[TaskAssigned]
     shared: RoundInputs | None
@@ -81,8 +89,8 @@ class _Worker:
 
     Attributes:
         held: the numbers of its unfinished jobs, each with its mailbox.
-        shared: the inputs that it got last.
-        evaluation: the number of its last evaluation.
+        shared: the round's inputs that were last sent to it.
+        evaluation: the job number of its last evaluation, or 0 if it had none.
     """
 
     process: BaseProcess | FreshProcess
@@ -94,7 +102,7 @@ class _Worker:
 
     @property
     def load(self) -> int:
-        """The number of its jobs. An evaluation can take long, so no job should wait behind it."""
+        """The number of its jobs. An evaluation is slow and counts as a full load, so no job waits behind it."""
         if not self.held:
             return 0
         newest_job, _ = self.held[-1]
@@ -122,7 +130,8 @@ class WorkerPool:
         self._next_job = 0
         self._counted_s = 0.0
         self._evaluations = deque[int]()
-        # A worker needs its mailboxes, a connection and the two pipes of ``multiprocessing``, and more while it starts.
+        # Raise the limit of open files. Each worker needs its mailboxes, a connection and the two pipes of
+        # ``multiprocessing``. Room for four more workers covers the files that are open only during a start.
         allow_more_files((JOBS_AHEAD + 3) * (count + 4))
         try:
             if forks:
@@ -145,12 +154,13 @@ class WorkerPool:
             arguments = (child_end, mailboxes, self._learner, (parent_end, *self._workers))
             process = context.Process(target=_work, args=arguments, daemon=True)
             with child_end, warnings.catch_warnings():
-                # Python warns of any thread. Those of numpy's matrix products survive a fork.
+                # Python warns of a fork while any thread runs. The threads of numpy's matrix products survive it.
                 warnings.simplefilter("ignore", DeprecationWarning)
                 process.start()
             self._workers[parent_end] = _Worker(process, cycle(mailboxes))
 
     def _start_fresh(self, count: int) -> None:
+        """Start new interpreters, send each a copy of the learner, and wait until all have loaded it."""
         try:
             copy = copy_of(self._learner)
         except Exception as error:
@@ -194,11 +204,15 @@ class WorkerPool:
         return self._counted_s - before
 
     def train(self, tasks: Sequence[TaskAssigned], shared: RoundInputs, at_once: int) -> Iterator[TrainedUpdate]:
-        """Begin to train the tasks, ``at_once`` in a call. The result yields their updates in order, and waits."""
-        most = JOB_BYTES // shared.base.nbytes
+        """Begin to train the tasks. Return an iterator that waits for their updates, and yields them in order.
+
+        ``at_once`` is the number of users that the engine trains in one call.
+        """
+        most_users = JOB_BYTES // shared.base.nbytes
         if shared.summing:
-            most = max(most, SUMMED_USERS)
-        parts = (tasks[part] for part in shrinking_parts(len(tasks), len(self._workers), at_once, most))
+            # The job returns only the sum of its updates, so more users do not make its result larger.
+            most_users = max(most_users, SUMMED_USERS)
+        parts = (tasks[part] for part in shrinking_parts(len(tasks), len(self._workers), at_once, most_users))
         jobs = [self._begin(_TrainingJob(part, shared, shared.states_of(part))) for part in parts]
         self._hand_out()
         return (update for job in jobs for update in self._result(job))
@@ -214,6 +228,7 @@ class WorkerPool:
         return scores
 
     def _begin(self, job: _TrainingJob | EvaluationJob) -> int:
+        """Queue a job, and return its number. The numbers start at 1."""
         self._next_job += 1
         self._waiting.append((self._next_job, job))
         return self._next_job
@@ -262,7 +277,7 @@ class WorkerPool:
 
     @contextlib.contextmanager
     def _explained(self, connection: Connection) -> Iterator[None]:
-        """Explain why a worker cannot be reached."""
+        """Turn a broken connection into a WorkerFailedError with the worker's exit code."""
         try:
             yield
         except (EOFError, OSError):
@@ -279,6 +294,7 @@ def shrinking_parts(tasks: int, workers: int, at_once: int, most: int) -> Iterat
     unit = min(at_once, math.ceil(tasks / workers))
     start = 0
     while start < tasks:
+        # Each job takes a fixed fraction of the remaining tasks, rounded down to whole calls.
         share_of_rest = (tasks - start) // (JOBS_AHEAD * workers)
         units = max(1, min(share_of_rest, most) // unit)
         size = unit * units
@@ -293,7 +309,10 @@ def _ended(process: BaseProcess | FreshProcess) -> WorkerFailedError:
 
 
 def work_on_copy(descriptor: int, *mailboxes: int) -> None:
-    """Receive a learner in a fresh process, answer why it cannot be loaded or with an empty text, and work."""
+    """Run a fresh worker, given the file descriptors of its pipe and its mailboxes.
+
+    The worker first receives the pickled learner. It replies with an empty text, or with the reason why loading failed.
+    """
     connection = Connection(descriptor)
     with contextlib.suppress(EOFError, ConnectionError):
         copy = connection.recv_bytes()
@@ -314,7 +333,11 @@ def _work(
     learner: SimulatedLearner,
     inherited: Sequence[Connection] = (),
 ) -> None:
-    """Carry out jobs until the simulation closes the connection."""
+    """Carry out jobs until the simulation closes the connection.
+
+    Args:
+        inherited: the parent's ends of all pipes, of which a forked worker has copies.
+    """
     # Ctrl-C reaches all processes of the terminal. The simulation ends its workers itself.
     signal.signal(signal.SIGINT, signal.SIG_IGN)
     for other in inherited:
@@ -338,6 +361,7 @@ def _work(
         return train_and_sum(learner, job.tasks, replace(shared, states=job.states))
 
     for _, mailbox in zip(messages_of(connection), cycle(mailboxes)):
+        # An error is returned as the result, and the parent raises it.
         result = outcome_of(result_of, mailbox.get())
         problem = mailbox.put((result, learner.cpu_seconds(jobs.seconds, time.process_time())))
         del result

@@ -1,7 +1,12 @@
 """Keep a site's privacy budget (``--epsilon``) in its folder. Each answer is paid for on the disk before it leaves.
 
+A site is an institution that keeps its data. An *answer* is anything that it computes from its rows for the server (the
+coordinator): the *summary* of its columns, or sums for a run, which is called a *study* here.
+
 Answers have Gaussian noise. The *cost* of one is 1 / (noise multiplier)². Unlike values of ε, costs add up, so the
-ledger counts in costs, and converts them to ε only for people (``row_budget``).
+ledger counts in costs, and converts them to ε only for people (``row_budget``). With secure aggregation, several sites
+can *share* the noise, so that each adds only a part. They then rely on each other, and on the helper that unmasks their
+sum.
 """
 
 from __future__ import annotations
@@ -22,11 +27,12 @@ from fedbus.agents.runtime.errors import WrongUsageError
 from fedbus.bus.process.files import write_atomically
 
 BUDGET = ".budget"
-"""The folder in a site's folder that has the ledger, and the summaries that were drawn."""
+"""The subfolder of a site's folder with the ledger, and with the noisy summaries that are paid for."""
 ROUNDING = 1 + 1e-9
-"""Factor by which the rounded shares of a cost may exceed it. The margin of the noise covers that."""
+"""Tolerance for comparing costs, because the parts of a cost can add up to slightly more in floating point. The noise
+has a safety margin that covers this."""
 _SMALLEST_REST = 0.01
-"""A smaller share of the budget is what the rounding of ε has left over, and is offered to no study."""
+"""A remainder below this fraction of the budget counts as nothing, because it only comes from rounding ε."""
 
 
 class Account(BaseModel):
@@ -89,13 +95,16 @@ class Ledger(BaseModel):
         """Return what is spent, what is left, and what the budget promises."""
         whole = cost_of(self.epsilon)
         left = self.epsilon_for(whole - self.cost)
-        rest = f"a further study can have ε = {left:g}" if left >= MIN_ROW_EPSILON else "no further study is possible"
+        outlook = (
+            f"a further study can have ε = {left:g}" if left >= MIN_ROW_EPSILON else "no further study is possible"
+        )
         lines = [
             f"privacy budget: ε = {self.epsilon:g} for each row (δ = 1e-5); {self.cost / whole:.0%} of it is spent, "
-            f"which is ε = {epsilon_spent(self.cost):.2f}; {rest} (the shares add up, and the ε do not)",
+            f"which is ε = {epsilon_spent(self.cost):.2f}; {outlook} (the shares add up, and the ε do not)",
             "with the whole budget, somebody who knows all other rows can guess a yes or no of one row in up to about "
             f"{best_guess(max(whole, self.cost)):.0%} of all cases, and without this site's answers in 50%",
         ]
+        # This is the cost if only the site's own part of any shared noise was really added.
         unshared = math.fsum(account.unshared for account in self.accounts.values())
         if unshared > self.cost * ROUNDING:
             lines.append(f"if the other sites or the helper have cheated, ε = {epsilon_spent(unshared):.2f} is spent")
@@ -108,6 +117,9 @@ def _ledger_file(folder: Path) -> Path:
 
 class Budget:
     """The budget of a running site. Several threads may use it, but only the process that has locked the folder.
+
+    A study calls ``reserve`` before it begins, ``pay`` for each answer, and ``release`` at its end. Their ``key``
+    identifies its account. Reservations exist only in memory.
 
     Attributes:
         share_noise: the most sites that may add a study's noise together.
@@ -128,6 +140,7 @@ class Budget:
         self.ledger = self._read()
 
     def _read(self) -> Ledger:
+        """Return the stored accounts under the present ε, which replaces the stored one."""
         stored = Ledger.of_site(self.folder)
         return Ledger(epsilon=self.epsilon, accounts=stored.accounts if stored else {})
 
@@ -142,7 +155,7 @@ class Budget:
         self.ledger = ledger
 
     def available(self, key: str = "") -> float:
-        """Return the most that an account may cost in all, beside the others and what these have reserved."""
+        """Return the budget minus what all other accounts have spent or reserved. Without a key, all are subtracted."""
         with self.lock:
             claims = {other: account.cost for other, account in self.ledger.accounts.items()}
             for other, cost in self._reserved.items():
@@ -151,7 +164,7 @@ class Budget:
         return cost_of(self.epsilon) * ROUNDING - math.fsum(claims.values())
 
     def reserve(self, key: str, cost: float) -> bool:
-        """Set a study's whole cost aside if that is left, so that two studies do not both run out halfway."""
+        """Set a study's whole cost aside, so that two studies do not both run out halfway. Return whether it fits."""
         with self.lock:
             if cost > self.available(key):
                 return False
@@ -173,6 +186,7 @@ class Budget:
 
     def status(self) -> SiteBudget:
         """Return what the coordinator may know."""
+        # Only summaries have a noisy number of rows. Accounts are in order of creation, so the last is newest.
         counts = [account.rows for account in self.ledger.accounts.values() if account.rows is not None]
         return SiteBudget(
             epsilon=self.epsilon,

@@ -1,4 +1,8 @@
-"""Hold what all runs of a live site share. ``service.py`` creates it once the gateway has answered."""
+"""Hold what all runs of a live site share. ``service.py`` creates it once the gateway has answered.
+
+A site is an institution that trains on its own data, with ``fedbus site join``. The coordinator is the server that runs
+the federation, and the site reaches it through its gateway.
+"""
 
 from __future__ import annotations
 
@@ -17,15 +21,18 @@ from fedbus.agents.tools.sites.study_request import SiteTerms
 
 @dataclass(frozen=True, kw_only=True)
 class SiteContext:
-    """A live site.
+    """The settings, connections and data of a running site.
 
     Attributes:
         coordinator: the address of the gateway, without any login.
+        setup: the options that the site's operator has chosen, such as the data file and the privacy limits.
         folder: contains the site's log, its records, and a folder for each run.
-        policy: the protection of updates that the site demands from each run.
+        policy: the secure aggregation and the noise that the site demands from each run.
         only_run: the only run to which it consents, if it names one.
+        gateway: sends the site's messages to the coordinator.
         objects: downloads and caches models and other objects.
         open_learner: reads the data for a run, and returns the object that trains on them.
+        data: watches the site's files, and has the version of them that runs may use now.
     """
 
     name: str
@@ -41,10 +48,10 @@ class SiteContext:
 
     @property
     def book(self) -> StudyBook:
-        """The requests to the site, and the decisions on them."""
+        """The record of what the coordinator has asked for, and of the operator's approvals and refusals."""
         return StudyBook(self.folder)
 
     @property
     def terms(self) -> SiteTerms:
-        """The site's side of each request."""
+        """The site's own conditions. They are part of each request, so changing them ends an approval."""
         return SiteTerms(self.coordinator, self.setup, self.policy)

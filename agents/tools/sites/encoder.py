@@ -1,7 +1,11 @@
 """Encode a site's table, photos or texts as the inputs of a run's model.
 
-The coordinator has sent a schema, which names the columns, their encoding and the classes, so that all sites encode
-alike. The site checks it against its data, and encodes its two parts: the training data and the held-out data.
+A site is an institution that keeps its data. The coordinator (the server) has sent a schema, which names the columns,
+their encoding and the classes, so that all sites encode alike. The site checks it against its data, and encodes its two
+*parts*: the training data and the held-out data.
+
+The site does not trust the schema. The coordinator learns whether the site refuses a run, and could craft a schema to
+probe for single rows. A value or class is *rare* if fewer than ``--min-count`` rows have it.
 """
 
 from __future__ import annotations
@@ -44,7 +48,14 @@ _WINDOWS_PER_LENGTH = 8
 
 
 class Encoder:
-    """Encodes the parts of a site's data. ``min_count.py`` removes the rare values afterwards."""
+    """Encodes the parts of a site's data, the training part first. ``min_count.py`` removes rare values afterwards.
+
+    Args:
+        setup: the options of the site's operator.
+        run: the run's schema and model. Its ``check`` raises an error once the site has left the run, to end slow work.
+        source: all of the site's data, before they were divided into parts.
+        note: receives sentences for the site's own log.
+    """
 
     def __init__(self, setup: SiteSetup, run: SiteRun, source: SiteSource, note: Note) -> None:
         self._setup = setup
@@ -52,9 +63,12 @@ class Encoder:
         self._source = source
         self._note = note
         self._graph = run.manifest if isinstance(run.manifest, ArtifactManifest) else None
+        """The manifest of a model with an ONNX graph, which fixes the shape of the inputs. None for other models."""
         self._target: Target | None = None
         """The format of the first part's photos, with the range of grey that the second part must use too."""
         self._has_own_schema = False
+        """Whether the schema was saved under the site's own column names, for use with the exported model."""
+        # The description of an exported model has to name the values that ``--map`` replaces.
         note_mapped_values(setup, run, source)
 
     def examples(self, part: SitePart) -> Examples:
@@ -70,6 +84,8 @@ class Encoder:
         return examples
 
     def _encoded(self, part: SitePart) -> Examples:
+        """Encode a part according to its type: prepared examples, a table, a list of image files, or running text."""
+        # A run has a schema for rows of a table, or one for images or texts.
         table = self._run.dataset.table
         schema = self._run.dataset.examples
         if isinstance(part, Examples):
@@ -88,7 +104,11 @@ class Encoder:
         raise PreparationError(message, hint="ask the coordinator for a run with the result of fedbus site schema")
 
     def _check_classes(self, labels: Iterable[str | None]) -> None:
-        """Refuse a frequent class that the run lacks. To refuse a rare one would confirm the coordinator's guesses."""
+        """Refuse a run that lacks one of the site's frequent classes.
+
+        A missing rare class passes. Otherwise, the coordinator could omit a class, and learn from the refusal that a
+        few of the site's rows have it.
+        """
         classes = self._run.dataset.classes
         counts = Counter(as_classes([*filter(None, labels)], classes))
         unknown = sorted(name for name in counts.keys() - {*classes} if counts[name] >= self._setup.min_count)
@@ -115,8 +135,10 @@ class Encoder:
         return examples
 
     def _rows(self, table: Table, schema: TableSchema) -> Examples:
+        """Check a table against the run's schema, and encode each row as a standardised vector."""
         names = [*(column.name for column in schema.columns), schema.label.name]
         if schema.event:
+            # For survival times, this column says whether the event occurred or the row is censored.
             names.append(schema.event)
         table_fit.check_names_once(names)
         table_fit.check_allowed(self._source.contents, names, self._setup)
@@ -125,7 +147,9 @@ class Encoder:
         notation = find_notation(table, names, usual=self._source.contents.notation)
         table_fit.check_types(table, schema, notation, self._setup.min_count)
         self._run.check()
-        schema = schema.model_copy(update={"columns": tuple(map(_with_gap, schema.columns)), **notation._asdict()})
+        schema = schema.model_copy(
+            update={"columns": tuple(map(_with_fill_value, schema.columns)), **notation._asdict()}
+        )
         if not self._has_own_schema:
             write_own_schema(self._setup, self._run, self._source, schema)
             self._has_own_schema = True
@@ -137,13 +161,17 @@ class Encoder:
         return examples
 
     def _with_own_classes(self, table: Table, label: ClassLabel) -> ClassLabel:
-        """Add the classes that only the site has, so that their rows are treated like those of a listed rare class."""
+        """Append the site's rare classes that the run lacks, so that encoding their rows does not fail.
+
+        ``min_count.py`` later replaces these rows, like those of any other rare class.
+        """
         labels = labels_of(table, label.name, SourceOptions(), classes=label.classes, note=self._note)
         self._check_classes(labels)
         own_classes = {*as_classes([*filter(None, labels)], label.classes)} - {*label.classes}
         return label.model_copy(update={"classes": (*label.classes, *sorted(own_classes))})
 
     def _images(self, images: list[ImageSource], image_format: ImageFormat) -> Examples:
+        """Decode image files to the model's input format, or to ``image_format`` if the model prescribes none."""
         # Decoding takes long, so the classes are checked first.
         self._check_classes(image.label for image in images)
         model_input = input_of(self._graph) if self._graph else None
@@ -165,6 +193,7 @@ class Encoder:
         return windows(part, self._tokenizer(), tokens=tokens, stride=max(1, tokens // _WINDOWS_PER_LENGTH))
 
     def _texts(self, table: Table, schema: ExampleSchema) -> Examples:
+        """Tokenize a table's column of texts, for a model that classifies them."""
         table = self._table_of_texts(table, schema, [schema.text, schema.label])
         table_fit.check_allowed(self._source.contents, [schema.label], self._setup)
         labels = labels_of(table, schema.label, SourceOptions(), classes=schema.classes, note=self._note)
@@ -174,7 +203,9 @@ class Encoder:
         return texts_to_classify(texts, self._tokenizer(), tokens=self._tokens(schema))
 
     def _table_of_texts(self, table: Table, schema: ExampleSchema, names: Sequence[str]) -> Table:
-        # Windows have no label column. A coordinator could name one to hide it from the check for other inputs.
+        """Check that the site may train on the column of texts, and return the table with the columns ``names``."""
+        # The check refuses texts that are only remarks beside other inputs, and ignores the label column for that.
+        # Windows need no label, so a coordinator must not be able to hide such an input by calling it the label.
         label = schema.label if schema.kind == "texts" else ""
         table_fit.check_text_allowed(self._source.contents, schema.text, label, self._setup)
         return table_fit.with_columns(table, names, self._setup)
@@ -184,12 +215,13 @@ class Encoder:
         return open_tokenizer(self._run.file_of(file.ref) if file else None)
 
     def _tokens(self, schema: ExampleSchema) -> int:
+        """Return the number of tokens in an example. A model's fixed input length overrides that of the schema."""
         assert schema.tokens is not None
         return form_of(self._graph.model).shape[0] if self._graph else schema.tokens
 
 
-def _with_gap(column: Column) -> Column:
-    """Fill missing values, even if the schema would skip their rows.
+def _with_fill_value(column: Column) -> Column:
+    """Give a column a value for its missing cells (``gap``), even if the schema has none and would skip their rows.
 
     Otherwise, a coordinator could declare nearly all values to be missing, so that only chosen rows remain.
     """

@@ -1,5 +1,6 @@
 """Take a site through one run, from the coordinator's request to the exported model.
 
+A site is an institution that trains on its own data, and the coordinator is the server. A run is also called a *study*.
 ``FollowedRun.follow`` goes through these steps:
 
 1. Read what the run asks for, and record it as a request for the site's operator.
@@ -101,11 +102,13 @@ class FollowedRun:
         self._decided = asyncio.Event()
         """Is set once a task can be answered: the site has joined the run or left it, or is waiting."""
         self._waiting: Waiting | None = None
-        """The reason for waiting that the coordinator last got, until the site joins."""
+        """Why the site waits, as it has last told the coordinator: for an approval, or for usable data."""
         self._consent: Consent | None = None
+        """Checks the operator's approval, which can end at any time. Its ``lacking`` says why there is none now."""
         self._version: DataVersion | None = None
         """The data on which the site answers. A run keeps those that it has read, even if the files change."""
         self._participant: Participant | None = None
+        """Holds the data that were read for this run, and trains and scores on them."""
         self.feed = RunFeed(site.gateway, run)
         self.problem: SiteProblemError | None = None
 
@@ -128,7 +131,8 @@ class FollowedRun:
         """Raise PausedError if nothing that depends on the data may leave for this run now."""
         if self._consent is not None:
             self._consent.check()
-        # Own code can read its file again at any time.
+        # fedbus reads the data once, so later changes do no harm. But the site's custom training code can read its
+        # file again at any time, and would then use data that were never checked.
         version = self._version
         if version and version.is_read_by_code and version is not self._site.data.usable:
             raise PausedError("the data have changed")
@@ -163,13 +167,15 @@ class FollowedRun:
                 self._fail(error)
             if self.problem is None:
                 return self.feed.finished
-            # A refused message or a missing model can be the first sign of a rewind, and then does not count.
+            # A refused message or a missing model can be the first sign of a rewind. In that case, this raises
+            # RunRewoundError, and the problem is not reported.
             await self.feed.check_history()
         if self.feed.finished is None:
             await self._report(self.problem)
         return None
 
     def _leave(self) -> None:
+        """Mark the run as left, wake any waiting task, and release the data."""
         if self._stage is not _Stage.OUTDATED:
             self._stage = _Stage.LEFT
         self._decided.set()
@@ -214,6 +220,7 @@ class FollowedRun:
             raise SiteProblemError("failed", "this site cannot read the start of the run", hint=UPGRADE_HINT)
         if site.only_run not in (None, self._run):
             raise SiteProblemError("other_run", f"this site takes part only in {site.only_run}")
+        # Helpers are the parties that unmask the sum in secure aggregation. A run without them sends plain updates.
         if not site.policy.accepts_plain_runs and not contents_of(started).helpers:
             raise ProtectionRefusedError("the run does not mask updates, and this site requires it")
         dataset = self._objects.document(RunDataset, started.dataset)
@@ -228,10 +235,12 @@ class FollowedRun:
         site = self._site
         request = await self._in_thread("reading the study", partial(run_request, site.terms, run, self.feed.start_id))
         consent = Consent(site.book, site.book.enter(request))
+        # A misfit is a sentence on cells of the site's table that do not fit the run's schema.
         for misfit in request.misfits:
             log.warning("%s: %s", self._run, misfit)
         if self.feed.finished is None:
-            # No approval could help, and this refusal says nothing about the data.
+            # A run with too little noise is refused before the operator is asked. No approval could allow it, and the
+            # refusal reveals nothing about the data.
             check_noise(site.setup, run)
         return consent
 
@@ -240,6 +249,7 @@ class FollowedRun:
     async def _await_permission(self, consent: Consent) -> DataVersion | None:
         """Return the data once the run is approved and they are usable, or None if the run ends before that."""
         site = self._site
+        # This checks the files for changes. ``usable`` is then None if they are being written, or may not be used.
         await site.data.look()
         while self.feed.finished is None:
             waiting = consent.why_waiting(has_usable_data=site.data.usable is not None)
@@ -255,6 +265,7 @@ class FollowedRun:
         return None
 
     async def _watch_consent(self) -> None:
+        """Raise PausedError as soon as the consent ends, which interrupts the steps that run meanwhile."""
         while True:
             self.check_consent()
             await asyncio.sleep(DECISION_EVERY_S)
@@ -262,13 +273,14 @@ class FollowedRun:
     # Step 3: the data
 
     async def _read_data(self, version: DataVersion, run: SiteRun) -> Participant:
-        """Read the data for the run. If the files have changed meanwhile, not even a problem with them counts."""
+        """Read the data for the run. If the files change meanwhile, raise PausedError in place of any other error."""
         try:
             self._participant = await self._in_thread("reading the data", partial(self._open, run))
         except Exception:
             await self._check_unchanged(version)
             raise
         await self._check_unchanged(version)
+        # Store the hashes of the rows before any answer leaves, so that later versions can be compared with them.
         version.remember()
         self._version = version
         return self._participant
@@ -282,6 +294,7 @@ class FollowedRun:
         """Create the run's work folder, and return a participant that has read the data."""
         site = self._site
         folder = self._work_folder
+        # The split decides which rows are held out. It depends on whether the run starts from untrained weights.
         untrained = run.manifest.files[TRAINABLE].sha256
         run = replace(run, split_file=choose_split(site.folder / SENT_LOG, folder, run.started, untrained))
         is_new = not folder.exists()
@@ -295,6 +308,7 @@ class FollowedRun:
             raise
 
     async def _join(self, participant: Participant) -> None:
+        """Log what the study does, and tell the coordinator that the site takes part."""
         for line in describe_study(participant.run):
             log.info("%s: %s", self._run, line)
         joined = participant.joined
@@ -310,6 +324,7 @@ class FollowedRun:
     # Step 4: the rounds
 
     async def _score_models(self, participant: Participant) -> None:
+        """Score each published model, until the run finishes or the site has a problem."""
         feed = self.feed
         while feed.finished is None and self.problem is None:
             feed.changed.clear()
@@ -330,17 +345,20 @@ class FollowedRun:
 
         def work() -> Measured:
             assert self._consent is not None
+            # This counts the model against the number that the operator has approved, and raises beyond it.
             self._consent.admit_model(participant.run.started, number, model)
             return participant.evaluate(number, model, check)
 
         try:
             measured = await self._compute(f"scoring round {number}", work)
         except PausedError:
+            # A pause is a kind of TaskGivenUpError, but has to reach the caller of ``follow``.
             raise
         except TaskGivenUpError:
             return
         await self._site.gateway.send(measured.message, self.check_consent)
         if measured.message.event.problem == "last_only":
+            # A run with noise scores only its last model, to save privacy budget.
             log.info("%s: round %d is done", self._run, number)
         else:
             log.info("%s: round %d at this site: %s", self._run, number, _round_in_words(measured))
@@ -367,6 +385,7 @@ class FollowedRun:
             except PausedError as pause:
                 raise ProtectionRefusedError(pause.message) from None
             except TaskGivenUpError:
+                # Either the gateway has revoked the task, or the site has left the run, which is explained below.
                 is_revoked = self.problem is None and not self._has_left
                 if is_revoked:
                     raise
@@ -413,11 +432,12 @@ class FollowedRun:
     # Step 5: the export
 
     async def _finish(self, run: SiteRun, consent: Consent, finished: RunFinished) -> None:
+        """Log the outcome, export the models if the run has any and is approved, and delete the work folder."""
         outcome = f"{finished.status}: {finished.reason}" if finished.reason else finished.status
         log.info("%s: %s", self._run, outcome)
         if finished.rounds and not consent.lacking:
             if self._participant is None:
-                # Nothing leaves any more, so data that are held back will do.
+                # The export sends nothing to the coordinator, so it may also read data that are not usable for answers.
                 self._participant = await self._in_thread("reading the data", partial(self._open, run))
             await self._export(self._participant)
             if finished.status == "completed" and self.feed.newest_model:
@@ -470,6 +490,7 @@ class FollowedRun:
 
 
 def _as_problem(error: Exception) -> SiteProblemError:
+    """Convert any error into a problem, whose kind the coordinator may learn."""
     match error:
         case SiteProblemError():
             return error
@@ -481,6 +502,7 @@ def _as_problem(error: Exception) -> SiteProblemError:
 
 
 def _round_in_words(measured: Measured) -> str:
+    """Describe a round's scores for the log. ``alone`` is that of a baseline trained only on this site's data."""
     parts = []
     if measured.score:
         parts.append(_in_words(measured.score))

@@ -1,7 +1,9 @@
 """Apply a site's ``--min-count`` to its encoded examples, so that no input and no class rests on fewer rows.
 
-An update would reveal a row that is alone with its class or with a value. So rare values are merged with frequent ones,
-and the examples of rare classes are replaced by copies of others. A class with enough examples is called full.
+A site is an institution that keeps its data, and sends only model updates. But an update would reveal a row that is
+alone with its class or with a value. So rare values are merged with frequent ones, and the examples of rare classes are
+replaced by copies of others. A class with enough examples is called *full*. A *quantity* is a numeric label, whose
+values are stored like classes.
 """
 
 from __future__ import annotations
@@ -33,7 +35,8 @@ class Guarded:
     """The examples that a model may see.
 
     Attributes:
-        held_out_keys: the key of each held-out example. It does not depend on what was merged.
+        held_out_keys: a hash of each held-out example from before any value was merged. The caller uses these to
+            divide the examples into two halves.
         has_full_class: whether any class has enough examples. If not, an update would describe only a few of them.
     """
 
@@ -45,6 +48,8 @@ class Guarded:
 
 @dataclass
 class _Part:
+    """The training or the held-out examples: their inputs, their class indices, and a hash of each one's content."""
+
     values: NDArray[np.float32]
     labels: NDArray[np.int64]
     keys: Keys
@@ -56,7 +61,8 @@ class _Part:
 def guarded(parts: Sequence[Examples], setup: SiteSetup, run: SiteRun, note: Note) -> Guarded:
     """Return the labelled examples of the training part and of the held-out part, if there is one, without rare values.
 
-    The notes stay at the site. The numbers of examples do not change, so they do not tell what was rare.
+    ``parts`` has the training part first. ``note`` gets sentences for the site's log. The numbers of examples do not
+    change, because the server learns them and could otherwise tell how many were rare.
     """
     first = parts[0]
     classes = run.dataset.classes or first.classes or ()
@@ -67,15 +73,18 @@ def guarded(parts: Sequence[Examples], setup: SiteSetup, run: SiteRun, note: Not
     schema = _schema_of(first, run)
     quantity = _quantity_in(schema, run)
 
-    # Own code may need each class, a quantity has no real classes, and the labels of windows are the text itself.
+    # Rare classes stay in three cases. The site's custom training code (``setup.code``) may need each class. A quantity
+    # has no real classes, and is merged below. In windows of running text, the label is just the text's next token.
     are_windows = first.form.name == "tokens" and not first.vocabulary
     keeps_rare_classes = setup.code or quantity or are_windows
     fewest = 1 if keeps_rare_classes else setup.min_count
     is_full = _counts(training, classes) >= fewest
+    # Even where rare classes stay, too few rows in all allow no training, unless the site runs its own code.
     if len(training.labels) < setup.min_count and not setup.code:
         is_full[:] = False
     if not is_full.any():
         return _without_full_class(training, held_out, setup)
+    # A class that is rare in the training part is still scored if the held-out part has enough of it.
     is_scored = is_full | (_counts(held_out, classes) >= fewest)
     kept_training = _of_classes(training, is_full)
     kept_held_out = _of_classes(held_out, is_scored)
@@ -87,6 +96,7 @@ def guarded(parts: Sequence[Examples], setup: SiteSetup, run: SiteRun, note: Not
 
     if schema is not None and setup.min_count > 1:
         values = [kept_training.values, kept_held_out.values]
+        # This changes both arrays in place, and returns the names of the changed columns.
         if changed := merge_rare_inputs(values, schema, first.scaling, setup.min_count):
             note(f"rare values of {listed(changed, 20)} join values that {setup.min_count} rows share (--min-count)")
         if quantity:
@@ -99,6 +109,7 @@ def guarded(parts: Sequence[Examples], setup: SiteSetup, run: SiteRun, note: Not
 
 def _schema_of(examples: Examples, run: SiteRun) -> TableSchema | None:
     """Return the schema by which the model reads these examples, if they are rows of a table."""
+    # Examples from ``fedbus data prepare`` have no ``origin``, which refers to the raw table that was just encoded.
     is_prepared_table = examples.table is not None and examples.origin is None
     if is_prepared_table and run.dataset.table:
         # The model's flags for missing values follow the run's schema, which may differ from that of prepared data.
@@ -116,6 +127,7 @@ def _quantity_in(schema: TableSchema | None, run: SiteRun) -> QuantityLabel | No
 
 
 def _labelled(examples: Examples, classes: Sequence[str], setup: SiteSetup, note: Note) -> _Part:
+    """Return the examples that have a label, with its index in ``classes`` or ``_UNKNOWN``."""
     labels = {row: entry.label for row, entry in enumerate(examples.entries) if entry.label is not None}
     if not labels:
         raise PreparationError(f"{setup.data} has no labels", hint="use a folder for each class")
@@ -133,12 +145,13 @@ def _counts(part: _Part, classes: Sequence[str]) -> NDArray[np.int64]:
 
 
 def _of_classes(part: _Part, is_kept: NDArray[np.bool]) -> _Part:
+    """Return the examples whose class is marked in ``is_kept``, which has a flag for each class."""
     rows = np.flatnonzero((part.labels != _UNKNOWN) & is_kept[part.labels])
     return part if len(rows) == len(part.labels) else part.at(rows)
 
 
 def _filled_up(part: _Part, count: int) -> _Part:
-    """Repeat examples in place of those of rare classes. To give these a frequent class would teach wrong labels."""
+    """Repeat examples until there are ``count`` again. Relabelling the removed ones would teach wrong labels."""
     if len(part.labels) in (0, count):
         return part
     return part.at(np.arange(count) % len(part.labels))

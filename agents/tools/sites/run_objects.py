@@ -1,6 +1,7 @@
 """Give a site's worker threads the stored objects of a run, such as its models and the settings of its tasks.
 
-Training and reading happen in threads, and downloads in the event loop. This module connects the two.
+A site is an institution that trains on its own data, and downloads these objects from the coordinator's gateway. It
+trains and reads in threads, but downloads in the event loop. This module connects the two.
 """
 
 from __future__ import annotations
@@ -26,7 +27,7 @@ UPGRADE_HINT = "if the coordinator has a later version of fedbus, install that o
 
 
 class RunObjects:
-    """Create it in the event loop, and call its methods from other threads.
+    """Downloads objects for threads. Create it in the event loop, but never call it there, because it would deadlock.
 
     Args:
         check: is called before each attempt to download. It raises an error to end the wait.
@@ -55,5 +56,6 @@ class RunObjects:
         try:
             return await self._site.objects.path(ref)
         except ObjectCorruptError as error:
-            # Such bytes come from a proxy. The gateway sends no object that does not have its digest.
+            # The gateway only sends bytes that match their digest, so a proxy must have replaced them. This error makes
+            # ``patiently`` try again, as after an outage.
             raise GatewayUnreachableError(error.message) from None

@@ -1,7 +1,8 @@
 """Adapt the native WebSocket client, which receives tasks and uploads updates, to a site.
 
-Unlike other clients, a site logs each frame (``SiteSocket``), reports no progress, stops an upload when its operator
-withdraws the approval, and can come back to a run that it has refused.
+A site is an institution that trains on its own data, and whose operator can approve or refuse each run. Unlike other
+clients, it logs each frame (``SiteSocket``), reports no progress, stops an upload when its operator withdraws the
+approval, and can come back to a run that it has refused.
 """
 
 from __future__ import annotations
@@ -40,6 +41,7 @@ class SiteUpload(TaskUpload):
     """An update with the consent under which it was trained. The operator can end that while the update is leaving."""
 
     check: Check
+    """Raises PausedError once the approval has ended."""
 
 
 class SiteTrainer(Trainer, Protocol):
@@ -50,7 +52,7 @@ class SiteTrainer(Trainer, Protocol):
 
 
 class SiteClient(Client):
-    """The WebSocket of a site.
+    """The WebSocket of a site. ``Client`` runs the protocol, and calls the methods that this class overrides.
 
     Args:
         on_rejection: gets each update that the gateway rejects.
@@ -69,10 +71,12 @@ class SiteClient(Client):
         self._runs = trainer
         self._on_rejection = on_rejection
         self._reported_lease = ""
+        """The lease, which identifies one assignment of a task, whose start was reported last."""
         self._is_resuming = False
-        """Whether the site has closed the last connection itself, so that the next one ends no outage."""
+        """Whether the site has closed the last connection on purpose, so that reconnecting is not worth a log line."""
 
     async def _connect(self) -> None:
+        """Serve one connection until it ends. ``Client`` calls this again to reconnect."""
         async with open_socket(f"{self._url}?revision={REVISION}", self._tls, follows_redirects=False) as socket:
             if self._has_joined and not self._is_resuming:
                 log.info("the coordinator answers again")
@@ -81,7 +85,8 @@ class SiteClient(Client):
                 async with background(self._close_to_resume(socket)):
                     await self._exchange(SiteSocket(socket, self._site_gateway))
             finally:
-                # Two processes of one site would take each other's tasks away for ever.
+                # The gateway replaces a connection when another one joins under the same name. If this process
+                # reconnected, the two would displace each other for ever.
                 if socket.close_reason == REPLACED.reason:
                     raise WrongUsageError(
                         f"another process has joined as {self._name}", hint="give each site its own token"
@@ -92,6 +97,7 @@ class SiteClient(Client):
 
         The gateway sends further tasks of that run only through a new connection.
         """
+        # ``Client`` adds a run to this set when it refuses one of its tasks. A refusal lasts for one connection.
         self._refused_runs.clear()
         while not any(map(self._runs.takes_part, self._refused_runs)):  # noqa: ASYNC110
             await asyncio.sleep(DECISION_EVERY_S)
@@ -108,13 +114,14 @@ class SiteClient(Client):
             self._return_task(work.assignment, ProtectionRefusedError(pause.message))
 
     def _report(self, work: Work, now: TaskProgress) -> None:
-        """Report only that a task has begun. No deadline depends on a site's progress."""
+        """Reduce a task's progress reports to one at its start. No deadline depends on a site's progress."""
         if self._reported_lease != work.assignment.lease:
             self._reported_lease = work.assignment.lease
             super()._report(work, TaskProgress("train", 0))
 
     def _log_refusal(self, run: str, reason: str) -> None:
-        """Log nothing. The reason is worded for the coordinator, and the site logs the problem itself."""
+        """Log nothing when the site refuses a run. The reason is for the coordinator, and the site logs its own."""
 
     def _log_rejection(self, task: TaskAssigned, rejection: UploadRejected) -> None:
+        """Pass an update that the gateway has rejected to ``on_rejection``, instead of logging it."""
         self._on_rejection(task, rejection)

@@ -1,7 +1,8 @@
 """Keep the requests to a site, and its operator's decisions, in the site's folder.
 
-The coordinator requests two things: the summary of the site's data, and a part in each run (a study). The operator
-decides with ``fedbus site approve`` and ``refuse``.
+A site is an institution that keeps its data. The coordinator (the server) requests two things from it: a *summary* with
+counts and sums of the data, and a part in each run (a *study*). A request has the name of its run. The operator decides
+with ``fedbus site approve`` and ``refuse``. Requests and decisions also go into the site's audit log (``write_note``).
 
 The site writes the requests and the commands write the decisions, each into files of their own. So they need no lock,
 and the commands work whether or not the site is running. A decision names the digest of the content that it is for.
@@ -27,10 +28,11 @@ STUDIES = ".studies"
 SUMMARY = "@summary"
 """The name of the request for the summary. No run can have it."""
 OPEN = "open"
-"""The progress of a run that has not ended, while the site waits or has refused it."""
+"""The ``Request.progress`` of a run that has not ended, while the site waits or has refused it."""
 M = TypeVar("M", bound=BaseModel)
 Verdict = Literal["approved", "unasked", "undecided", "declined"]
-"""``unasked`` means that the site takes part without an approval."""
+"""``unasked`` means that the site needs no approval and takes part, and ``undecided`` that it waits for one."""
+# These files in ``STUDIES`` store whether approvals are on, the last start's limits, and why the data are not in use.
 _ASKS = "asks"
 _LIMITS = "limits"
 _HELD_BACK = "held-back"
@@ -85,6 +87,7 @@ class Answers(BaseModel):
     """What the site has answered under an approval: the digests of its tasks, and of the models that it has scored."""
 
     identity: str
+    # The digests are grouped by kind, because an approval covers a certain number of tasks, and one of models.
     given: dict[str, set[str]] = {}
 
 
@@ -118,7 +121,7 @@ class StudyBook:
 
     @property
     def held_back(self) -> str:
-        """Why the site held back its data when it last looked at them, or an empty text."""
+        """Why the site does not answer on its data at present, for example after they have changed. Otherwise empty."""
         path = self._files / _HELD_BACK
         return path.read_text("utf-8") if path.exists() else ""
 
@@ -129,7 +132,7 @@ class StudyBook:
             self._write(self._files / _HELD_BACK, reason)
 
     def dropped_limits(self, limits: list[str]) -> list[str]:
-        """Record the options that limit what leaves. Return those that the previous start had, and this one lacks."""
+        """Record this start's privacy options. Return those of the previous start that it lacks, for a warning."""
         path = self._files / _LIMITS
         earlier = path.read_text("utf-8").splitlines() if path.exists() else []
         self._write(path, "\n".join(limits))
@@ -162,11 +165,12 @@ class StudyBook:
         """Record a request unless it is known, and return it as it is recorded."""
         earlier = self.load(request.name, Request)
         if earlier and earlier.digest == request.digest:
+            # The request is known, as after a restart. It keeps its renewals, so that its decision still applies.
             request = earlier.model_copy(update={"is_over": False, "lines": request.lines, "misfits": request.misfits})
         else:
             request = request.model_copy(update={"replaces": earlier is not None})
             self._write(self.content_file(request), request.content)
-            # A site that does not ask offers its summary by itself.
+            # If approvals are off, the site sends its summary unprompted, so there is no request to log.
             if request.name != SUMMARY or self.asks:
                 self._note_request(request)
         self.save(request.name, request)
@@ -189,12 +193,13 @@ class StudyBook:
             write_note(self.folder, "ended", study=name, digest=request.digest, lines=[progress])
 
     def verdict(self, request: Request) -> Verdict:
-        """Return whether the site may answer a request now."""
+        """Return the decision that applies to a request now. The site may answer if it is approved or unasked."""
         decision = self.load(request.name, Decision)
         if decision and decision.identity == request.identity:
             return "approved" if decision.approves else "declined"
         if decision and not decision.approves:
-            # To ask about a refused summary again would tell the coordinator that the data have changed.
+            # The operator has refused other content under this name. A changed run then needs a new decision, even if
+            # approvals are off. A summary stays declined, or its new state would reveal that the data have changed.
             return "declined" if request.name == SUMMARY else "undecided"
         needs_approval = self.asks or request.renewals > 0
         return "undecided" if needs_approval else "unasked"
@@ -204,14 +209,15 @@ class StudyBook:
         self.save(request.name, _Shown(identity=request.identity))
 
     def may_be_mistaken(self, request: Request) -> bool:
-        """Return whether the operator may have read other content under this name, and not this one."""
+        """Return whether a request has changed and was not shown since, so that an approval may mean the old one."""
         has_changed = request.replaces or request.renewals > 0
         return has_changed and self.load(request.name, _Shown) != _Shown(identity=request.identity)
 
     def decide(self, request: Request, *, approves: bool) -> None:
         """Record the decision of the person who runs this process."""
         decision = Decision(identity=request.identity, approves=approves, by=operator())
-        # In this order, the log has no message before its approval, and none after a refusal.
+        # The site acts on a decision as soon as it is saved. So an approval is logged before that, and a refusal
+        # after it. The log then never shows a sent message before its approval, or after a refusal.
         if approves:
             write_note(self.folder, "approved", study=request.name, by=decision.by, digest=request.digest)
         self.save(request.name, decision)

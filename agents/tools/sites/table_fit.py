@@ -1,8 +1,12 @@
 """Check that the schema of a run fits a site's table, before ``encoder.py`` encodes it.
 
-The site refuses a column that it lacks or withholds (``--without``), one with ids or free text (unless ``--allow``
-names it), and one that it has in another type or unit. Each check raises SiteProblemError. The coordinator learns the
-kind of each refusal, so none of them depends on a value that only a few rows have.
+A site is an institution that keeps its data, and the schema comes from the coordinator, which it does not trust. The
+site refuses a column that it lacks or withholds (``--without``), one with ids or free text (unless ``--allow`` names
+it), and one that it has in another type or unit. Each check raises SiteProblemError. The coordinator learns the kind of
+each refusal, so none of them may depend on a value that only a few rows have.
+
+A column's *name* is its spelling in the schema, and its *header* that in the site's table. They match if they are equal
+when ``folded``, which ignores case and blanks. ``Contents`` has the parsed cells of each column, by header.
 """
 
 from __future__ import annotations
@@ -42,7 +46,7 @@ _FLOAT32_ERROR = 1e-6
 
 
 def with_columns(table: Table, names: Sequence[str], setup: SiteSetup) -> Table:
-    """Return the table with these spellings of its columns, all of which it must have and share."""
+    """Return the table with its headers spelt as ``names``. Refuse a name that the site lacks or withholds."""
     table = table.naming(names)
     withheld = {*map(folded, setup.without)}
     for name in names:
@@ -54,7 +58,10 @@ def with_columns(table: Table, names: Sequence[str], setup: SiteSetup) -> Table:
 
 
 def check_names_once(names: Sequence[str]) -> None:
-    """Refuse a schema that has a column twice. The difference of its two encodings could single out a row."""
+    """Refuse a schema that has a column twice.
+
+    Two encodings of one column could differ in a single row. The difference of their gradients would reveal that row.
+    """
     for name, count in Counter(names).items():
         if count > 1:
             message = f"the run's schema has the column {quoted(name)} {count} times"
@@ -71,7 +78,10 @@ def check_allowed(contents: Contents, names: Sequence[str], setup: SiteSetup) ->
 
 
 def check_text_allowed(contents: Contents, text: str, label: str, setup: SiteSetup) -> None:
-    """Refuse to give a model the characters of a column, unless the site's data are these texts."""
+    """Refuse to train on the column ``text`` if it has ids, or only remarks beside the table's other inputs.
+
+    The column ``label`` does not count as such an input.
+    """
     label = next((header for header in contents if folded(header) == folded(label)), label)
     for name, header in _headers(contents.table, [text], setup).items():
         if is_id_column(header, contents):
@@ -84,6 +94,7 @@ def check_prepared_allowed(examples: Examples, setup: SiteSetup) -> None:
     """Refuse a table that was prepared with ids, as it is after `data prepare --like` with an edited schema."""
     assert examples.table is not None
     label = examples.table.label
+    # Prepared data no longer have their words. With the placeholder ``ANY_WORD``, only a column's name can suggest ids.
     contents = {label.name: ANY_WORD} if isinstance(label, ClassLabel) else {}
     for column, positions in positions_of(examples.table.columns):
         if isinstance(column, CategoryColumn):
@@ -108,7 +119,7 @@ def _restored_numbers(examples: Examples, position: int) -> Content:
 
 
 def _headers(table: Table, names: Sequence[str], setup: SiteSetup) -> dict[str, str]:
-    """Return the table's own header for each of these names, unless the site's operator allows that column."""
+    """Return the headers of the columns to check, by name. Those that ``--allow`` names are exempt."""
     headers = dict(zip(with_columns(table, names, setup).columns, table.columns, strict=False))
     allowed = {*map(folded, setup.allowed)}
     checked = [name for name in names if folded(name) not in allowed]
@@ -117,6 +128,7 @@ def _headers(table: Table, names: Sequence[str], setup: SiteSetup) -> dict[str, 
 
 
 def _withheld(name: str, header: str, kind: str) -> SiteProblemError:
+    """Return the error for a sensitive column. To the coordinator, it looks the same as that for a missing column."""
     option = shlex.join(["--allow", header])
     hint = f"ask the coordinator to remove it from the schema; if it is harmless, join again with {option}"
     return _missing(name, f"this site regards it as {kind}", hint)
@@ -128,7 +140,10 @@ def _missing(name: str, reason: str, hint: str) -> SiteProblemError:
 
 
 def check_types(table: Table, schema: TableSchema, notation: Notation, min_count: int) -> None:
-    """Refuse numbers, dates and answers that the table has in another type or unit."""
+    """Refuse a column of numbers, dates or yes/no values that the table has in another type or unit.
+
+    ``notation`` says how the site writes numbers and dates. A ``QuantityLabel`` is a numeric label.
+    """
     for column in (*schema.columns, schema.label):
         if isinstance(column, NumberColumn | QuantityLabel):
             _check_numbers(table, column, notation, min_count)
@@ -137,8 +152,10 @@ def check_types(table: Table, schema: TableSchema, notation: Notation, min_count
 
 
 def _check_numbers(table: Table, column: NumberColumn | QuantityLabel, notation: Notation, min_count: int) -> None:
+    """Refuse a numeric column whose cells name another unit, are no numbers, or lie far from the schema's range."""
     name = column.name
     cells = table.cells(name)
+    # Only cells of text (``Cells``) can carry a unit, as in "70 kg".
     units = set(units_in(cells)) if isinstance(cells, Cells) else set()
     other_units = sorted(units - {column.unit})
     if other_units:
@@ -146,8 +163,10 @@ def _check_numbers(table: Table, column: NumberColumn | QuantityLabel, notation:
         raise SiteProblemError("other_unit", message, hint=SCHEMA_HINT, column=name)
     content = read_as("number", cells, notation, unit=column.unit)
     _check_readable(table, name, content)
-    # `fedbus site schema` compares the scales too, but not those of a site that has joined later.
+    # `fedbus site schema` compares the scales too, but not those of a site that has joined later. Outliers are left
+    # out, so that a few rows cannot cause the refusal.
     numbers = without_outliers(content.numbers, min_count)
+    # A column called "hospital", "state" or the like has codes, which are expected to differ between sites.
     if has_other_scale(numbers, column) and not has_place_name(name):
         raise SiteProblemError(
             "other_unit",
@@ -159,6 +178,7 @@ def _check_numbers(table: Table, column: NumberColumn | QuantityLabel, notation:
 
 
 def _check_readable(table: Table, name: str, content: Content) -> None:
+    """Refuse a column in which too few of the non-empty cells can be parsed, and quote one of the others."""
     if content.filled < READABLE_SHARE * (content.filled + content.unreadable):
         row, cell = content.example
         message = (

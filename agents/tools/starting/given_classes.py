@@ -1,6 +1,7 @@
-"""Read the setting `sources.classes`, which names the classes of a new head.
+"""Read the setting `sources.classes`, which names the classes of a pretrained model's new classification head.
 
-A run with visitors has no data that could name its classes, so the operator lists them.
+If the visitors of a website train the model, the server has no data that could name its classes. So the operator lists
+them.
 """
 
 from __future__ import annotations
@@ -15,7 +16,10 @@ from fedbus.data.class_descriptions import DescribedClasses, classes_in_json, re
 
 
 def given_classes(entries: Sequence[str], folder: Path) -> DescribedClasses:
-    """Return the classes in a list, in one text with commas, in a JSON object, or in a file of ``folder``.
+    """Return the classes that the setting's entries name, with their descriptions if there are any.
+
+    Several entries are one name each. A single entry is a file's path relative to ``folder``, a JSON object with a
+    description for each name, or a text of names with commas between them.
 
     Raises:
         FedbusError: there are too few or too many, or a name or a description cannot be used.
@@ -29,6 +33,7 @@ def given_classes(entries: Sequence[str], folder: Path) -> DescribedClasses:
 
 
 def _listed(entries: Sequence[str]) -> DescribedClasses:
+    """Return classes without descriptions, after checking the names. Two names must differ in more than their case."""
     names = tuple(name.strip() for name in entries if name.strip())
     are_different = len({name.casefold() for name in names}) == len(names)
     if not (are_different and 2 <= len(names) <= MAX_CLASSES and max(map(len, names)) <= MAX_CLASS_NAME):

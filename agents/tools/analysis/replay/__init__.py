@@ -1,8 +1,10 @@
 """Replay a recorded run: repeat the decisions of every agent, and compare them with the recorded events.
 
 The same events must lead to the same decisions and to bit-identical models. A replay runs the same code as the agents,
-but needs only the recording with the run's events and objects, and no broker, browser or labeller. A protected run
-needs no secret either, because its recording has the helpers' sums.
+but needs only the recording with the run's events and objects, and no broker, browser or labeller. A run with secure
+aggregation needs no secret either: its *helpers* publish the sum of the clients' masks, and the recording has that.
+
+Each agent has a replay class, whose ``check`` gets every event in order and adds its differences to one ``Replay``.
 """
 
 from __future__ import annotations
@@ -70,6 +72,7 @@ def replay_run(
     """
     started = recorded_start(events)
     if {"dispatcher", "aggregator"} & set(roles) and any(map(_needs_strategy, events)):
+        # This only raises an error early if the strategy is not installed, or rejects its settings.
         create_strategy(started.config.strategy, started.config.strategy_settings)
     try:
         dataset = RunDataset.model_validate_json(find_object(objects, started.dataset))
@@ -85,8 +88,11 @@ def replay_run(
         "evaluator": EvaluatorReplay(started, dataset, objects, held_out).check,
     }
     if started.config.sites:
+        # Sites score each model on their own data, so the evaluator only pools their scores. That check is a
+        # coroutine, but it never waits with objects in memory, and so needs no event loop.
         pooling = PoolingReplay(started, dataset.classes, MemoryObjects(dict(objects)))
         checks["evaluator"] = lambda stored, outcome: without_waiting(pooling.check(stored, outcome))
+    # A run without a last round deletes the objects of old rounds. It has all of them only from ``first_round`` on.
     outcome = Replay(started.run, first_round=first_kept_round(started, events))
     for stored in events:
         for role, check in checks.items():

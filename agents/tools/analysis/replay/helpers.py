@@ -1,7 +1,9 @@
 """Check that a protected run has kept to the privacy that it reports. This needs no key and no object.
 
-In such a run, clients mask their updates, and seal the masks for the *helpers*. Each helper signs a *statement* of the
-run's *terms*, such as the fewest users in a sum. In each round, it checks the seals and sends the noisy sum of masks.
+In such a run, clients mask their updates. *Helpers* are the parties that remove the masks from a round's sum. A client
+encrypts the secret of its mask for each helper, which is called a *seal*. Each helper signs a *statement* of the run's
+*terms*, such as the noise and the fewest users in a sum. In each round, it gives two *answers*: first which seals it
+can open, and then the noisy sum of the masks.
 
 Without the helpers' keys, a replay cannot repeat their answers. It checks their signed statements, and that each sum
 keeps to them. It cannot check that a helper opened the seals or drew its noise honestly.
@@ -34,7 +36,10 @@ from fedbus.agents.tools.analysis.replay.outcome import Replay
 from fedbus.bus.schemas.envelope import Stored
 
 ComparedValues = tuple[str, object, object]
-"""What is compared, its recorded value, and the value that the rules give or allow."""
+"""What is compared, its recorded value, and the expected value. Unequal values count as a difference.
+
+So a broken rule is reported with a text as the expected value, such as "at least 3", which never equals the recorded.
+"""
 
 
 def replay_helpers(started: RunStarted, events: Iterable[Stored], outcome: Replay) -> None:
@@ -55,8 +60,11 @@ class _HelpersReplay:
         self._terms = terms_of(started.config)
         self._run = RunAggregation(started)
         self._joined: set[str] = set()
+        """The helpers that have published a statement."""
         self._summed: set[int] = set()
+        """The rounds for which any helper has published a sum."""
         self._participations = Counter[str]()
+        """The number of such rounds in which each user's update counted."""
 
     def check(self, stored: Stored, outcome: Replay) -> None:
         """Compare an event of a helper, a plan or a model with the earlier events."""
@@ -87,7 +95,8 @@ class _HelpersReplay:
         terms = self._terms
         who = "A user"
         if contents_of(self._started).places:
-            # Each place is in one sum. Only a visitor's browser knows how many places it has taken.
+            # With visitors of a website, a "user" is only a slot in a round, which any browser can take. The events do
+            # not show how often one browser took part, so this assumes the most that the terms allow.
             who = "A visitor whose browser keeps to the terms"
             most = min(len(self._summed), terms.max_participations)
         epsilon = terms.epsilon_after(most)
@@ -99,6 +108,7 @@ class _HelpersReplay:
         return f"{who} counts in at most {number_of(most, 'sums')}, {spent}. {limit}"
 
     def _statement(self, data: HelperJoined) -> list[ComparedValues]:
+        """Record that a helper has joined, and return a difference if its signed statement is invalid."""
         self._joined.add(data.helper)
         try:
             check_joined(self._started, data)
@@ -109,12 +119,14 @@ class _HelpersReplay:
     def _answer(self, data: SealsChecked | MasksSummed, state: RoundState) -> list[ComparedValues]:
         """Check that a helper answers in its turn, and that a sum keeps to the terms."""
         if state.answers is None:
-            # Helpers of earlier versions also check a round that only takes answers out.
+            # This round only removes visitors' earlier contributions from the model. It has no updates and needs no
+            # helper, but helpers of earlier versions answer it anyway.
             return []
         is_sum = isinstance(data, MasksSummed)
         what = f"the {'sum' if is_sum else 'check'} of the helper {data.helper} in round {data.round}"
         if data.helper not in self._terms.helpers:
             return [(what, "an answer", "no such helper")]
+        # Seals are checked after the round has closed. Its users are final only when all helpers have done that.
         if state.plan is None or state.closed is None or (is_sum and not state.answers.are_checked):
             return [(what, "an answer", "none before the round's users are final")]
         if not isinstance(data, MasksSummed):
@@ -139,6 +151,7 @@ class _HelpersReplay:
     def _privacy(self, data: ModelPublished, state: RoundState) -> list[ComparedValues]:
         """Check that a model has the sums of all helpers, and reports the noise and the ε that follow from them."""
         if state.answers is None:
+            # This round only removes earlier contributions and has no helpers, so it must not contain any update.
             return [(f"the updates of round {data.round}, which takes answers out", data.updates, 0)]
         terms = self._terms
         where = f"of round {data.round}"
@@ -147,7 +160,8 @@ class _HelpersReplay:
         planned = state.plan.protection if state.plan else None
         if data.privacy is None or planned is None:
             return [*findings, (f"the privacy {where}", None, "that of a protected round")]
-        # The run counts tasks, also those whose updates are in no sum. So its ε can be larger, but not smaller.
+        # The plan counts each user's tasks, even those whose updates reached no sum. So the run may report a larger ε
+        # than the sums require, but never a smaller one.
         most = max([planned.participations, *self._participations.values()])
         expected = {
             "noise": terms.noise,

@@ -30,7 +30,7 @@ def recorded_start(events: Sequence[Stored]) -> RunStarted:
 
     Raises:
         ObjectMissingError: there is none.
-        SiteWithdrawnError: the run cannot be replayed.
+        SiteWithdrawnError: a site has withdrawn its data, which has erased the updates that a replay needs.
     """
     check_not_withdrawn(events)
     if (started := first_start(events)) is None:

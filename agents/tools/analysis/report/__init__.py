@@ -1,4 +1,8 @@
-"""Report on a run: report.json, a report.html that works offline, and a short table for the terminal."""
+"""Report on a run: report.json, a report.html that works offline, and a short table for the terminal.
+
+``build_report`` computes a ``RunReport`` from the state of a run, and ``write_report`` writes both files. The functions
+named ``…_in_words`` and ``…_table`` format parts of it as sentences and tables for the terminal.
+"""
 
 from fedbus.agents.tools.analysis.report.build import build_report, read_details
 from fedbus.agents.tools.analysis.report.class_text import baseline_in_words, sides_in_a_line

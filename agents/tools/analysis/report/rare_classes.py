@@ -1,4 +1,8 @@
-"""Describe a model's results for the rare classes, which hardly affect its accuracy."""
+"""Describe a model's results for the rare classes, which hardly affect its accuracy.
+
+A class is rare if it has at most a quarter of the held-out examples of the average class. Classes are given by their
+indices, and ``examples`` has the number of held-out examples of each.
+"""
 
 from __future__ import annotations
 
@@ -22,8 +26,9 @@ def _cells(values: dict[str, float | None]) -> list[str]:
 def rare_classes_summary(view: RunView) -> list[Table | str]:
     """Return a table of the rare classes with the newest and the best model, and sentences on how to read it.
 
-    The class of the run's criterion counts as rare. Without any, and for next tokens, of which most are rare, the list
-    is empty. ``view`` needs the results by class (``read_details``).
+    If the run selects its best round by the score of one class, as with ``recall:fraud``, that class comes first even
+    if it is not rare. The list is empty without any class to show. Call ``read_details`` first, which loads the results
+    by class into ``view``.
     """
     newest = view.newest_evaluation
     best = view.best
@@ -31,6 +36,7 @@ def rare_classes_summary(view: RunView) -> list[Table | str]:
         return []
     results = view.by_class[newest.round]
     of_criterion = [index for index, name in enumerate(results.names) if name == view.criterion.class_name]
+    # The classes of a language model are tokens, and not ``named_classes``. Most tokens are rare, so none is listed.
     rare = rare_classes(results.examples) if view.has.named_classes else []
     shown = list(dict.fromkeys(of_criterion + rare))[:SHOWN_RARE_CLASSES]
     if not shown:
@@ -42,6 +48,7 @@ def _table(view: RunView, shown: list[int], newest_round: int, best_round: int) 
     """Return the measures of the classes with these indices, and the means over all classes, for both rounds."""
     names, examples, _ = view.by_class[newest_round]
     table = ruled_table(("model", "class", "examples", *CLASS_MEASURES.values()), sides="<<>", pad_edge=False)
+    # The newest round can also be the best, and is then listed once.
     for number in dict.fromkeys((newest_round, best_round)):
         results = view.by_class.get(number)
         if results is None:
@@ -63,6 +70,7 @@ def _caption(results: ClassResults, shown: list[int], rare: list[int]) -> str:
     fewest = min(shown, key=examples.__getitem__)
     count = examples[fewest]
     if 0 < count < FEW_CLASS_EXAMPLES:
+        # A run selects its best round on one half of the held-out examples, where each example weighs twice as much.
         on_a_half = ", and about twice that on a half" if count > 1 else ""
         sentences.append(
             f"The figures of {quoted_name(results.names[fewest])} rest on only {number_of(count, 'examples')}: "

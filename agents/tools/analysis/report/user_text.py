@@ -1,6 +1,8 @@
 """Format how well a run's model serves its single users, for ``fedbus users`` and ``fedbus report``.
 
-The tables compare the base model with the trained one and, on request, with a model that each user trained *alone*.
+The tables compare the base model (``before``) with the trained one (``after``) and, on request, with a model that each
+user trained *alone*. *Held-back* examples are a user's own ones that were kept out of training, while *held-out*
+examples are the server's test set. *Hostile* users simulate an attack, and do not count.
 """
 
 from __future__ import annotations
@@ -25,6 +27,7 @@ _ROW_TITLES = {
     "worst_tenth": "worst tenth of the users",
     "best_tenth": "best tenth of the users",
 }
+"""The title of each row, by the name of its field in ``summary.before``, ``after`` and ``alone``."""
 
 
 def users_table(summary: UserSummary) -> Table:
@@ -54,6 +57,7 @@ def _users_table(summary: UserSummary, *headings: str) -> Table:
 
 
 def _before_and_after(before: float, after: float, alone: float | None) -> list[str]:
+    """Return the cells of a row: both accuracies, their difference in percentage points, and any accuracy alone."""
     cells = [ACCURACY.text(before), ACCURACY.text(after), f"{100 * (after - before):+.1f}"]
     return cells if alone is None else [*cells, ACCURACY.text(alone)]
 

@@ -36,16 +36,20 @@ MOST_USERS = 2_000
 _RESULT_BYTES = 4 * JOB_BYTES
 """Most bytes of single updates in the result of a job."""
 MODEL_BYTES_S = 4e6
-"""Bytes of the model for which a job gets a further second of work. It takes the model there, and the sum back."""
+"""A job gets one more second of work for so many bytes of the model, to outweigh sending the model and the result."""
 AHEAD = 4
 """Jobs for each place whose results may wait in the caller's memory."""
 
 
 class ClusterCrew:
-    """A ``ScoringCrew`` on a cluster.
+    """Trains and evaluates on a cluster, as the simulation's ``ScoringCrew``.
+
+    The simulation calls ``train`` for each round and ``evaluate`` for each model, and collects the ``scores`` later.
 
     Args:
-        opened: returns the learner on a worker. ``parcels`` has the files that it needs.
+        opened: a function that creates the learner. It is pickled, and called once on each worker.
+        parcels: the files that are sent to the workers.
+        device: the torch device that the jobs need, such as ``cuda``, or None.
     """
 
     def __init__(
@@ -55,6 +59,7 @@ class ClusterCrew:
         self._parcels = parcels
         self._device = device
         self._learner = parcels.add({"learner": pickled(opened, "the training function")}) / "learner"
+        """The path of the pickled function ``opened`` on a worker."""
         self.engine = ""
         self._users_per_call = 0
         """How many users the engine trains in one call. A worker reports this and ``engine`` in the first round."""
@@ -62,13 +67,16 @@ class ClusterCrew:
         """The CPU seconds for one user in the latest job."""
         self._evaluations = deque[Future[Any]]()
         self._spent = list[CpuSeconds]()
+        """The CPU time of each job whose result was collected, in that order."""
         self._began_at = time.monotonic()
         self._cpu_before_s = time.process_time()
 
     def train(self, tasks: Sequence[TaskAssigned], shared: RoundInputs) -> Iterator[TrainedUpdate]:
         """Yield the updates of the tasks in their order."""
         if not self._users_per_call:
-            self.engine, self._users_per_call = self._result(self._submit(partial(_about, spec=shared.spec)))
+            self.engine, self._users_per_call = self._result(
+                self._submit(partial(_engine_and_users_per_call, spec=shared.spec))
+            )
         jobs = (_training_job(part, shared) for part in self._parts(tasks, shared))
         begun = deque[Future[Any]]()
         while True:
@@ -77,14 +85,21 @@ class ClusterCrew:
             if not begun:
                 return
             updates = self._result(begun.popleft())
-            self._user_s = max(1e-6, self._spent[-1].jobs / len(updates))
+            # The speed of the latest job sets the size of the next round's jobs. It is a divisor, so it must not be 0.
+            latest_job_s = self._spent[-1].jobs
+            self._user_s = max(1e-6, latest_job_s / len(updates))
             yield from updates
 
     def _parts(self, tasks: Sequence[TaskAssigned], shared: RoundInputs) -> Iterator[Sequence[TaskAssigned]]:
-        """Divide a round into jobs. Each has whole calls of the engine, so the workers' number changes no rounding."""
+        """Divide a round into jobs that get smaller, so that all workers end at about the same time.
+
+        The engine can train several users in one call, and its rounding depends on how they are grouped. Each job has
+        whole calls, so the groups and the result are the same for any number of workers.
+        """
         per_call = self._users_per_call
         most_users = MOST_USERS
         if not shared.summing:
+            # The job cannot return the sum of its updates, so its result has a model's size for each user.
             most_users = min(MOST_USERS, _RESULT_BYTES // shared.base.nbytes)
         most_calls = max(1, most_users // per_call)
         shortest_s = SHORTEST_S + shared.base.nbytes / MODEL_BYTES_S
@@ -112,12 +127,14 @@ class ClusterCrew:
         return self._cluster.submit(job, self._parcels, self._device)
 
     def _result(self, job: Future[Any]) -> Any:
+        """Wait for a job, record its CPU time, and return its result."""
         result, spent = job.result()
         self._spent.append(spent)
         return result
 
 
 def _training_job(tasks: Sequence[TaskAssigned], shared: RoundInputs) -> Callable[[SimulatedLearner], object]:
+    """Return the work of training these tasks. It carries only their users' states, such as personal models."""
     with_their_states = replace(shared, states=shared.states_of(tasks))
     return partial(train_and_sum, tasks=tasks, shared=with_their_states)
 
@@ -132,14 +149,15 @@ def _open(path: Path) -> SimulatedLearner:
     return learner
 
 
-def _about(learner: SimulatedLearner, spec: TaskSpec) -> tuple[str, int]:
+def _engine_and_users_per_call(learner: SimulatedLearner, spec: TaskSpec) -> tuple[str, int]:
     return learner.engine, learner.at_once(spec)
 
 
 def _work(path: Path, work: Callable[[SimulatedLearner], object], report: object) -> tuple[object, CpuSeconds]:
+    """Return the result of ``work`` and its CPU time. The cluster passes ``report`` for progress, which is unused."""
     learner = _open(path)
     learner.reset_cpu_seconds()
     began = time.process_time()
     result = work(learner)
     seconds = time.process_time() - began
-    return result, learner.cpu_seconds(seconds, seconds)
+    return result, learner.cpu_seconds(jobs=seconds, total=seconds)

@@ -1,9 +1,12 @@
 """Compute a site's sums for each Newton step of a fit, as far as ``--min-count`` allows.
 
-An answer is a description of the rows, followed by the gradient and the Hessian at the coordinator's coefficients. The
-first model has no *basis* (the columns of the design matrix) yet, and gets only the description. A hostile coordinator
-could choose coefficients that give nearly all weight to one row, or knots that only one row is near. So the site skips
-such knots, refuses such steps, and limits the number of steps.
+A *fit* is a statistical model, such as a logistic regression, that the coordinator solves from sums over the rows of
+several institutions (sites). ``--min-count`` is the fewest rows that may stand behind any number that a site sends.
+
+An *answer* is a description of the rows (counts and moments), followed by the gradient and the Hessian at the
+coordinator's coefficients. The first model has no *basis* (the columns of the design matrix) yet, and gets only the
+description. A hostile coordinator could choose coefficients that give nearly all weight to one row, or a spline with
+knots that only one row is near. So the site skips such knots, refuses such steps, and limits the number of steps.
 """
 
 from __future__ import annotations
@@ -37,12 +40,18 @@ log = logging.getLogger(__name__)
 class _Answered(BaseModel):
     """The digests of the steps that the site has answered in each attempt, and whether it has refused one."""
 
+    # The key is the model's ``attempt``, which counts how often the coordinator has begun the fit.
     steps: dict[int, set[str]] = {}
     has_refused: bool = False
 
 
 class GuardedOwner(Owner):
-    """A site's rows behind its rules. Its record of the steps survives a restart."""
+    """Adds a site's privacy checks to ``Owner``, which computes plain sums. The record of steps survives a restart.
+
+    Args:
+        rows: the rows after rare values were merged. They have a ``shortage`` if they are too few to send any sums.
+        has_grids: whether the description has histograms of the numeric inputs, which a fit with splines needs.
+    """
 
     def __init__(self, rows: SiteRows, run: SiteRun, min_count: int, *, has_grids: bool) -> None:
         super().__init__(rows.used, rows.incomplete, has_grids=has_grids, merged=rows.merged)
@@ -53,7 +62,8 @@ class GuardedOwner(Owner):
         self._answered = _Answered()
         if self._record.exists():
             self._answered = _Answered.model_validate_json(self._record.read_bytes())
-        # The scores of a model need the step that led to it, and the site may be a few rounds ahead of its scores.
+        # Scoring a model needs the derivatives of the step that led to it. Scoring can lag several rounds behind
+        # answering, so all steps are cached.
         self.step = lru_cache(maxsize=MAX_STEPS)(self._step)
         self._own_basis = lru_cache(maxsize=1)(self._with_full_knots)
 
@@ -63,7 +73,11 @@ class GuardedOwner(Owner):
         return self._answered.has_refused
 
     def answer(self, model: TableModel) -> Floats:
-        """Return the site's sums, or an answer without any. Raise SiteProblemError after too many steps."""
+        """Return the description and the derivatives as one array. Raise SiteProblemError after too many steps.
+
+        The answers of all sites are added up, so each has the same length. Flags in ``Totals`` thus count the sites
+        that have too few rows (``abstaining``), refuse the step (``refusing``), or may skip knots (``coarsening``).
+        """
         length = packed_length(len(model.coefficients)) if model.basis else 0
         if not self.sends_sums:
             abstention = self._describe(self.rows[:0], Totals(abstaining=1))
@@ -82,13 +96,17 @@ class GuardedOwner(Owner):
         return np.append(replace(self.description, totals=totals).packed(), derivatives.packed())
 
     def _may_skip_knots(self, basis: Basis, derivatives: Derivatives) -> bool:
-        """Return whether a knot has no weight. To tell a skipped knot from an empty one would confirm a guess."""
+        """Return whether any knot has a zero on the Hessian's diagonal, because it was skipped or has no rows near it.
+
+        The flag covers both cases on purpose. Otherwise, it would reveal that a few rows lie near a chosen knot.
+        """
         weights = derivatives.hessian.diagonal()
+        # A ``Curve`` is the spline of one input. Its ``span`` of design columns begins with one column for each knot.
         of_knots = [weights[span][: len(term.knots)] for term, span in basis.spans() if isinstance(term, Curve)]
         return self._min_count > 1 and not all(curve.all() for curve in of_knots)
 
     def _step(self, basis: Basis, coefficients: tuple[float, ...]) -> tuple[Derivatives, Support]:
-        """Return the gradient and the Hessian, and how many rows carry their weight."""
+        """Return the gradient and the Hessian, and a ``Support`` with the number of rows that carry their weight."""
         support = Support()
         derivatives = family_of(self.rows.study).derivatives
         return derivatives(self.rows, self._own_basis(basis), np.array(coefficients), support), support
@@ -97,11 +115,13 @@ class GuardedOwner(Owner):
         """Return the basis without the knots that have too few rows, or that would make the parameters too many."""
         if self._min_count <= 1 or not self._has_grids:
             return basis
+        # The rows allow only so many parameters. What a model of straight lines leaves of them can go to knots, and
+        # each knot takes one parameter for each output of the model.
         spare_parameters = len(self.rows) // ROWS_PER_PARAMETER - fewest_parameters(self.rows)
         return with_full_knots(basis, self.rows, self._min_count, spare_parameters // self.rows.study.outputs)
 
     def _for_grid(self, numbers: Floats) -> Floats:
-        """Return the numbers that go into a histogram, with the rare ones moved to values that enough rows share."""
+        """Move rare numbers to values that enough rows share. ``Owner`` calls this before it counts a histogram."""
         if not len(numbers):
             return numbers
         return grouped(numbers, np.sort(numbers), self._min_count).astype(np.float64)
@@ -112,7 +132,8 @@ class GuardedOwner(Owner):
             return ""
         if support.effective_rows < self._min_count:
             return f"its weights rest on {support.effective_rows:.1f} rows, and --min-count is {self._min_count}"
-        # A model that hides the other rows needs many extreme ones. An honest model makes a few outliers extreme.
+        # A row with an extreme predictor has almost no weight. To isolate a few rows, a hostile model must make many
+        # others extreme. An honest model does that only to a few outliers.
         if support.extreme_rows >= self._min_count:
             return f"{support.extreme_rows:,} rows have a linear predictor beyond ±{EXTREME_PREDICTOR:g}"
         return ""
@@ -130,6 +151,10 @@ class GuardedOwner(Owner):
         write_atomically(self._record, self._answered.model_dump_json().encode())
 
     def _spoiled(self, length: int) -> Floats:
-        """Return random sums. Zeros would leave fewer sites in a masked total than the others were promised."""
+        """Return random numbers in place of the refused sums, which make the round's total useless.
+
+        With zeros, secure aggregation would reveal a total of fewer sites than the others were promised.
+        """
+        # The fractions are uniform from -1 to 1. They are scaled to the most that one site may add without an overflow.
         fractions = np.frombuffer(secrets.token_bytes(8 * length), np.int64) / 2.0**63
         return np.asarray(fractions * (LARGEST_TOTAL / self._started.config.users))

@@ -1,8 +1,12 @@
 """Do a site's work in a differentially private fit (``--row-epsilon``) of a linear or additive model.
 
-Such a fit has a fixed number of stages, and each gets a share of the run's privacy cost. The site computes bounded sums
-over its rows, and ``Releases`` adds the noise and pays for it from the site's budget. With secure aggregation, several
-sites can share the noise, so that each adds only a part.
+A site is an institution that keeps its rows, and a *fit* is a model that the coordinator solves from sums over them. A
+private fit has ``ROUNDS`` stages, one in each round, and each gets a share of the run's privacy cost. The site computes
+bounded sums over its rows, and ``Releases`` adds the noise and pays for it from the site's budget (``--epsilon``). With
+secure aggregation, ``fit.sharing`` sites add the noise together, so that each adds only a part.
+
+``NoisyParticipant`` builds the site's messages. It calls ``NoisyLearner.train`` for each task, and ``evaluate`` for
+each published model.
 """
 
 from __future__ import annotations
@@ -45,9 +49,12 @@ log = logging.getLogger(__name__)
 
 
 class NoisyLearner:
-    """A ``SiteLearner`` that adds noise. A site without a budget gets one for this run, and applies ``--min-count``."""
+    """A ``SiteLearner`` that adds noise.
 
-    # Exact numbers of rows must not leave.
+    A site without a budget gets one just for this run. It also merges rare values (``--min-count``), as in other runs.
+    """
+
+    # Other learners report their numbers of training and held-out rows here. Exact numbers must not leave this site.
     sizes = None, None
 
     def __init__(self, setup: SiteSetup, run: SiteRun) -> None:
@@ -56,7 +63,8 @@ class NoisyLearner:
         self._fit = fit
         assert run.dataset.table is not None
         self._study = study_of(run.dataset.table, run.dataset.scaling)
-        # This refuses a study beyond the limits before the site reads its table.
+        # The study describes the model's variables. Building its first model refuses one that is too large, before the
+        # site reads its table.
         fit.start(self._study)
         budget = setup.budget or Budget(run.folder, fit.epsilon)
         self._releases = Releases(budget, run, fit.epsilon, fit.sharing)
@@ -64,12 +72,18 @@ class NoisyLearner:
         self._releases.reserve()
 
     def _all_usable_rows(self, run: SiteRun) -> DividedRows:
-        """Return the rows with their rare values. Under ``--min-count``, a tenth row would change what nine add."""
+        """Return all rows that the fit can use, without merging rare values.
+
+        The noise covers the influence of one row. With ``--min-count 10``, a tenth row with some value would also
+        change what the nine others add, and so have more influence than that.
+        """
         training, held_out, version = read_divided(self._setup, run, self._study, self._releases.seed)
+        # ``exact`` is the same kind of fit without noise.
         are_usable = self._fit.exact.are_usable
         return DividedRows(training[are_usable(training)], held_out[are_usable(held_out)], version)
 
     def _guarded_rows(self, run: SiteRun) -> DividedRows:
+        """Return the rows with their rare values merged. Raise SiteProblemError if too few are left for a fit."""
         all_rows, training_count = read_rows(self._setup, run, self._study)
         rows = guarded_rows(all_rows, training_count, self._fit.exact, self._setup.min_count)
         if rows.shortage:
@@ -94,9 +108,11 @@ class NoisyLearner:
         """Return a text that identifies a task, so that a repeated one gets the same answer.
 
         Raises:
-            SiteProblemError: the helpers of secure aggregation allow a sum of fewer sites than share the noise.
+            SiteProblemError: the helpers, which unmask the sum in secure aggregation, allow a sum of fewer sites than
+                share the noise, or one with updates of several rounds. Such a sum could have too little noise.
         """
         if self._fit.sharing == 1:
+            # The answer has the whole noise, so it may be repeated for any task with the same model.
             return spec.base_model.sha256
         helpers = statements_in(spec)
         fewest_sites = min((helper.min_users for helper in helpers), default=0)
@@ -104,11 +120,16 @@ class NoisyLearner:
         if fewest_sites < self._fit.sharing or mixes_rounds:
             message = f"the helpers do not promise that each sum has {self._fit.sharing} sites"
             raise SiteProblemError("own_noise", message, hint="ask the coordinator why")
-        # The same answer in two sums would show in their difference, with only a share of the noise.
+        # With shared noise, the whole task identifies the question. If one answer went into two different sums, the
+        # coordinator could subtract them, and see sums with only a part of the noise.
         return spec.model_dump_json()
 
     def evaluate(self, parameters: Vector, task: LocalTask) -> UserSums | Problem:
-        """Pay for the scores of the last model, and return them with noise."""
+        """Pay for the scores of the last model, and return them with noise.
+
+        Without scores, return the reason: "last_only" for an earlier model, "kept" if the site does not release them,
+        or "too_noisy" if they would be mostly noise.
+        """
         state = state_of(self.model_in(parameters))
         if state.stage < ROUNDS or state.predictor is None:
             return "last_only"
@@ -117,7 +138,9 @@ class NoisyLearner:
         sums = bounded_scores(state.predictor, self.rows.held_out)
         answer = self._releases.of_held_out(f"scores of {task.spec.base_model.sha256}", self.rows.version, sums)
         if answer is None:
+            # The study was scored before, or its training has used another division of the rows.
             return "kept"
+        # The answer is in fixed point, where ``UNIT`` stands for 1.
         scores = scores_in(answer / UNIT, deviation_for(self._releases.cost), state.predictor, self._study)
         return UserSums(parts=(scores,)) if scores else "too_noisy"
 
@@ -130,7 +153,7 @@ class NoisyLearner:
 
 
 class NoisyParticipant(Participant):
-    """A site in a fit with noise. It sends no count, doubt or duration, and sees its exact scores only itself."""
+    """A site in a fit with noise. Its messages omit exact counts, data warnings and durations, which have no noise."""
 
     learner: NoisyLearner
 
@@ -140,7 +163,7 @@ class NoisyParticipant(Participant):
         return UserJoined(run=self.run.started.run, user=self.run.site)
 
     def train(self, task: TaskAssigned, spec: TaskSpec, check: Callable[[], None]) -> TaskResult:
-        """Answer a task."""
+        """Return the noisy sums for a task, with constant metrics in place of the measured ones."""
         # A gateway demands at least one example, and a fit does not use the number.
         metrics = blank_metrics("native").model_copy(update={"own_examples": True, "trained_images": 1})
         return replace(super().train(task, spec, check), metrics=metrics)
@@ -151,6 +174,7 @@ class NoisyParticipant(Participant):
         event = UserEvaluated(run=self.run.started.run, round=number, user=self.run.site, model=model.sha256)
         sums = self._held_out_sums(number, model, check)
         if not isinstance(sums, UserSums):
+            # The learner has returned the reason why it sends no scores.
             return Measured(SiteEvaluation(event=event.model_copy(update={"problem": sums})))
         score = self._score(sums)
         event = event.model_copy(update={"examples": sums.parts[0].examples, "score": score})
@@ -159,7 +183,10 @@ class NoisyParticipant(Participant):
 
     @one_thread()
     def own_scores(self, model: Ref) -> dict[str, Score]:
-        """Return the exact scores. The time and the errors of this depend on single rows, so it comes after the run."""
+        """Return the exact scores of the joint model and of one fitted to this site alone, for the site's own log.
+
+        This is called only after the run, because its duration and its errors could reveal something about single rows.
+        """
         scores = {}
         try:
             together = self.learner.model_in(self.parameters(model))
