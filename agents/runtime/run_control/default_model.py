@@ -35,8 +35,9 @@ def ensure_artifacts(
         data: folder of the users' dataset.
         report: called with lines for the operator, about a suggested model.
         stage: called with a short text before each slow part of a build.
-        is_temporary: whether the folder will be deleted. No advice and no manifest names it then, so that the same
-            data give the same artifacts, and experiments find their earlier runs.
+        is_temporary: whether the dataset and the model's folder will be deleted. Neither the advice nor the manifest
+            then names their paths. So the same data give identical artifacts, and an experiment recognises the runs
+            that it has already simulated.
 
     Raises:
         DatasetError: the dataset is missing or damaged.
@@ -48,16 +49,19 @@ def ensure_artifacts(
     if not dataset.classes:
         hint = f"prepare a folder with a subfolder for each class, or pass the labels in Python: see {OTHER_DATA}"
         raise ExportError(f"{data} has no labels, and a model has at least two classes", hint=hint)
+    # A dataset named "users" shares its parent folder with the held-out one, and the model joins them there.
     folder = data.parent / "model" if data.name == USERS else data.parent / f"{data.resolve().name}-model"
     if is_temporary:
         built = build_suggested(data, folder, stage=stage, command=build_command(Path(USERS), Path(folder.name)))
-        report(describe_suggested(built, data, folder)[0])
+        description, _advice = describe_suggested(built, data, folder)
+        report(description)
         return folder
     if (folder / MANIFEST_NAME).exists():
         manifest = _earlier_manifest(folder)
         if fits(manifest, dataset):
             report(f"{data} does not fit the default model, so {folder} is trained: {manifest.name}")
             return folder
+        # Only a model that fedbus suggested has this key. Any other is the operator's, and must not be overwritten.
         if SUGGESTED_KEY not in manifest.base:
             raise ExportError(
                 f"{folder} has a model that does not fit {data}", hint="pass `sources.artifacts`, or remove that folder"
@@ -71,7 +75,11 @@ def ensure_artifacts(
 
 
 def fits(manifest: ArtifactManifest, dataset: DatasetManifest) -> bool:
-    """Return whether a model takes the examples of a dataset and has its classes or its quantity."""
+    """Return whether a model takes the examples of a dataset, and predicts its labels.
+
+    The form is the kind and shape of an example. A quantity is the numeric label of a regression, for which model and
+    dataset must have the same mean and standard deviation.
+    """
     model = manifest.model
     quantity = model.quantity if isinstance(model, VectorSpec) else None
     return (form_of(model), model.classes, quantity) == (dataset.form, dataset.classes, quantity_of(dataset))

@@ -2,6 +2,10 @@
 
 Such a *successor* (``fedbus run start --from``) takes only the model, and begins like any new run. The requester names
 only the *changes* to the earlier run's settings. ``forking.py`` builds on this to continue a run exactly.
+
+A run's examples are on the server, at *sites* (institutions such as hospitals), or with the *visitors* of a website.
+``has_real_users`` means one of the last two. Two kinds of models are solved from sums over the examples, and cannot be
+trained further: a *fit* is a statistical model of a table, and *class sums* give a linear head on frozen features.
 """
 
 from __future__ import annotations
@@ -82,6 +86,7 @@ async def successor_of(bus: EventBus, started: RunStarted, choice: RoundChoice, 
 
 
 def _parse_changes(earlier: RunConfig, changes: Settings) -> Draft:
+    """Return the changes as a ``Draft``, which holds only the chosen settings, under their names in ``RunConfig``."""
     tables = config_names(changes)
     if earlier.sites:
         # Python takes these sources as arguments of their own, such as ``code=``.
@@ -100,7 +105,8 @@ async def successor_with(bus: EventBus, started: RunStarted, choice: RoundChoice
 
     _check_same_model(started, changes)
     if earlier.sites and (number or earlier.skip_alone):
-        # A model alone would start from what the sites have learned together. Released sites obey this setting too.
+        # For comparison, each site also trains a model on its data alone. After round 0, that model would start from
+        # what all sites have learned together, so the comparison is skipped. Older sites obey this setting too.
         changes = changes.changed(fields.SKIP_ALONE.to(True))
     if fields.DATA in changes:
         run = _with_new_data(started, model, changes)
@@ -130,6 +136,7 @@ def _round_to_continue(started: RunStarted, choice: RoundChoice, changes: Draft)
 
 
 def _with_new_data(started: RunStarted, model: Ref, changes: Draft) -> PreparedRun:
+    """Return a run that trains the stored model on the files of ``sources.data``."""
     if fit := started.config.fit:
         raise RunFileError(
             f"a fit of other data takes nothing from {started.run}", hint=f"start it with `sources.model={fit}`"
@@ -139,6 +146,7 @@ def _with_new_data(started: RunStarted, model: Ref, changes: Draft) -> PreparedR
 
 
 async def _with_same_data(bus: EventBus, started: RunStarted, model: Ref, changes: Draft) -> PreparedRun:
+    """Return a run that reuses the earlier run's stored dataset and artifacts, with ``model`` as its base model."""
     _check_same_partition(started, changes)
     objects = objects_of(started).model_copy(update={"base_model": model.name})
     run = resolve_and_check(changes.changed(STORED_OBJECTS.to(objects)), earlier=started.config)
@@ -149,7 +157,8 @@ async def _with_same_data(bus: EventBus, started: RunStarted, model: Ref, change
 def _check_new_sums(started: RunStarted, choice: RoundChoice) -> None:
     """Refuse a successor with class sums that would lose what was learned.
 
-    Sites and simulated users send their sums again, so the default round loses nothing. Visitors do not.
+    Such a successor always starts at round 0 with empty sums, so no later round can be chosen. Sites and simulated
+    users send their sums again, and lose nothing. Visitors do not, so the operator has to ask for round 0 explicitly.
     """
     if choice or (choice is None and started.config.visitors):
         raise RunFileError(
@@ -159,7 +168,7 @@ def _check_new_sums(started: RunStarted, choice: RoundChoice) -> None:
 
 
 async def with_sites_of(bus: EventBus, started: RunStarted, changes: Draft) -> Draft:
-    """Return the changes with those who train in the next run: its sites, or the places for its visitors.
+    """Return the changes, completed with the new run's sites or with its number of visitors in a round (its places).
 
     Raises:
         FedbusError: a site has no valid invitation, or the changes move the data between server and sites.
@@ -213,7 +222,8 @@ def check_on_server(started: RunStarted) -> None:
 async def check_held_back(bus: EventBus, started: RunStarted, model: Ref, config: RunConfig) -> None:
     """Check that the new run measures users only on examples that the model has not trained on.
 
-    The seed and the fraction select the examples that are held back.
+    Each user keeps the fraction ``held_back`` of its examples out of the training, to measure its own accuracy on
+    them. The seed chooses these examples, so another seed or fraction could choose ones that were trained on.
 
     Raises:
         RunFileError: the model may have trained on them.
@@ -223,6 +233,7 @@ async def check_held_back(bus: EventBus, started: RunStarted, model: Ref, config
     if not config.held_back or not changed:
         return
     manifest = await read_document(bus, started.artifacts, ArtifactManifest)
+    # The initial weights of the artifacts are safe, because no run has trained them.
     if model.sha256 != manifest.files[TRAINABLE].sha256:
         raise RunFileError(
             f"{changed[0]} cannot be changed, because the new run would hold back examples on which the model of "
@@ -232,6 +243,7 @@ async def check_held_back(bus: EventBus, started: RunStarted, model: Ref, config
 
 
 def _check_same_model(started: RunStarted, changes: Draft) -> None:
+    """Refuse changes that would replace the model, its task type or the stored objects."""
     run = started.run
     for source in (fields.ARTIFACTS, fields.MODEL):
         if source in changes:
@@ -246,6 +258,7 @@ def _check_same_model(started: RunStarted, changes: Draft) -> None:
 
 
 def _check_same_partition(started: RunStarted, changes: Draft) -> None:
+    """Refuse changes to how the examples are divided among the users, because the stored dataset is reused."""
     run = started.run
     if started.config.visitors and fields.SOURCES in changes:
         raise RunFileError(f"the new run has the classes and the held-out examples of {run}", hint="name no files")

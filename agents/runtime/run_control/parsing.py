@@ -3,6 +3,9 @@
 Run files and Python arguments are tables in tables. Some settings have another name or value there than in events,
 whose names cannot change: ``examples_per_user`` is the field ``images_per_user``. Some also have a short form, such as
 ``visitors=5``. This module deals with names and forms. ``resolving.py`` validates the values.
+
+A ``Draft`` holds only the settings that were chosen. Each declared ``Setting`` has a ``name`` as users write it, and a
+``field_name`` as in ``RunConfig``. Its ``key`` and its ``path`` are the dotted full forms of these two.
 """
 
 from __future__ import annotations
@@ -45,7 +48,7 @@ def config_names(settings: Settings, table: str = "") -> dict[str, Any]:
         table: the path of the table that has the settings.
 
     Raises:
-        RunFileError: a setting is given under both names, or a table of settings has another value.
+        RunFileError: a setting is given under both names, or a single value stands where a table is needed.
     """
     declared = {name: setting for setting in settings_in(table) for name in (setting.name, setting.field_name)}
     renamed: dict[str, Any] = {}
@@ -68,6 +71,7 @@ def config_names(settings: Settings, table: str = "") -> dict[str, Any]:
 def _long_form(setting: Setting, value: object) -> object:
     """Expand a single value that stands for a table or a list."""
     if setting.path == fields.VISITORS.path and type(value) is int:
+        # The places are the number of a website's visitors who take part in each round.
         return {"places": value}
     if setting.path == fields.CLASSES.path and isinstance(value, str | Path):
         return [str(value)]
@@ -75,6 +79,7 @@ def _long_form(setting: Setting, value: object) -> object:
 
 
 def _config_value(setting: Setting, value: object) -> object:
+    """Translate one value, or a whole table, from the users' spelling to that of ``RunConfig``."""
     if setting.is_table and isinstance(value, Mapping):
         return config_names(value, setting.path)
     if example := _EXAMPLE_IN_TABLE.get(setting.path):
@@ -89,7 +94,11 @@ def with_masks_expanded(draft: Draft) -> Draft:
 
 
 def _with_masks(settings: dict[str, Any]) -> dict[str, Any]:
-    """Replace ``masked`` by protection without noise, and with as little clipping as possible."""
+    """Replace ``masked`` by protection without noise, and with as little clipping as possible.
+
+    Masking is secure aggregation: the server learns only the sum of at least ``min_users`` updates. This function
+    removes the key from its argument.
+    """
     is_masked = settings.pop("masked")
     if not isinstance(is_masked, bool):
         raise RunFileError("`masked` is true or false")
@@ -103,7 +112,7 @@ def _with_masks(settings: dict[str, Any]) -> dict[str, Any]:
         )
     fewest = DEFAULT_MIN_USERS if "visitors" in settings else FEWEST_MASKED_SITES
     protection = {"noise": 0.0, "epsilon": None, "min_users": fewest, **chosen}
-    # The sums of 2,000 users have room for the largest norm.
+    # Masked updates must be clipped. Even with the largest norm, the fixed-point sum of 2,000 users does not overflow.
     return {"max_update_norm": MAX_CLIP_NORM, **settings, "protection": protection}
 
 
@@ -127,6 +136,7 @@ def _unknown_setting(name: str, table: str, *, has_code: bool) -> RunFileError:
     if similar:
         hint = f"did you mean {similar}? {hint}"
     if has_code and similar != "params":
+        # A run with the user's own training code passes the table ``params`` to that code.
         hint = f"for the code, write params.{name}; {hint}"
     key = f"{table}.{name}" if table else name
     return RunFileError(f"a run has no setting {key}", hint=hint)

@@ -1,8 +1,8 @@
 """Resolve the ``Draft`` of a run, which has only the chosen settings, into its complete and valid ``RunConfig``.
 
-This is the last step of every way to a run. It adds the defaults of the model, validates all settings, and adds the
+Every way to start a run ends with this step. It adds the defaults of the model, validates all settings, and adds the
 defaults that follow from other settings. It reads only manifests, so callers also use it to find mistakes before slow
-work.
+work. *Artifacts* are the ONNX files with which clients train a model.
 """
 
 from __future__ import annotations
@@ -81,7 +81,8 @@ def resolve_and_check(
 ) -> PreparedRun:
     """Return the run as ``resolve`` does, after the checks that its settings fit each other.
 
-    Its config lists all settings of the strategy, including the defaults, and has no label noise beside a labeller.
+    Its config lists all settings of the strategy, including the defaults. Label noise is switched off if the draft
+    names another labeller than ``truth``, because only the dataset's true labels are falsified on purpose.
 
     Args:
         earlier: the config of a run whose settings apply unless the draft changes them.
@@ -101,11 +102,12 @@ def resolve_and_check(
 
 
 def _resolve(draft: Draft, folder: Path) -> PreparedRun:
+    """Do the work of ``resolve``, which turns the errors of the validation into messages for users."""
     files = sources_in(draft, folder)
     objects = draft.written(STORED_OBJECTS)
     note = ""
 
-    # Fits and own models have no artifacts, and bring these two settings themselves.
+    # Statistical fits and the models of the user's own code have no artifacts. Their drafts have both settings already.
     needs_manifest = fields.TASK_TYPE not in draft or fields.LEARNING_RATE not in draft
     if objects is None and needs_manifest:
         manifest = load_manifest(files.artifacts, verify=False)
@@ -115,10 +117,12 @@ def _resolve(draft: Draft, folder: Path) -> PreparedRun:
 
     config = _validated(draft)
 
-    # In these cases, ``files.users`` names the bundled sample although the run has other data.
+    # ``files.users`` defaults to the bundled sample, even if the run's data are elsewhere: in the object store, at edge
+    # sites (which have their own brokers), or with real users (invited sites, or the visitors of a website).
     has_other_data = objects is not None or files.edges or config.has_real_users
     config = with_defaults(config, sample=not has_other_data and is_sample(files.users))
     if config.has_class_sums:
+        # The server solves a linear head from the sums of each class's features, so clients take no training steps.
         config = with_one_pass(config)
         note = "class sums count each example once, so no setting of training applies"
     config = config.model_copy(update={"labelling": with_absolute_model(config.labelling, folder)})
@@ -165,6 +169,7 @@ def with_defaults(config: RunConfig, *, sample: bool) -> RunConfig:
     training = config.training
     steps = config.steps
     if steps.batch_size is None:
+        # Only training on misclassified images has no batch size, and it keeps its augmented copies.
         return config
     if training.augmentations and "augmentations" in training.model_fields_set:
         raise SettingsConflictError(

@@ -113,7 +113,10 @@ async def events_so_far(bus: EventBus, run: str, *types: type[Payload]) -> Seque
 
 
 async def users_at_edges(bus: EventBus, started: RunStarted) -> int:
-    """Return how many of a run's users are at edge sites, or 0 if its dataset was deleted or is damaged."""
+    """Return how many of a run's users are at edge sites, which keep their examples behind a broker of their own.
+
+    The result is 0 if the run's dataset was deleted or is damaged.
+    """
     try:
         dataset = RunDataset.model_validate_json(await bus.objects.get(started.dataset))
     except (FedbusError, ValueError):
@@ -138,14 +141,18 @@ async def first_event(bus: EventBus, run: str) -> Stored | None:
 
 @dataclass(frozen=True)
 class RunModels:
-    """The models of a run by round, with the scores of the evaluated ones. ``expired`` rounds had one once."""
+    """The models of a run by round, with the scores of the evaluated ones.
+
+    An endless run deletes its old models. ``expired`` lists their rounds.
+    """
 
     run: str
     models: Mapping[int, Ref]
     scores: Mapping[int, ScoredRound]
     expired: Collection[int] = ()
     shared: int | None = None
-    """The round whose model visitors get. It counts as the newest."""
+    """If a website's visitors train the run: the round whose model the website uses. It counts as the newest, although
+    later models may exist that were withheld or undone. It is None for other runs."""
 
     @property
     def best(self) -> ScoredRound | None:
@@ -183,6 +190,7 @@ class RunModels:
         # Scores that different sites have measured cannot be compared.
         if scored.users != best.users or not is_clearly_worse(scored.score, best):
             return ""
+        # The default criterion is the main metric: accuracy or R².
         if best.criterion == Criterion():
             metric = scored.score.metric
             worse = f"an {metric.name} of {metric.text(scored.score.value)}"
@@ -197,6 +205,7 @@ async def find_models(bus: EventBus, started: RunStarted) -> RunModels:
     models = {0: started.base_model}
     scores: dict[int, ScoredRound] = {}
     events = await events_so_far(bus, started.run, *CHOICE_EVENTS)
+    # ``ModelChoice`` follows the events to find the model that a website uses.
     choice = ModelChoice(started)
     for item in events:
         data = item.event.data
@@ -204,6 +213,8 @@ async def find_models(bus: EventBus, started: RunStarted) -> RunModels:
         if isinstance(data, ModelPublished):
             models.setdefault(data.round, data.model)
         elif isinstance(data, ModelEvaluated):
+            # Each evaluation repeats the base model's score, but without naming the sites that measured it. Such a
+            # repetition must not replace the score that names them.
             for scored in rounds_in(data):
                 if scored.users or scored.round not in scores:
                     scores[scored.round] = scored

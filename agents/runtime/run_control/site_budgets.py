@@ -4,6 +4,9 @@ A site can limit the ε of differential privacy that all runs together spend on 
 in *fits* (linear or additive models from sums), and adds noise to its sums. This module chooses the run's ε, and
 forecasts what the noise costs. It takes the numbers of rows from the *summaries* in which sites describe their data.
 
+Values of ε do not add up over runs. So ``cost_of`` converts an ε into a cost that does, and ``epsilon_affordable``
+converts back. A ``Study`` describes the input columns and the label of a fit.
+
 This only spares the coordinator a run that would stall. Each site enforces its budget itself.
 """
 
@@ -54,6 +57,7 @@ class SiteBudgets:
             elif state.summary:
                 with suppress(ValidationError):
                     summary = Summary.model_validate_json(await objects.get(state.summary))
+                    # A summary counts only the training rows, so the held-out share is added.
                     rows.append(summary.training_examples / (1 - HELD_OUT_SHARE))
         return cls(states, rows)
 
@@ -86,6 +90,8 @@ class SiteBudgets:
                 f"the run needs ε = {epsilon:g}, and less of the privacy budget is left at {listed(lacking)}",
                 hint=f"{remedy}, or choose other `sites`",
             )
+        # If their sums are masked, several sites can each add only a part of the noise. Each budget states among how
+        # many sites at most, and the strictest limit applies. With 1, each site adds all of the noise.
         agreed = min(budget.share_noise for budget in self._budgets.values())
         sharing = min(agreed, config.share_noise or agreed)
         return config.model_copy(update={"row_epsilon": epsilon, "share_noise": sharing if sharing > 1 else None})
@@ -113,6 +119,7 @@ class SiteBudgets:
             raise WrongUsageError(forecast, hint="use fewer columns, a larger `row_epsilon`, or shared noise")
         yield Notice(f"About {forecast}.")
         usual = median(self._rows)
+        # ``exact_rows`` is the number of rows that would give the same precision without any noise.
         if exact_rows(fit, study, self._all_rows) < usual:
             yield Notice(
                 f"A site with {roughly(usual)} rows may do as well alone. Fewer columns need less noise.",
@@ -120,7 +127,10 @@ class SiteBudgets:
             )
 
     def advice(self, dataset: DatasetManifest) -> Iterator[str]:
-        """Yield the lines that go with a new schema: what to check, and what one study or two would get."""
+        """Yield advice for a coordinator who has just merged the sites' summaries into a description of the columns.
+
+        It says what to check, and forecasts the precision of a run that spends all of the remaining budget, or half.
+        """
         yield (
             f"noise hides rare values at {listed(self._budgets)}: check the classes (--classes names them), and add "
             "missing categories to the file"
@@ -151,6 +161,7 @@ async def within_budgets(
 
 
 async def _base_model(run: PreparedRun, objects: Objects) -> bytes | None:
+    """Read the fit's initial model, which contains its study, from a file or the store, if it exists."""
     sources = run.sources
     if isinstance(sources, SiteSources):
         return (sources.artifacts / sources.manifest.files[TRAINABLE].path).read_bytes()

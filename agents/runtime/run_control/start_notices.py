@@ -1,6 +1,7 @@
 """Collect the notices that an operator reads before a run starts: about its data, its storage and its protection.
 
 They depend on the size of the model and on the dataset, which this module looks up in files or in the object store.
+*Protection* is secure aggregation of the updates, usually with noise for differential privacy.
 """
 
 from __future__ import annotations
@@ -31,16 +32,22 @@ async def start_notices(
 ) -> list[Notice]:
     """Return the lines that the operator reads before a run starts. A plain run on the sample has none.
 
-    Without ``objects``, this never waits. If the run's objects cannot be read, there are no lines, and the start fails
-    with the reason. ``check_protected_start`` explains ``max_upload``.
+    If the run's objects cannot be read, there are no lines, and the start fails with the reason.
+
+    Args:
+        file: the run's settings, and the sources of its data and model.
+        objects: the object store. Without it, this coroutine never suspends, and so needs no event loop.
+        max_upload: the gateway's limit for an update in bytes, or 0 if it is unknown.
 
     Raises:
         ProtectionConflictError, NoiseTooStrongError: the start would be refused.
     """
     config = file.config
     sources = file.sources
+    # Statistical fits and the models of the user's own code have no ONNX graph, and no manifest of one.
     manifest = await _manifest_of(sources, objects) if config.has_graph else None
     if isinstance(sources, RunObjects):
+        # Data and model are in the object store already.
         facts = None if objects is None else await _stored_facts(objects, sources)
         if facts is None:
             return []
@@ -48,16 +55,19 @@ async def start_notices(
         has_edges = dataset.has_edges
         notices = stored_data_notices(config, dataset)
     elif isinstance(sources, SiteSources):
+        # The examples stay at sites or with the visitors of a website, so there are no data to inspect.
         parameters = sources.manifest.trainable_count
         has_edges = False
         notices = []
         if sources.code:
             notices += [DataNotice(text, is_warning=True) for text in code_notices(config, read_source(sources.code))]
     else:
+        # The data are local files. With ``DataForModel``, only the model is in the object store.
         files = sources.data if isinstance(sources, DataForModel) else sources
         has_edges = bool(files.edges)
         notices = data_notices(config, files)
         parameters = manifest.trainable_count if manifest else 0
+    # Edge sites, which have brokers of their own, send their labels in the clear. A protected run refuses them.
     check_protected_start(config, parameters, has_edges=has_edges, max_upload=max_upload)
     if manifest:
         notices += [DataNotice(text, is_warning=True) for text in statistics_warnings(config, manifest)]
@@ -94,6 +104,7 @@ async def _stored_facts(objects: Objects, names: RunObjects) -> tuple[int, RunDa
 def statistics_warnings(config: RunConfig, manifest: ArtifactManifest) -> list[str]:
     """Return a sentence if the run's settings cannot give the model's batch norms the right statistics."""
     strategy = built_in().get(config.strategy)
+    # The running statistics travel in the updates, so whatever distorts an update distorts them too.
     if config.clip_norm is not None:
         why = protection_of(config).why_statistics_are_clipped
     elif config.encoding.startswith("topk"):

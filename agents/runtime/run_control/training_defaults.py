@@ -22,12 +22,14 @@ def defaults_of_model(manifest: ArtifactManifest, chosen: Draft) -> Draft:
         defaults.append(fields.LEARNING_RATE.to(manifest.optimizer.learning_rate))
     if fields.AUGMENTATION not in chosen:
         defaults.append(fields.AUGMENTATION.to(_augmentation(manifest)))
-    # Only misclassified images get augmented copies, so their number implies that selection.
+    # Only misclassified images get augmented copies. So choosing a number of copies means training on those images,
+    # and the model's defaults for the selection and the epochs do not apply.
     if fields.AUGMENTED_COPIES not in chosen:
         train_on = chosen.get(fields.TRAIN_ON)
         if fields.TRAIN_ON not in chosen and manifest.train_on:
             train_on = manifest.train_on
             defaults.append(fields.TRAIN_ON.to(train_on))
+        # "mismatched" is the stored value for training only on misclassified examples.
         if fields.EPOCHS not in chosen and train_on != "mismatched" and manifest.epochs > 1:
             defaults.append(fields.EPOCHS.to(manifest.epochs))
     return Draft().changed(*defaults)
@@ -36,7 +38,8 @@ def defaults_of_model(manifest: ArtifactManifest, chosen: Draft) -> Draft:
 def _augmentation(manifest: ArtifactManifest) -> AugmentationSpec:
     augmentation = augmentation_for(manifest.model)
     if "prefix" in manifest.files:
-        # The prefix is the model's frozen layers. With the same copies in each round, they run only once for each.
+        # The prefix is the model's frozen layers. ``per_image`` gives an image the same augmented copies in every
+        # round, so that clients can cache the outputs of these layers.
         return augmentation.model_copy(update={"per_image": True})
     return augmentation
 

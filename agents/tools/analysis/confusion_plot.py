@@ -50,15 +50,17 @@ def confusion_matrices(
     matrices = [_shares(counts, shown) for counts in (base, final)]
     if any(matrix[:, -1].any() for matrix in matrices):
         columns.append("others")
+    true_label, predicted_label = axes_labels
     with matplotlib.rc_context(_STYLE):
+        # The side of a matrix in inches: room for the labels and for each class, within fixed limits.
         side = min(6.6, max(3.8, 1.9 + 0.3 * len(shown)))
         figure = Figure(figsize=(2 * side, side + 0.6), layout="constrained")
         both = figure.subplots(1, 2, sharey=True)
         for axes, matrix, title in zip(both, matrices, titles, strict=True):
             _draw_matrix(axes, matrix[:, : len(columns)], columns)
             axes.set_title(_short(title), fontweight="bold", pad=8)
-            axes.set_xlabel(axes_labels[1])
-        both[0].set_ylabel(axes_labels[0])
+            axes.set_xlabel(predicted_label)
+        both[0].set_ylabel(true_label)
         return _svg(figure)
 
 
@@ -85,6 +87,7 @@ def _draw_matrix(axes: Axes, shares: NDArray[np.float64], columns: Sequence[str]
 
 
 def _short(name: str) -> str:
+    """Shorten a user's text for a label, and let matplotlib draw it literally."""
     return drawable(shown_name(name), longest=22)
 
 

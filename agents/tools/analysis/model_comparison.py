@@ -2,6 +2,8 @@
 
 A model is either an export that runs by itself (an ``InferenceModel``), or it belongs to *artifacts*: a folder with the
 graphs and weights that clients train, which its *manifest* describes.
+
+A regression model estimates a *quantity*. Ranges of that number serve as its classes, so the same counts apply to it.
 """
 
 from __future__ import annotations
@@ -117,6 +119,7 @@ def compare(
             name=name,
             score=score.score,
             by_class=score.by_class,
+            # Only a regression has ``fit``. Precision and recall are not reported for its ranges.
             measures={} if score.fit else score.by_class.measures._asdict(),
         )
         for name, score in zip(names, scores, strict=True)
@@ -140,6 +143,7 @@ def _open(path: Path, artifacts: Path) -> InferenceModel | Path:
         raise ComparisonError(
             f"there is no file or folder {path}", hint=f"export a run's model with fedbus model export RUN -o {path}"
         )
+    # The model card has the text ``USAGE`` if the user's own code trained the model. Such an export has only weights.
     if (path / CARD).is_file() and USAGE.encode() in (path / CARD).read_bytes():
         raise ComparisonError(f"only the sites' own code can run {path}", hint="fedbus report RUN shows its scores")
     if exported := open_exported(path, artifacts):
@@ -163,6 +167,7 @@ def open_exported(path: Path, artifacts: Path) -> InferenceModel | None:
         return None
     manifest = load_manifest(artifacts)
     files = {role: artifacts / manifest.files[role].path for role in whole_model_roles(manifest)}
+    # The artifacts provide the graph, and the folder's tensors replace their weights.
     base = read_weights(manifest, files, np.fromfile(artifacts / manifest.files[TRAINABLE].path, "<f4"))
     return InferenceModel(inference_model(manifest, files, read_pretrained(path, manifest, base)))
 
@@ -251,6 +256,7 @@ def _labelled(data: Path, classes: tuple[str, ...], task_type: TaskType) -> tupl
 
 def check_comparison_outputs(out: Path) -> None:
     """Raise OutputTakenError if ``out`` has a comparison.json or a comparison.svg that fedbus did not write."""
+    # The pattern matches the beginning of the file as fedbus writes it.
     check_output(out / "comparison.json", r'\{\s*"classes": \[')
     if not (out / "comparison.json").exists():
         # The content of an SVG does not show which program wrote it. Without a comparison.json beside it, reject any.

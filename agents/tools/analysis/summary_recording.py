@@ -48,6 +48,7 @@ async def record_run(
 
     This raises the same errors as ``fedbus.bus.recording.files.record``.
     """
+    # ``expired_in`` finds the old objects that an endless run has deleted, which cannot be recorded any more.
     if include == "summary" or await events_so_far(bus, run, SiteWithdrawn):
         return await record(bus, run, path, select=partial(summary_objects, bus), expired=expired_in, progress=progress)
     return await record(bus, run, path, include=include, expired=expired_in, progress=progress)
@@ -64,15 +65,18 @@ async def summary_objects(bus: EventBus, events: Sequence[Stored]) -> list[Ref]:
         return []
     dataset = await read_document(bus, started.dataset, RunDataset)
     models = await find_models(bus, started)
-    rounds = {0, models.pick(None)}
+    newest_round = models.pick(None)
+    rounds = {0, newest_round}
     if models.best:
         rounds.add(models.best.round)
     refs: list[Ref | None] = [started.dataset, started.artifacts, dataset.truth]
+    # Statistical fits and the models of the user's own code have no ONNX graph. A fit has a table of results instead.
     if started.config.has_graph:
         refs += await _exported_files(bus, started.artifacts)
     if result := result_in(events):
         refs.append(result)
     refs += [models.models[number] for number in sorted(rounds)]
+    # Add each round's training settings, each evaluation's results by class, and the sums behind each site's scores.
     refs += [data.spec for data in payloads if isinstance(data, RoundPlanned)]
     refs += [data.details for data in payloads if isinstance(data, ModelEvaluated)]
     refs += [data.sums for data in payloads if isinstance(data, UserEvaluated)]

@@ -1,8 +1,9 @@
 """Verify a run: replay it, and check for missing events and objects.
 
 Together, the checks show that every model is the aggregate of exactly the accepted updates, and that the numbers of
-examples that clients report match their tasks. For a protected run, they also show that its helpers signed its terms,
-and that its sums and its ε keep to them.
+examples that clients report match their tasks. In a *protected* run, updates are masked, and parties called *helpers*
+unmask their sum. The checks then also show that the helpers signed the run's privacy settings, such as its noise, and
+that its sums and its ε keep to these settings.
 
 ``fedbus replay`` reports every difference from the rules. A sound run can have some, because an event may arrive while
 an agent decides. So ``verify`` compares only what timing cannot change (``_FACTS``). It reads models and updates one at
@@ -123,7 +124,9 @@ _FACTS: dict[type[Payload], tuple[_Fact, ...]] = {
         _Fact("final_model", lambda end: end.final_model, "the final model is not the model of the last round"),
     ),
 }
-"""The facts of each type of event. A text can name the ``event``, and the ``recorded`` and ``replayed`` values."""
+"""The facts of each type of event. A text can name the ``event``, and the ``recorded`` and ``replayed`` values.
+
+"Answers" are the labelled examples of a website's visitors. A linear head can be solved from their sums by class."""
 
 
 @dataclass(frozen=True)
@@ -143,7 +146,10 @@ class Problem:
 class Verification:
     """Result of verifying a run: numbers of checked events, updates, models and examples, and the problems found.
 
-    Without updates, models are not computed again. ``privacy`` and ``first_round`` are those of ``Replay``.
+    Attributes:
+        has_updates: whether the updates were at hand. Without them, no model is computed again.
+        privacy: for a protected run, sentences on its recomputed ε and on what cannot be checked.
+        first_round: the first round whose objects the run keeps. Of earlier rounds, only the events are checked.
     """
 
     events: int = 0
@@ -166,7 +172,8 @@ async def verify_runs(bus: Bus, runs: Sequence[str]) -> dict[str, Verification]:
     # Take the stream's length from the broker and not from dead letters, whose sequence numbers can be forged.
     last = await bus.last_sequence()
     stream = [stored async for stored in stored_events(bus, EVENTS)]
-    # The reader skips malformed messages. These are dead letters and not gaps.
+    # Two kinds of absent events are no gaps: malformed messages, which the reader skips and which become dead letters,
+    # and events that were erased on purpose.
     dead = await bus.dead_letters()
     explained = [*(letter.sequence for letter in dead), *await erased_sequences(bus.connection)]
     gaps = check_sequence([stored.sequence for stored in stream] + explained, 1, last)
@@ -208,7 +215,7 @@ async def _verify(driver: DryRun, events: Sequence[Stored], result: Verification
     # The differences that the replays note can be due to timing. Only the events that they return are used.
     unused = Replay(started.run)
     if dataset := await _document(driver.objects, result, "the dataset", started.dataset, RunDataset):
-        # This machine need not accept the run's settings. For example, it may lack the strategy.
+        # Read the users without validating the run's settings, because this machine may lack its strategy, for example.
         dispatcher.state.read_users(dataset)
         gateway = GatewayReplay(dataset, {}, has_updates=False)
         evaluator = EvaluatorReplay(started, dataset, {}, None)
@@ -225,15 +232,18 @@ async def _verify(driver: DryRun, events: Sequence[Stored], result: Verification
             made = await _recompute(driver, aggregator.run.round(data.round), result)
             if made is not None:
                 recomputed.add(data.round)
+                # The result of a statistical fit can have equal numbers but other bytes, which is no difference.
                 if await driver.agrees_with(data.fit, made.fit):
                     made = made.model_copy(update={"fit": data.fit})
                 found += _contradictions(stored, made)
         elif has_updates and isinstance(data, RoundFailed) and data.code == "unusable_sum":
+            # The aggregator claims that the round's sum gave no model. Aggregate it again to check that claim.
             decided = await driver.last_event(aggregator.run.round(data.round))
             if isinstance(decided, ModelPublished):
                 found += _contradictions(stored, "it failed with unusable_sum, but its uploads and sums give a model")
         for check in checks:
             replayed = check(stored, unused)
+            # A check returns the recorded event itself if it cannot judge it.
             if replayed is not data:
                 found += _contradictions(stored, replayed)
         # Recomputing and replaying can find the same problem.
@@ -253,7 +263,7 @@ def _check_helpers(started: RunStarted, events: Sequence[Stored], result: Verifi
 
 
 async def _check_scores(pooling: PoolingReplay, events: Sequence[Stored], result: Verification) -> None:
-    """Add the scores that do not follow from the sums of the real users."""
+    """Add a problem for each overall score that does not follow from the sums that the sites have reported."""
     outcome = Replay("")
     for stored in events:
         await pooling.check(stored, outcome)
@@ -301,6 +311,7 @@ def _contradictions(stored: Stored, replayed: object) -> Iterator[Problem]:
             code = "rounds"
             what = "the run completed, but not all of its rounds have a model"
         case RoundPlanned() | TaskAssigned() | RoundClosed():
+            # An event that should not exist at all is reported under the code of its type's first fact.
             code = _FACTS[type(data)][0].code
             what = f"{data.TYPE} does not follow from the events before it"
         case _:
@@ -325,7 +336,12 @@ async def _recompute(driver: DryRun, aggregation: RoundAggregation, result: Veri
 async def _check_round(
     objects: Objects, aggregation: RoundAggregation, budget: Budget, result: Verification, *, has_read_updates: bool
 ) -> None:
-    """Count a round's accepted updates, and report its missing rejections and objects."""
+    """Count a round's accepted updates, and report its missing rejections and objects.
+
+    Args:
+        budget: the dispatcher's privacy accounting, which knows the clipping norm that clients should have got.
+        has_read_updates: whether the model was recomputed, which has shown already that its inputs exist.
+    """
     state = aggregation.state
     where = f"round {aggregation.state.round}"
     for rejection in state.unpublished_rejections():
@@ -352,6 +368,7 @@ async def _check_round(
         sums = state.answers.sums if state.answers else {}
         needed += [(f"sum of the helper {name}", answer.sum, None) for name, answer in sums.items()]
     if state.failed is not None and state.failed.code in LOST_OBJECT_CODES:
+        # The round failed because an object was lost. Check the objects that it started from, to name that one.
         needed += [("base model", state.plan.base_model, None), ("server state", state.plan.server_state, None)]
     if state.published is not None:
         needed += [("model", state.published.model, None), ("server state", state.published.server_state, None)]

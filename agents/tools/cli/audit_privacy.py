@@ -1,4 +1,8 @@
-"""``fedbus audit-privacy``: rebuild a simulated user's images from recorded updates."""
+"""``fedbus audit-privacy``: rebuild a simulated user's images from recorded updates.
+
+The result has a *column* for each target of the attack: the user's own upload, the round's sum, and that sum with
+noise. A *plain* run has neither secure aggregation nor noise, so ``--noise`` shows what noise would have hidden.
+"""
 
 from __future__ import annotations
 
@@ -67,6 +71,7 @@ def _write(audit: Audit, out: Path) -> None:
     # Imported here, because matplotlib loads slowly, and fedbus --help imports this module.
     from fedbus.agents.tools.analysis.audit_picture import SOFTWARE, audit_picture
 
+    # Overwrite an existing file only if it is a PNG whose metadata name this program.
     check_output(out, f".PNG.*{SOFTWARE}")
     out.parent.mkdir(parents=True, exist_ok=True)
     write_atomically(out, audit_picture(audit), durable=False)

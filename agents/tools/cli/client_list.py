@@ -62,7 +62,7 @@ async def list_clients(
             typer.echo(json.dumps(entry))
         return
     table = plain_table(("client", "engine", "GFLOP/s", "current tasks", "since"), sides="<<>><")
-    # The heading needs two lines at this width.
+    # At this width, the heading "current tasks" wraps onto two lines, which keeps the table narrow.
     table.columns[3].max_width = len("current")
     for entry in sorted(clients, key=lambda entry: str(entry["client"])):
         since = f"{datetime.fromisoformat(str(entry['since'])).astimezone():%H:%M:%S}"

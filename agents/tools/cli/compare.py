@@ -77,6 +77,7 @@ def compare(
     """
     wanted = measures_of(metric)
     request = RunRequest.from_options(given_settings(options))
+    # Adapt the settings of both methods to the data. Linear and additive models (fits) need no ONNX training artifacts.
     shared = RunPreparer(TerminalListener()).fit_shared(request, needs_artifacts=not are_only_fits((first, second)))
     settings = {**shared, **Speed(together, engine, device).given()}
     planned = plan_comparison(
@@ -88,6 +89,7 @@ def compare(
         central=central,
         listener=TerminalListener(print_progress),
     )
+    # Fail before simulating if ``write_methods``, which saves results for fedbus plot, would replace a foreign file.
     check_methods(out)
     for letter, side in (("A", planned.first), ("B", planned.second)):
         console.print(f"{letter}: {side.name}", soft_wrap=True)
@@ -97,6 +99,7 @@ def compare(
     )
     result = replace(planned, scores=state.scores)
     write_methods(out, result.methods, "seeds")
+    # ``result`` has the first measure. By default, the runs' own criteria and the measures of a rare class follow it.
     further = wanted[1:] if wanted else further_measures(result.finished)
     shown = [result, *(replace(result, measure=measure) for measure in further)]
     for comparison in shown:
@@ -105,7 +108,7 @@ def compare(
         if not comparison.pairs:
             errors.print(comparison.why_no_pairs, soft_wrap=True)
         elif detect and comparison is result:
-            # The option is in the unit in which the first measure is shown.
+            # --detect is in the displayed unit, such as percentage points, and the comparison needs the raw value.
             _print(replace(comparison, detect=detect / comparison.unit.factor))
         else:
             _print(comparison)
@@ -119,10 +122,12 @@ def compare(
 
 
 def _so_far(comparison: MethodComparison) -> str:
+    """Return the interim result for the progress display."""
     return f"{number_of(len(comparison.pairs), 'seeds')}: B - A = {comparison.interval}" if comparison.pairs else ""
 
 
 def _print(comparison: MethodComparison) -> None:
+    """Print the table of one measure and its verdict. A central baseline has trained on all examples in one place."""
     headings = ("seed", "A", "B", "B - A", *(side.name for side in comparison.baselines))
     console.print(comparison.measure.name(comparison.metric), soft_wrap=True, style="italic")
     console.print(ruled_table(headings, comparison.texts(), ">"))

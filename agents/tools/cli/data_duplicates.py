@@ -36,14 +36,15 @@ def duplicates(
     from fedbus.data.images.duplicates import find_duplicates, move_duplicates
 
     if out is not None:
+        # Overwrite an existing file only if it begins like an earlier output of this command.
         check_output(out, r'\{\s*"distance": \d+,\s*"compared":')
     with progress_bar("comparing") as advance:
         report = find_duplicates(folders, distance=distance, progress=advance)
-    mixed = 0
+    mixed_groups = 0
     for group in report.groups:
         subfolders = {Path(image.path).parent.name for image in group.images}
         if len(subfolders) > 1:
-            mixed += 1
+            mixed_groups += 1
         print_line(f"{group.kind}{', across folders' if group.across else ''}:")
         for index, image in enumerate(group.images):
             note = "kept" if index == 0 else f"{image.distance} bits"
@@ -52,8 +53,10 @@ def duplicates(
     print_line(
         f"{report.compared} images compared, {len(report.groups)} groups of duplicates, {surplus} can be removed"
     )
-    if mixed:
-        print_line(f"{mixed} of the groups span subfolders; if these are classes, check the labels of these images")
+    if mixed_groups:
+        print_line(
+            f"{mixed_groups} of the groups span subfolders; if these are classes, check the labels of these images"
+        )
     if report.unreadable:
         print_line(f"{len(report.unreadable)} files could not be compared")
     for file in report.unreadable[:SHOWN_NAMES]:
@@ -62,6 +65,6 @@ def duplicates(
         # ASCII escapes preserve file names that are not valid UTF-8.
         write_atomically(out, (json.dumps(report.model_dump(), indent=1) + "\n").encode())
     if remove:
-        moved = move_duplicates(report)
-        where = f", the first to {moved[0][1]}" if moved else ""
+        moved = [new_path for _, new_path in move_duplicates(report)]
+        where = f", the first to {moved[0]}" if moved else ""
         print_line(f"{len(moved)} images moved{where}")

@@ -67,6 +67,7 @@ NO_CLIENT = "no client is connected; open the dashboard at the address above and
 """This message names no command, because other commands do not find the gateway of a demo."""
 
 
+# ``with_settings`` adds an option for each setting of a run. Their values arrive in ``options``.
 @with_settings(
     without=["sources.sites"],
     strategy={"default_text": "fedavg, or one that forgets less for the sample and for a head that knows ImageNet"},
@@ -108,7 +109,7 @@ def demo(
     if data is not None and not data.exists():
         raise PreparationError(f"{data} does not exist", hint="name a folder of photos, or a file with data")
     labelling = check_labeller(request.draft)
-    # Each tab would hold a copy of a pretrained model, so a single one uses all cores.
+    # --model names a pretrained model. Each tab would hold a copy of it, so a single tab trains, with all cores.
     browsers = 1 if model else 2
     mix = given_clients(clients) if clients else default_clients(browsers)
     if model and mix == ClientMix(browser=1):
@@ -124,9 +125,11 @@ def demo(
         check_model_outputs(out)
         if continues:
             console.print(f"{run}: continuing this run, which was interrupted", soft_wrap=True)
+        # If a labeller replaces the true labels of unprepared data, it must label the held-out examples too.
         labels_held_out = is_raw(data) and labelling.provider != "truth"
 
         def announce(file: PreparedRun) -> None:
+            """Print defaults, notices and the expected time. ``prepare`` calls this once the settings are complete."""
             print_defaults(file)
             print_notices(without_waiting(start_notices(file)))
             if continues:
@@ -177,7 +180,7 @@ async def _demo(
 ) -> str:
     """Run the demo and return the run's final status."""
     _print(f"{run}: starting broker and agents; their logs are in {out / 'logs'}")
-    # With the same tokens, a tab that stayed open during an interruption continues.
+    # The folder keeps the logins and tokens, so that a tab that stayed open during an interruption can continue.
     agreed = shared_connection(out / STATE_FOLDER)
     async with running_system(out / STATE_FOLDER, out / "logs", gateway_port=port, agreed=agreed) as system:
         console.print(f"clients {mix}; dashboard: {system.connection.page(f'runs/{run}')}", soft_wrap=True)
@@ -190,12 +193,14 @@ async def _demo(
                 async with background(started_clients.report_failures(print_notice)):
                     finished = await follow_to_the_end(bus, display, started_clients.none_joined, out / "logs")
             await record_demo(bus, display.view, out / RECORDING)
+            # A pretrained model gets a short summary of one round. Without such a round, write the full results.
             chosen = summarised_round(display.view) if is_pretrained else None
             if chosen is None:
                 await write_all(bus, display.view, out, mix, photos=photos)
                 return finished.status
             saved = await save_report(bus, run, out, clients=mix, photos=photos)
-            # Every further model would repeat the frozen layers. The recording has the trained ones of each round.
+            # Export only this model, because each export repeats the large frozen layers. The recording has the
+            # trained layers of every round.
             await export_round(bus, started, chosen, out, Path())
     files = [f"{out / INFERENCE} ({CARD} beside it shows how to use it)", str(out / RECORDING), *saved.lines]
     print_warnings(saved.report.warnings)
@@ -211,6 +216,7 @@ async def _start_once(bus: Bus, run: str, config: RunConfig, sources: RunSources
     else:
         with busy_with("storing data and model"):
             started = await start_run(bus, run, config, sources)
+    # The broker stores this event only once, so a continued demo can publish it again.
     await bus.publish(RoundStarted(run=run, round=1))
     return started
 

@@ -91,12 +91,12 @@ async def dlq_retry(
         letters = await bus.dead_letters()
         if sequence is not None:
             for letter in _with_sequence(letters, sequence):
-                if not await _removed(bus, letter):
+                if not await _remove_if_obsolete(bus, letter):
                     _print_retry(letter, await bus.retry(letter))
             return
         removed = failed = 0
         for letter in letters:
-            if await _removed(bus, letter):
+            if await _remove_if_obsolete(bus, letter):
                 removed += 1
                 continue
             try:
@@ -129,15 +129,16 @@ async def dlq_remove(
                 await bus.settle(letter, reason)
                 console.print(f"{sequence} removed: {letter.subject}", soft_wrap=True)
             return
+        # A letter names no consumer if its message is not a valid event.
         unreadable = [letter for letter in letters if not letter.consumer]
         for letter in unreadable:
             await bus.settle(letter, reason)
         console.print(f"{len(unreadable)} removed, {len(letters) - len(unreadable)} other dead letters stay")
 
 
-async def _removed(bus: Bus, letter: DeadLetter) -> bool:
+async def _remove_if_obsolete(bus: Bus, letter: DeadLetter) -> bool:
     """Remove a dead letter if a retry would be pointless, and print why. Return whether it was removed."""
-    if (reason := await _why_settled(bus, letter)) is None:
+    if (reason := await _why_obsolete(bus, letter)) is None:
         return False
     await bus.settle(letter, reason)
     console.print(f"{letter.sequence} is obsolete and was removed: {reason}", soft_wrap=True)
@@ -145,6 +146,7 @@ async def _removed(bus: Bus, letter: DeadLetter) -> bool:
 
 
 def _print_retry(letter: DeadLetter, retry: Retry) -> None:
+    """Print which agents get the event again now, and which still have it from an earlier retry."""
     if retry.asked:
         console.print(f"{letter.sequence} sent to {', '.join(retry.asked)} again")
     if retry.asked_before:
@@ -165,7 +167,7 @@ def _with_sequence(letters: list[DeadLetter], sequence: int) -> list[DeadLetter]
     raise DeadLetterUnknownError(f"there is no dead letter {sequence}", hint="fedbus dlq list shows all")
 
 
-async def _why_settled(bus: Bus, letter: DeadLetter) -> str | None:
+async def _why_obsolete(bus: Bus, letter: DeadLetter) -> str | None:
     """Return why a retry of this round request is pointless, or ``None`` if it may help.
 
     A retry is pointless if the run has ended or does not exist, or if the dispatcher has planned the round since. The

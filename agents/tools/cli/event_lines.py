@@ -1,8 +1,14 @@
 """Describe an event of a run in one line, for ``fedbus watch`` and ``fedbus demo``.
 
 ``log_line`` has the few lines that a log needs, and ``detailed_line`` adds those of a live display. Both get the run's
-*view*, which is its state after the event. A *real user* is a site, which scores each model on its own examples. In a
-run with visitors, *pages* are the web pages that get the shared model.
+*view*, which is its state after the event. Some lines belong to one kind of run:
+
+- A *real user* is a site, which scores each model on its own examples. For comparison, it also trains a model *alone*.
+  A *fit* is a statistical model whose iterations are the rounds.
+- *Visitors* train in the *pages* of a website, which use one of the run's models. Their labelled examples are
+  *answers*. Their tasks are *places* that anybody can take (``has.places``), so the client identifies a visitor.
+- With secure aggregation, updates are masked and report no counts (no ``has.user_figures``). *Helpers* check the
+  *seals*, which are the encrypted seeds of the masks, and then send the sum of the masks.
 """
 
 from __future__ import annotations
@@ -67,6 +73,7 @@ def log_line(stored: Stored, view: RunView) -> str | None:
             return f"{data.user} does not take part: {data.reason}" if data.problem else f"{data.user} joined{examples}"
         case UserEvaluated() as data if data.user in view.real_users:
             return _real_user_line(data, view)
+        # This special rejection concerns no update. It gives up the task of an absent site.
         case UpdateRejected() as data if data.attempt == EXCUSED:
             return f"round {data.round} goes on without {data.user}: {data.reason}"
         case ImagesLabelled() as data:
@@ -94,6 +101,7 @@ def log_line(stored: Stored, view: RunView) -> str | None:
         case ModelPublished(fit=FitProgress(begins_again=True)) as data:
             return f"round {data.round}: the fit begins again, because a site has left, returned or changed its rows"
         case ModelPublished() as data:
+            # Clients measure a model before they train it, so a round reveals the accuracy of the previous model.
             return _own_accuracy_line(view, data.round - 1)
         case ModelEvaluated() as data:
             return _evaluation_line(data, view) + _held_back_clause(view, data.round)
@@ -135,6 +143,7 @@ def _visitors_model_line(data: ModelPublished, visitors: VisitorsView, *, has_cl
         if has_classes:
             line += f" and {number_of(visitors.corrections[data.round], 'corrections')}"
     if data.head:
+        # The model is a linear head, solved from sums over the answers. The trusted examples are the operator's.
         line += f"; it rests on {number_of(data.head.answers, 'answers')}"
         if data.head.doubted:
             line += f", without {data.head.doubted:,} that the trusted examples contradict"
@@ -164,6 +173,7 @@ def _best_clause(view: RunView) -> str:
     if better.round:
         return f"; the best model is that of {better.name}: {quality}"
     if choice_note(better.round, view.merits):
+        # The base model won on the half of the held-out examples that chooses, but a round is better on all of them.
         return f"; the best model is {better.name}: {quality}"
     newest = view.newest_evaluation
     is_worse = newest is not None and is_clearly_worse(newest.updated, better)
@@ -177,8 +187,10 @@ def detailed_line(stored: Stored, view: RunView) -> str | None:
         case RoundStarted() as data:
             return f"round {data.round} started"
         case RoundPlanned() as data if not view.has.places:
+            # An asynchronous round may assign no new tasks, and wait for those that are carried over.
             earlier = "" if data.users else f"; {data.carried} of earlier rounds can count"
             return f"round {data.round} planned: {number_of(data.users, 'tasks')}{earlier}"
+        # The server has no labels of sites and visitors, and does not learn how many examples they have trained.
         case UpdateSubmitted() as data if not view.has.labels:
             return f"round {data.round}: update of {data.client if view.has.places else data.user}"
         case UpdateSubmitted() as data:
@@ -216,6 +228,7 @@ def _labelling_line(view: RunView) -> str | None:
 
 
 def _rejection_line(data: UpdateRejected, view: RunView) -> str | None:
+    """Return a line for each of a round's first rejections, then one that announces more, and then None."""
     so_far = view.rounds[data.round].rejections
     if so_far <= SHOWN_REJECTIONS:
         return f"round {data.round}: update of {data.user} rejected ({data.code}): {data.reason}; client {data.client}"
@@ -236,7 +249,7 @@ def _own_accuracy_line(view: RunView, round_number: int) -> str | None:
 
 
 def _real_user_line(data: UserEvaluated, view: RunView) -> str | None:
-    """Return a real user's score beside its best one alone. The reason for having none is not repeated."""
+    """Return a site's score beside its best one alone. If it has none, return why, unless the last round said so."""
     user = view.real_users[data.user]
     model = f"round {data.round}" if data.round else "base model"
     if data.score is None:
@@ -247,6 +260,7 @@ def _real_user_line(data: UserEvaluated, view: RunView) -> str | None:
     measure = leading_measure(view.criterion, data.score)
     line = f"{model} at {data.user}: {measure.named(measure.of(data.score))}"
     if best := user.best_alone(measure):
+        # For a measure that the site's own code invents, it is unknown whether more is better.
         label = "alone at best" if measure.is_criterion else "alone"
         line += f", {label} {measure.text(measure.of(user.alone[best]))}"
     return line
@@ -266,6 +280,7 @@ def _evaluation_line(data: ModelEvaluated, view: RunView) -> str:
         return f"base model: {metric.named(before)} on {data.images} {examples}{further}"
 
     line = f"round {data.round}: {metric.named(after)} on {examples}"
+    # The gain means something only if the same sites have scored the base model, which is round 0.
     is_comparable = not data.users or data.users == view.scored[0].users
     if is_comparable and before is not None and after is not None:
         line += f" ({metric.change(after - before)})"

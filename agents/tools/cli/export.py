@@ -56,6 +56,7 @@ def export(
     if view is None:
         console.print(f"{run}: export stopped. Run the command again to complete it")
         raise typer.Exit(INTERRUPTED)
+    # ``settled`` returns the rounds whose metrics are final. Round 0 is the base model.
     rounds = number_of(sum(row.round > 0 for row in settled(view)), "rounds")
     console.print(f"{run}: {view.status}, {rounds} exported; see {target.hint}", soft_wrap=True)
 
@@ -66,6 +67,7 @@ async def _export(run: str, target: Exporter) -> RunView:
 
 
 async def _export_all(load_settings: Callable[[], BusSettings], exporter_of: Callable[[str], Exporter]) -> None:
+    """Export all open and future runs until cancelled. On a new broker, wait until an agent has created the streams."""
     reminder = ThrottledLog(log.warning)
     while True:
         try:

@@ -62,6 +62,7 @@ def helper(
 
     The helper holds the seeds of the clients' masks. Once a round, it reveals their sum with noise.
     """
+    # ``valid_token`` checks the spelling of a name. It has nothing to do with the access token.
     stored = HelperFolder(folder or DEFAULT_STORE / HELPERS / valid_token(name), valid_token(name))
     if print_key:
         if stored.is_new:
@@ -81,7 +82,11 @@ def helper(
 
 
 def _address(gateway: str, token: str, name: str) -> Address:
-    """Return the gateway's address. The operator's helper has a stored token, which only this folder's gateway gets."""
+    """Return the gateway's address with the token to use.
+
+    The operator's own helper needs no ``--token``, because the local server has stored one in its connection file.
+    That token is a secret, so it is sent only to the gateway that the same file names.
+    """
     url = find_gateway(gateway, token).gateway_url
     if not token and name == OWN_HELPER:
         stored = read_connection()
@@ -91,6 +96,7 @@ def _address(gateway: str, token: str, name: str) -> Address:
 
 
 async def _serve(helper: Helper) -> None:
+    """Run the helper until a signal, such as Ctrl-C, stops it."""
     stop = asyncio.Event()
     with set_by_signals(stop, gone_s=EXIT_TIMEOUT_S):
         await run_until(stop, helper.serve())

@@ -37,8 +37,12 @@ SUMMARISED_EVENTS = (RunStarted, RoundStarted, RoundPlanned, RoundFailed, ModelP
 class ListedRun(RunSummary):
     """The state of a run, for ``fedbus run list`` and ``fedbus run show``.
 
-    ``code`` is the error code of its first failed round. ``epsilon`` is the ε so far of a protected run with noise. The
-    status of an open run also needs the events ``BEFORE_TRAINING``.
+    ``RunSummary.fold`` keeps the status, the number of ``models`` and the newest ``score``. ``update_summaries`` keeps
+    the attributes below.
+
+    Attributes:
+        code: the error code of the first failed round that the run could not survive.
+        epsilon: the ε of differential privacy that the run has spent so far, if it adds noise.
     """
 
     started: RunStarted
@@ -63,7 +67,7 @@ class ListedRun(RunSummary):
 
     @property
     def spent(self) -> str:
-        """The ε so far as text for a list of runs. It is empty for a plain run, and before the first model."""
+        """The ε so far as text. It is empty for a run without a privacy budget, and before the first model."""
         return epsilon_text(self.epsilon) if self.has.budget and self.models else ""
 
     def of_rounds(self, count: int) -> str:
@@ -74,7 +78,7 @@ class ListedRun(RunSummary):
 def best_model_text(summary: RunSummary) -> str:
     """Return the value of the criterion and the round of the best model, such as ``74.2%, round 2``."""
     best = summary.best
-    # If the run shares a model, only that one counts.
+    # If a website uses one of the run's models, that model is the result, and no best one is named.
     if best is None or summary.has.shared_model:
         return ""
     value = criterion_text(best.criterion, summary.shown_score(best))
@@ -93,6 +97,7 @@ async def read_summaries(run: str) -> list[ListedRun]:
             await find_run(bus, run)
         async for stored in stored_events(bus, [events_of_type(event.TYPE, run) for event in SUMMARISED_EVENTS]):
             update_summaries(summaries, stored)
+        # The status of an open run also depends on its labelling. Those events are many, so finished runs skip them.
         for name in [name for name, summary in summaries.items() if summary.finished is None]:
             async for stored in stored_events(bus, [events_of_type(event.TYPE, name) for event in BEFORE_TRAINING]):
                 update_summaries(summaries, stored)
@@ -112,5 +117,6 @@ def update_summaries(summaries: dict[str, ListedRun], stored: Stored) -> None:
             summary.rounds_started += 1
         case ModelPublished():
             summary.epsilon = data.privacy.epsilon if data.privacy else None
+        # A run with the visitors of a website survives some failures: it drops the round and goes on.
         case RoundFailed() if not summary.has.survives(data.code):
             summary.code = summary.code or data.code

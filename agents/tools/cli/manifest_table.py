@@ -7,7 +7,6 @@ graphs agree with PyTorch (``build``), and notes on the original model (``base``
 from __future__ import annotations
 
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 from rich.table import Table
 
@@ -26,9 +25,6 @@ from fedbus.artifacts.model_input import form_of, pixels_warning
 from fedbus.artifacts.model_specs import ModelFacts, quantity_in
 from fedbus.data.class_names import as_given
 from fedbus.data.wording import first_of
-
-if TYPE_CHECKING:
-    pass
 
 _ONNXRUNTIME_BUILDS = {
     ORT_TRAINING: "training build (1.19)",
@@ -72,9 +68,11 @@ def _main_rows(manifest: ArtifactManifest) -> dict[str, str]:
 def _remark_rows(manifest: ArtifactManifest) -> dict[str, str]:
     """Return a row for each way in which the artifacts may surprise the author of the model."""
     rows = {}
+    # This note exists if the model ends in an activation such as softmax, and so returns no logits.
     if activation := manifest.base.get("activation"):
         loss = "training uses" if manifest.base.get("loss_of_logits") else "its loss gets them, and predictions use"
         rows["outputs"] = f"the model returns probabilities; {loss} the logits before the {activation}"
+    # This note tells whether the weights of a new head were derived from the names of the classes.
     if (is_named := manifest.base.get(FROM_NAMES_KEY)) is not None:
         rows["new head"] = "starts from the class names" if is_named else "random, because the class names mean nothing"
     spots = manifest.base.get("weak_spots")
@@ -87,6 +85,7 @@ def _remark_rows(manifest: ArtifactManifest) -> dict[str, str]:
     if dropouts := manifest.build.dropouts:
         rows["dropout"] = f"off in {number_of(dropouts, 'layers')}, so that a repeated task gives the same update"
     classes = manifest.model.classes
+    # Classes with the same name were numbered, as in "crane (134)". ``as_given`` returns the original names.
     renamed = [name for name, original in zip(classes, as_given(classes), strict=True) if name != original]
     if renamed:
         rows["renamed"] = f"{first_of(renamed, 6)}: classes with the same name"
@@ -101,13 +100,15 @@ def _describe_trained(manifest: ArtifactManifest) -> str:
     if len(names) > _SHOWN_NAMES:
         names = list(dict.fromkeys(name.rpartition(".")[0] or name for name in names))
     if len(names) > _SHOWN_NAMES:
-        # The last one shows whether the head is trained.
+        # Shorten the middle and keep the last name, which shows whether the head is trained.
         names[_SHOWN_NAMES - 1 : -1] = ["…"]
     return f": {', '.join(names)}"
 
 
 def _describe_batch_norms(manifest: ArtifactManifest) -> str:
     """Return where the means and variances of the model's batch norms come from, or "" if it has none."""
+    # A batch norm that trains has its running mean among the trainable tensors. The others are fixed, and the fixed
+    # ones include the untrained ones.
     measured = sum(tensor.name.endswith("running_mean") for tensor in manifest.trainable)
     recorded = manifest.base.get("untrained_norms")
     untrained = recorded if isinstance(recorded, int) else 0
@@ -120,6 +121,7 @@ def _describe_batch_norms(manifest: ArtifactManifest) -> str:
 
 
 def _labels_row(model: ModelFacts) -> dict[str, str]:
+    """Return a row with the classes. Those of a regression model are ascending levels of the quantity it estimates."""
     if quantity_in(model):
         return {"estimates": f"a quantity, for labels from {model.classes[0]} to {model.classes[-1]}"}
     return {"classes": f"{len(model.classes)}: {first_of(model.classes, 5)}"}

@@ -39,6 +39,7 @@ def plot(
     # Imported here, because matplotlib loads slowly.
     from fedbus.agents.tools.experiments.figure import draw, format_of
 
+    # This rejects an unknown file ending before the recordings are read.
     format_of(out)
     draw(read_plotted(experiment, short=short), out, metric=metric, x=x, only=only or ())
     console.print(str(out), soft_wrap=True)

@@ -28,7 +28,7 @@ async def reload_on_change(system: System) -> None:
     async for changes in awatch(*folders):
         changed = [Path(path) for _, path in changes]
         roles = agents_to_restart(changed)
-        # Agents are otherwise forked from a process that has imported the old sources.
+        # Stop forking agents from the process that has imported the old sources, or they would run the old code.
         system.processes.children.forget_imports()
         for name in [agent for agent in system.agents if role_of(agent) in roles]:
             log.info("%s changed: restarting", name)
@@ -41,8 +41,8 @@ async def reload_on_change(system: System) -> None:
 def agents_to_restart(changed: Iterable[Path]) -> list[str]:
     """Return the roles of the agents to restart after these files changed.
 
-    A file in an agent's own package concerns only this agent. Tools, clients and helpers concern none, and any
-    other Python file concerns all.
+    A file in an agent's own package concerns only this agent. The packages ``tools``, ``client`` and ``helper``
+    concern no agent, and any other Python file concerns all.
     """
     names: set[str] = set()
     for path in changed:

@@ -1,6 +1,7 @@
 """``fedbus run show``: print the settings and the progress of one run, as rows with a label and a text.
 
-``summary.has`` (a ``RunContents``) tells what the run has, so that rows which do not apply to it are left out.
+The rows are first built for an ordinary run with simulated users. The flags in ``summary.has`` then adapt them to other
+kinds of runs. A helper that needs more than the summary opens its own connection with ``reached``.
 """
 
 from __future__ import annotations
@@ -44,7 +45,7 @@ _OTHER_ROWS: dict[str, Any] = {
     "protection": {"enabled", "helpers", "min_users", "epsilon", "delta", "noise"},
     "training": {"epochs", "augmentations", "batch_size", "learning_rate", "augmentation", "encoding"},
 }
-"""Settings that other rows show, by their names in ``RunConfig``."""
+"""Settings that have rows of their own, so that ``further_settings`` omits them. This is a pydantic ``exclude``."""
 
 
 @for_researchers
@@ -79,17 +80,23 @@ def _rows(summary: ListedRun) -> dict[str, str]:
     has = summary.has
     rows = _status_rows(summary) | _score_rows(summary) | _setting_rows(summary.started)
     if has.budget:
+        # The run masks its updates, and may spend a privacy budget.
         rows |= asyncio.run(_privacy_rows(summary.started.run))
     rows |= further_settings(summary.started.config)
     if summary.status == "running" and has.labels:
+        # The examples are on the server, so the run needs some client to train on them.
         rows |= asyncio.run(_device_row(summary.started.run))
     if has.named_users:
+        # The users are sites, such as hospitals.
         rows = _with_named_users(summary, rows)
     if has.places:
+        # The users are the visitors of a website, who take the free places of a round.
         rows = asyncio.run(_with_places(summary, rows))
     if not has.interim_models:
+        # The run is a statistical fit, whose rounds are only iterations towards one result.
         rows = _with_one_result(summary, rows)
     if not has.training_steps:
+        # Clients send sums over their examples, so no setting of the training applies.
         rows = {name: value for name, value in rows.items() if name.partition(".")[0] != "training"}
     return rows
 
@@ -119,6 +126,7 @@ def _score_rows(summary: ListedRun) -> dict[str, str]:
     if means := means_text(score):
         rows["class means"] = means
     rows |= best_row(summary)
+    # Early stopping decides on one half of the held-out examples, so the shown scores are those of the other half.
     has_halves = summary.has.held_out or (summary.best and summary.best.halves)
     if summary.has_stop_rule and has_halves:
         rows["measured on"] = REPORT_HALF
@@ -149,13 +157,13 @@ async def _device_row(run: str) -> dict[str, str]:
     from fedbus.agents.tools.cli.stall_diagnosis import NO_CLIENT, NO_DEVICE_STATUS, lacks_client
 
     async with reached("cli") as bus:
-        # A researcher's connection has no heartbeats.
+        # Only the broker has the heartbeats that show connected clients. A researcher connects to the gateway instead.
         is_waiting = isinstance(bus, Bus) and await lacks_client(bus, run)
     return {"status": f"{NO_DEVICE_STATUS}: {NO_CLIENT}"} if is_waiting else {}
 
 
 def _with_named_users(summary: ListedRun, rows: dict[str, str]) -> dict[str, str]:
-    """Adapt the rows to users who keep their examples, and for whom a round waits unless it can excuse them."""
+    """Adapt the rows to a run at sites. With a quorum below 100 %, a round can excuse an absent site and go on."""
     config = summary.started.config
     quorum = config.quorum
     if quorum.fraction < 1:
@@ -164,6 +172,7 @@ def _with_named_users(summary: ListedRun, rows: dict[str, str]) -> dict[str, str
         rows["quorum"] = f"{quorum.fraction:.0%}, without a deadline"
     unused = {"users", "labels"}
     if config.code_digest:
+        # The sites train with their own code, which reports its own measures.
         unused |= {"class means", summary.has.metric.name, config.criterion.name}
         rows["training"] = f"the sites' own code, {config.encoding}"
         rows["scores"] = measures_text(summary.score) if summary.score else "none"
@@ -179,7 +188,7 @@ def _with_one_result(summary: ListedRun, rows: dict[str, str]) -> dict[str, str]
 
 
 async def _with_places(summary: ListedRun, rows: dict[str, str]) -> dict[str, str]:
-    """Adapt the rows to rounds whose places wait for whoever comes, and add what these participants report."""
+    """Adapt the rows to a run with visitors, whose rounds have no deadline, and add what the visitors report."""
     # Import them here, because they take long and other runs do not need them.
     from fedbus.agents.core.views.run import RunView
     from fedbus.agents.tools.analysis.report.build import visitors_report
@@ -202,6 +211,7 @@ async def _with_places(summary: ListedRun, rows: dict[str, str]) -> dict[str, st
 
 
 async def _users_row(started: RunStarted) -> str:
+    """Count the simulated users, and those at edge sites, which keep their examples behind a broker of their own."""
     async with reached("cli") as bus:
         at_edges = await users_at_edges(bus, started)
     simulated = started.config.users - at_edges
@@ -212,7 +222,7 @@ async def _users_row(started: RunStarted) -> str:
 
 
 async def _privacy_rows(run: str) -> dict[str, str]:
-    """Return the rows of a protected run: its figures, what they promise, and the key of each helper."""
+    """Return the run's privacy figures, what they promise, and the key of each party that helps to unmask its sums."""
     # Import them here, because they take long and plain runs do not need them.
     from fedbus.agents.core.views.privacy import privacy_of
     from fedbus.agents.core.views.run import RunView
@@ -240,8 +250,10 @@ def examples_per_user(started: RunStarted) -> str:
     """Return how many examples each user has, such as ``20 images`` or ``up to 300 examples``."""
     examples = number_of(started.config.images_per_user, noun_for_examples(started.config.kind))
     scheme = started.partition or ""
+    # A partition such as by-user keeps the dataset's own users, and the setting only caps their examples.
     if scheme.startswith("by-"):
         return f"up to {examples}"
+    # These partitions give the users unequal numbers of examples.
     has_average = "+" in scheme or scheme.startswith(("dirichlet-split", "niid-dirichlet", "label-quantity"))
     return f"an average of {examples}" if has_average else examples
 
@@ -253,6 +265,7 @@ def best_row(summary: RunSummary) -> dict[str, str]:
     if best is None or not text:
         return {}
     shown = summary.shown_score(best)
+    # A merit is a score for which more is better. The best model was chosen on one half of the held-out examples.
     if best.halves and summary.score and best.criterion.merit(summary.score) > best.criterion.merit(shown):
         selected = criterion_text(best.criterion, best.halves.selection)
         return {"chosen": f"{text}: the best on the half of the held-out examples that chooses a model ({selected})"}
@@ -260,7 +273,7 @@ def best_row(summary: RunSummary) -> dict[str, str]:
 
 
 def _criterion_row(config: RunConfig, score: Score) -> dict[str, str]:
-    """Return a row with the value of ``further_criterion``, or no row."""
+    """Return a row with the run's criterion, or with the mean recall if the accuracy hides failing classes, or none."""
     further = further_criterion(config.criterion, config.kind, score.accuracy, score.recall)
     if further is None:
         return {}

@@ -156,7 +156,7 @@ def up(
         labelling.api_key()
     configure("up")
     if labelling.openai_api_key is not None:
-        # Earlier versions cached the vision model's answers in the store. Copy them to the present cache.
+        # Earlier versions cached the labels from OpenAI's vision model in the store. Copy them to the present cache.
         adopt_store(store, labelling.cache)
     system = running_system(
         store,
@@ -176,6 +176,7 @@ def up(
 async def _up(
     running: AbstractAsyncContextManager[System], mix: ClientMix, threads: int | None, reload: bool, host: str
 ) -> None:
+    """Start broker, agents and clients, print how to use them, and report their problems until cancelled."""
     async with running as system:
         system.connection.write(system.store)
         _print_addresses(system)
@@ -183,6 +184,7 @@ async def _up(
         async with Bus.connect(system.connection.settings(), name="up") as bus:
             await warn_of_restore(bus)
         if not is_loopback(host):
+            # Other machines can join, so warn that a single client can ruin a model whose updates are not clipped.
             console.print(UNCLIPPED, soft_wrap=True)
         console.print(
             f"Start a run in another terminal: {_start_command(system.store)}    Stop with Ctrl-C.", soft_wrap=True
@@ -192,6 +194,7 @@ async def _up(
         clients = StartedClients(mix, system.logs)
         async with (
             background(clients.report_failures(print_notice)),
+            # Delete the old rounds of endless runs, with the login of the garbage collector.
             background(keep_pruning(system.connection.settings(GC))),
             background(
                 report_stalled_runs(system.connection.settings(), clients.none_joined, system.logs, print_notice)
@@ -209,6 +212,7 @@ def _print_addresses(system: System) -> None:
     """Print where the dashboard, the broker, the port for edges and the metrics are."""
     console.print(f"dashboard  {system.connection.page()}", soft_wrap=True)
     console.print(f"broker     {system.connection.nats_url}   logs  {system.logs}", soft_wrap=True)
+    # ``hub`` is the address to which the brokers of edge sites connect. It is set only with --sites.
     if system.connection.hub:
         where = without_login(system.connection.hub)
         option = _store_option(system.store)
@@ -260,6 +264,7 @@ def broker(
 
 
 async def _broker(store: Path, port: int, cluster: int) -> None:
+    """Run the brokers until one exits. Their passwords come from the store, which gets new ones on its first use."""
     connection = shared_connection(store)
     async with embedded_cluster(
         store / "nats", choose_members(cluster), port=port, passwords=connection.passwords

@@ -55,7 +55,8 @@ async def invite(
             raise WrongUsageError(f"a coordinator has at most {MAX_SITES} sites", hint="fedbus site revoke NAME")
         for site in sites:
             token, record = new_token("site", site=site, expires=until)
-            # The new token comes first, so that no round goes on without the site because it has none.
+            # Store the new token before revoking the old ones. If the site had no valid token for a moment, a round
+            # could go on without it. ``records`` was read before, so it does not contain the new token.
             await store_token(bus, record)
             await _revoke(bus, site, records)
             typer.echo(f"# {site}{', whose earlier token is now revoked' if invited.get(site) else ''}")
@@ -113,5 +114,6 @@ async def _revoke(bus: Bus, site: str, records: list[TokenRecord]) -> None:
 app.command()(withdraw)
 app.command()(audit)
 
+# Edge sites are the older way to take part, in which each site runs a broker of its own.
 for _command in (edge_site.prepare, edge_site.up):
     app.command(rich_help_panel="Edge sites, which join replaces")(_command)

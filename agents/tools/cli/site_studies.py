@@ -44,6 +44,7 @@ def approve(name: Study, out: Folder = Path()) -> None:
     request = book.named(name)
     if request.is_over:
         raise WrongUsageError(f"{name} is over ({request.progress})", hint="ask the coordinator for a new run")
+    # The coordinator could replace a request after the owner has read it. ``_print_study`` records what was shown.
     if book.may_be_mistaken(request):
         message = f"{name} has changed, and you have not seen it since then, so nothing was approved"
         raise WrongUsageError(message, hint=f"read it first: {book.command('studies', name)}")
@@ -90,6 +91,7 @@ def _print_table(book: StudyBook) -> None:
 
 
 def _decision(book: StudyBook, request: Request) -> str:
+    """Describe the owner's decision. The verdict "unasked" means that the site takes part without an approval."""
     verdict = book.verdict(request)
     decision = book.load(request.name, Decision)
     if decision and verdict in ("approved", "declined"):
@@ -100,17 +102,21 @@ def _decision(book: StudyBook, request: Request) -> str:
 
 
 def _print_study(book: StudyBook, request: Request) -> None:
+    """Print a request in full, and record that the owner has seen this content."""
     name = request.name
     state = "; ".join(filter(None, (f"decision: {_decision(book, request)}", request.progress)))
     _print(f"{name} of {request.time:%Y-%m-%d %H:%M} UTC (content {request.digest[:SHOWN_DIGEST]}); {state}")
     if request.replaces:
         _print("note: it replaces other content of this name, or your site's options have changed")
+    # An approval covers a limited number of messages from the site. A renewal asks for more. For the summary, that
+    # means spending privacy budget on it a second time.
     if request.renewals and name == SUMMARY:
         _print("note: the site has paid for a summary before, and studies work without a new one")
     elif request.renewals:
         _print("note: it has had all the answers that you approved, and a new approval allows as many again")
     for line in request.lines:
         _print(line)
+    # Misfits are sentences on the cells of the site's table that the study does not expect.
     for misfit in request.misfits:
         _print(f"only you see this: {misfit}")
     if name == SUMMARY:
@@ -123,6 +129,7 @@ def _print_study(book: StudyBook, request: Request) -> None:
 
 
 def _print_held_back(book: StudyBook) -> None:
+    """Print why the running site currently does not use its data, if it has noted a reason."""
     if book.held_back:
         typer.echo(one_line(f"the site holds back its data: {book.held_back}"))
 

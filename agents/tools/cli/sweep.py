@@ -1,4 +1,8 @@
-"""``fedbus sweep``: simulate the runs of a sweep file, and write their results as tables."""
+"""``fedbus sweep``: simulate the runs of a sweep file, and write their results as tables.
+
+Each run leaves a recording under its *digest*, a hash of all that decides its result, so it is simulated only once.
+``--central`` adds baselines that train on all examples in one place, and ``--together`` trains many users in one call.
+"""
 
 from __future__ import annotations
 
@@ -73,6 +77,7 @@ def sweep(
     if dry_run:
         _list(planned, recordings)
         return
+    # Fail before simulating if the tables would replace files that fedbus did not write.
     check_tables(folder)
     with contextlib.ExitStack() as stack:
         if dashboard:
@@ -97,6 +102,7 @@ def _simulate(
     cluster: str | None,
 ) -> int:
     """Simulate the runs, print and write their results, and return the exit code."""
+    # The writer keeps a file with the sweep's progress, which the dashboard reads.
     writer = StateWriter(folder, planned, recordings, measure)
     state, interrupted = simulate_and_show(
         planned.runs_by_seed,
@@ -124,6 +130,7 @@ def _simulate(
 
 
 def _list(planned: SweepPlan, recordings: RunRecordings) -> None:
+    """Print the runs for ``--dry-run``, and count the distinct ones that have no recording yet."""
     print_notices(notices_of(planned.runs))
     runs = {run.digest: run for run in planned.runs}
     for run in planned.runs_by_seed:

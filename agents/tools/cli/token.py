@@ -2,6 +2,9 @@
 
 A token's *role* decides what it allows. One for a public web page is limited to one run, and to the *origins* of the
 websites that may use it. The bus keeps a *record* of each token, with its hash.
+
+A *helper* is a party that unmasks the sums of secure aggregation. ``valid_token`` has nothing to do with access: it
+checks that a name can be one token of a NATS subject.
 """
 
 from __future__ import annotations
@@ -139,6 +142,7 @@ async def create(
     """Create a token and print it. It cannot be shown again, because only its hash is stored."""
     if role == "research" and not name:
         raise typer.BadParameter("--role research needs --name: sites and the audit show who starts a run")
+    # Among the other roles, help needs a name, and the rest must not have one.
     if role != "research" and (parse_role(role) == "help") != bool(name):
         raise typer.BadParameter("--role help and --name go together: such a token belongs to one helper")
     if run is not None and role not in ROLES_FOR_ONE_RUN:
@@ -181,10 +185,11 @@ def _explain(token: str, record: TokenRecord, first_of_run: object) -> None:
         errors.print(f"{researcher} sets these variables, and then begins with fedbus site list:", soft_wrap=True)
         errors.print(f"export FEDBUS_GATEWAY_URL={public_url()} FEDBUS_GATEWAY_JOIN_TOKEN=TOKEN", soft_wrap=True)
     if run is not None:
-        # A place in a round comes without examples.
+        # Only a run with a website's visitors has places. Visitors keep their examples, so the token cannot read any.
         visible = "events" if started and contents_of(started).places else "examples"
         for line in _how_to_use(token, record, visible):
             errors.print(line, soft_wrap=True)
+    # Warn unless the run is known to limit each client's influence, for instance by clipping or a robust strategy.
     if record.role == "train" and not (started and is_defended(started.config)):
         errors.print(UNCLIPPED, soft_wrap=True)
     if run is not None and first_of_run is None:
@@ -229,7 +234,10 @@ async def revoke(
 
 
 def _how_to_use(token: str, record: TokenRecord, visible: str) -> list[str]:
-    """Return a link for a token for one run, and if it may train, the lines for a web page."""
+    """Return a link for a token for one run, and if it may train, the lines for a web page.
+
+    ``visible`` names what the token can read besides the models: "events" or "examples".
+    """
     gateway = public_url()
     if record.role == "watch":
         return [f"link: {gateway}/#/runs/{record.run}?token={token}"]

@@ -30,6 +30,7 @@ def verify(run: RunOrRecording) -> None:
     if verdict.problems:
         errors.print(f"{len(verdict.problems)} problems")
         raise typer.Exit(1)
+    # Say which models could not be recomputed. A recording can omit all updates, and an endless run deletes old ones.
     if not verdict.has_updates:
         console.print(NO_UPDATES, soft_wrap=True)
     elif verdict.first_round > 1:
@@ -45,5 +46,6 @@ async def _verify(run: str) -> tuple[str, Verification]:
         recording = load_recording(path)
         return recording.run, await verify_recording(recording)
     async with connected("verify") as bus:
+        # This raises an error for an unknown run.
         await find_run(bus, run)
         return run, await verify_run(bus, run)

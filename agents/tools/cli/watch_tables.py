@@ -2,6 +2,8 @@
 
 Each is a ``Listing``: the number of lines that it wants, and a function that draws it in as many as the terminal has
 left. In ``sides``, ``<`` aligns a column on the left and ``>`` on the right.
+
+A run's *metric* is the accuracy or R². Its *criterion* chooses the best model, and ``Criterion()`` means the metric.
 """
 
 from __future__ import annotations
@@ -41,6 +43,7 @@ def rounds_listing(view: RunView) -> Listing:
     ``BEST_MARK`` marks the best model. A criterion other than the accuracy takes the place of the loss.
     """
     if view.has.places:
+        # The visitors of a website train this run, and have a table of their own.
         latest = [round_report(view, round_) for round_ in list(view.rounds.values())[-MAX_ROUNDS:]]
         return _last_rows(visitor_rounds(latest, view.has.metric, view.users))
     base = view.base
@@ -49,6 +52,7 @@ def rounds_listing(view: RunView) -> Listing:
     if base is None or not ended:
         return Listing(0, lambda height: Group())
     scores = _ScoreColumns(view)
+    # A run with a privacy budget hides its numbers of trained examples, so that column shows the spent ε.
     count = "ε" if view.has.budget else "trained"
     headings = ("round", *scores.headings, count, "updates", "seconds")
 
@@ -59,6 +63,7 @@ def rounds_listing(view: RunView) -> Listing:
             rows.append(("base", *scores.of_model(0, base), "", "", ""))
         return _table(columns([headings, *reversed(rows)], ">" * len(headings)))
 
+    # The two further lines are the headings and the base model.
     return Listing(2 + ended, draw, least=2)
 
 
@@ -68,6 +73,7 @@ class _ScoreColumns:
     def __init__(self, view: RunView) -> None:
         self._metric = view.has.metric
         self._own_accuracy = view.own_accuracy
+        # The accuracy on the users' own examples needs figures from each update, which masked updates lack.
         self._first_columns = MetricColumns(task_type_of(view), view.has.user_figures)
         self._metric_decides = view.criterion == Criterion()
         self._last_column = Criterion("loss") if self._metric_decides else view.criterion
@@ -80,6 +86,7 @@ class _ScoreColumns:
         return *self._first_columns.headings, MEASURES[self._last_column.measure].name
 
     def of_model(self, number: int, score: Score) -> tuple[str, ...]:
+        """Return the cells of a round's model. If it is the best, mark the score by which it was chosen."""
         held_out = self._metric.text(score.value)
         last = self._last_column.metric().text(self._last_column.value(score))
         if number == self._best_round:
@@ -90,6 +97,7 @@ class _ScoreColumns:
         return *self._first_columns.cells(self._own_accuracy.get(number), held_out, score.mean_absolute_error), last
 
     def of_round(self, round_: RoundView) -> tuple[str, ...]:
+        """Return the cells of a round, which are mostly empty if it has failed or has no evaluation."""
         if round_.evaluation:
             return self.of_model(round_.number, round_.evaluation.updated)
         held_out = "failed" if round_.phase == "failed" else ""
@@ -140,7 +148,7 @@ def work_listing(view: RunView) -> Listing:
         ]
         heading = f"{number_of(len(active), 'clients')} working"
         headings = (heading, "user", "", "seen", "trained", "loss")
-        # Without the counts, only the first three columns remain.
+        # Sites, visitors and masked updates report no counts of examples. Then only the first three columns remain.
         sides = "<<<>>>" if view.has.user_counts else "<<<"
         return _table(columns([row[: len(sides)] for row in (headings, *rows)], sides))
 

@@ -53,10 +53,10 @@ class DataControl:
         self._settings = settings
         self.jobs = DataJobs()
         self._locks: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
-        """For each upload in use, because the methods of ``DataFolder`` may not overlap."""
+        """A lock for each upload in use, because calls of ``DataFolder`` for the same upload must not overlap."""
 
     def running(self) -> AbstractAsyncContextManager[object]:
-        """Prepare data until the block ends."""
+        """Return a context in which the queued preparations are carried out in the background."""
         return background(self.jobs.run())
 
     async def listing(self, _: Request) -> Response:
@@ -89,7 +89,7 @@ class DataControl:
         """Return the state of an upload and its preparation."""
         entry = await self._entry(request)
         state = self._state(entry)
-        # While data are prepared, the model may be an earlier one.
+        # During a preparation, the folder may still contain the model of an earlier one, which must not be shown.
         is_over = state["phase"] == "over" and state["is_prepared"]
         model = await asyncio.to_thread(self._model, entry) if is_over else None
         return JSONResponse({**state, "model": model})
@@ -158,7 +158,10 @@ class DataControl:
         }
 
     def _model(self, entry: Entry) -> dict[str, Any] | None:
-        """Return the name, the reason and the size of the model for an upload, if a run can train it."""
+        """Describe the model that was built for an upload, with the reason why fedbus has suggested it.
+
+        Return None if there is no model, or if the held-out photos still need labels.
+        """
         if (self.folder.folder(entry.id) / UNLABELLED_FILE).exists():
             return None
         try:

@@ -36,7 +36,7 @@ MAX_DOWNLOADS = 4
 
 
 class Downloads:
-    """The endpoints. One process runs at a time."""
+    """The gateway's endpoints for downloads. Requests take turns, so that only one writing process runs at a time."""
 
     def __init__(self, driver: CoreDriver) -> None:
         self._driver = driver
@@ -61,7 +61,10 @@ class Downloads:
                 await response(scope, receive, send)
 
     async def _record(self, name: FileName, scope: Scope) -> None:
-        """Record in the audit trail who has read the results of a run's sites."""
+        """Record in the audit trail who has read results from each site, such as a hospital, of this run.
+
+        ``scope[GRANT]`` identifies the requester, and follows from the request's token.
+        """
         if started := await self._driver.documents.start_of(scope["path_params"]["run"]):
             results = [SiteData(site, started.run, f"results ({name})") for site in started.config.sites]
             await self._driver.access_log.read(scope[GRANT], results)
@@ -69,13 +72,14 @@ class Downloads:
     async def _written(self, file: Path, run: str, round: int | None = None) -> Response:
         """Let the other process write a file. Return a response with it, or with the reason why there is none."""
         settings = self._bus.connection.settings
-        # A dump hides the secrets.
+        # ``model_dump`` masks token and password, but the other process needs them to connect to the broker.
         broker = settings.model_dump(mode="json") | {key: settings.login[key] for key in ("token", "password")}
         request = json.dumps({"broker": broker, "run": run, "round": round, "file": str(file)})
         process = await asyncio.create_subprocess_exec(
             *(sys.executable, "-P", "-m", WRITER), stdin=asyncio.subprocess.PIPE, stdout=asyncio.subprocess.PIPE
         )
         try:
+            # Lower the writer's priority, so that the gateway stays responsive.
             with contextlib.suppress(ProcessLookupError):
                 os.setpriority(os.PRIO_PROCESS, process.pid, os.getpriority(os.PRIO_PROCESS, 0) + NICENESS)
             reason, _ = await process.communicate(request.encode())

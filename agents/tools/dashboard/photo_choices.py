@@ -2,6 +2,9 @@
 
 The *labeller* is the source of the labels: the names of the photos' folders, an image classifier, or OpenAI's API. An
 impossible choice becomes a ``QuestionError``, which the dashboard shows beside the option with its other values.
+
+Three models are offered. ``SMALL_MODEL`` is built for the upload. ``FEW_PHOTOS_MODEL`` is pretrained, and gets a new
+head for the folders' classes. ``DEFAULT_MODEL`` knows the classes of ImageNet, and so needs no folders.
 """
 
 from __future__ import annotations
@@ -29,6 +32,8 @@ _HUB_NAME = re.compile(r"\w[\w.-]*(/\w[\w.-]*)?")
 def choose(classes: Sequence[str], chosen: Mapping[str, str]) -> PhotoChoices:
     """Return the chosen model and labeller, or defaults that suit photos whose folders name these classes.
 
+    ``chosen`` has a text for both options. An empty one selects the default, which is usually the first choice.
+
     Raises:
         QuestionError: a choice is impossible.
     """
@@ -38,7 +43,7 @@ def choose(classes: Sequence[str], chosen: Mapping[str, str]) -> PhotoChoices:
         labellers = (TRUTH, *labellers)
         models = (SMALL_MODEL, FEW_PHOTOS_MODEL, *models)
     labeller = chosen[LABELLER_OPTION] or labellers[0]
-    # An image classifier can only name its own classes, which DEFAULT_MODEL has, too.
+    # The suggested classifier labels photos with the classes of ImageNet, so the trained model must have these too.
     default_model = DEFAULT_MODEL if labeller.startswith(_CLASSIFIER) else models[0]
     model = chosen[MODEL_OPTION] or default_model
 

@@ -91,7 +91,11 @@ class Cancellation(Body):
 
 
 class RunControl:
-    """The HTTP endpoints that manage runs. They need the role ``admin``, or ``Research.for_owner``."""
+    """The HTTP endpoints that manage runs.
+
+    They check no permissions themselves. Their routes demand the role ``admin``, or the researcher who owns the run.
+    A response's ``said`` is a sentence for the dashboard to show.
+    """
 
     def __init__(self, driver: CoreDriver, data: DataFolder) -> None:
         self._driver = driver
@@ -108,6 +112,7 @@ class RunControl:
         basis = await self._basis(like, data, None)
         shown, advice = await asyncio.to_thread(lambda: (fields(basis), recommendations(basis)))
         if isinstance(basis, RunStarted):
+            # Add the field that chooses among the earlier run's models. ``Criterion()`` stands for its main metric.
             criterion = basis.config.criterion
             name = metric_of(basis.config.kind).name if criterion == Criterion() else criterion.name
             shown = (replace(BEGINS_WITH, help=f"{BEGINS_WITH.help} The best is chosen by {name}."), *shown)
@@ -119,6 +124,7 @@ class RunControl:
         form = await read_body(request, NewRun)
         basis = await self._basis(form.like, form.data, form.settings.get(BEGINS_WITH.name))
         result = await self._read(form, basis)
+        # ``as_labels`` replaces the names of settings in a message by the labels of their fields.
         problems = {name: as_labels(problem) for name, problem in result.problems.items()}
         if name_problem := self.problem_of_name(form.name):
             problems["name"] = name_problem
@@ -164,6 +170,7 @@ class RunControl:
     def problem_of_name(self, name: str) -> str:
         """Return why a new run cannot have this name, or an empty text."""
         try:
+            # An empty name is allowed, because one is generated then. ``valid_token`` checks a name's spelling.
             valid_token(name or "any")
         except FedbusError as error:
             return error.hint
@@ -171,6 +178,8 @@ class RunControl:
 
     async def _basis(self, earlier_run: str, upload: str, chosen: str | None) -> Basis:
         """Return what gives a form its data, model and defaults: an upload, else an earlier run, else the sample.
+
+        The result is the upload's folders, the earlier run's start event, or None for the bundled sample.
 
         Args:
             chosen: the text of the field ``BEGINS_WITH``. The result has this model of the earlier run as its base.
@@ -185,6 +194,7 @@ class RunControl:
         if not earlier_run:
             return None
         started = await find_run(self._driver.bus, earlier_run)
+        # The form cannot repeat a run whose examples or training code the server does not have.
         check_on_server(started)
         if chosen is None:
             return started
@@ -201,11 +211,13 @@ class RunControl:
             return result
         try:
             if isinstance(basis, RunStarted):
+                # Users must not be measured on examples on which the earlier run's model has trained.
                 await check_held_back(self._driver.bus, basis, basis.base_model, result.run.config)
             objects = self._driver.bus.objects
             limit = self._driver.settings.max_upload_bytes
             return FormResult(result.run, notices=await start_notices(result.run, objects, max_upload=limit))
         except (RunFileError, ProtectionConflictError, NoiseTooStrongError) as error:
+            # The empty key marks a problem of the whole form, and not of one field.
             return FormResult(None, {"": f"{error.message} ({error.hint})"})
 
     async def as_operator(self, work: Callable[[Bus], Awaitable[Any]]) -> Any:

@@ -1,7 +1,8 @@
 """Let administrators undo what a run has learned from visitors.
 
-A visitor of a public web page can teach wrong *answers*, which are labelled examples. Any run can go back to an earlier
-model. One that solves its model from class sums can also subtract single rounds or visitors.
+A visitor of a public web page can teach wrong *answers*, which are labelled examples. Any run with visitors can go back
+to an earlier model. Some runs solve a linear head from *class sums*, the sums of the features of each class's answers.
+These can also subtract what single rounds or visitors have added.
 """
 
 from __future__ import annotations
@@ -32,13 +33,17 @@ class ChosenParts(Body):
 
 
 class Undo:
-    """The HTTP endpoints. They need the role ``admin``."""
+    """The HTTP endpoints, whose routes demand the role ``admin``.
+
+    They publish with the operator's login, in the name of the person whose token made the request (``scope[GRANT]``).
+    A response's ``said`` is a sentence for the dashboard to show.
+    """
 
     def __init__(self, runs: RunControl) -> None:
         self._runs = runs
 
     async def go_back(self, request: Request) -> Response:
-        """Give pages the model of a round, and continue from it."""
+        """Make the website use the model of an earlier round, and continue the training from it."""
         run = request.path_params["run"]
         person = request.scope[GRANT].person
         chosen = await read_body(request, ChosenModel)

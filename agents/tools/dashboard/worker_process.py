@@ -34,7 +34,10 @@ REPORT_S = 0.2
 
 
 class UploadListener(PreparationListener):
-    """Reports progress to the gateway. ``model`` is the name of the model that is built, or that labels."""
+    """Reports progress to the gateway. ``model`` is the name of the model that is built, or that labels.
+
+    The code that prepares a run calls ``building``, ``reading`` and ``run_labeller`` for its slow steps.
+    """
 
     def __init__(self, report: Callable[[JobStatus], None], model: str | None = None) -> None:
         super().__init__()
@@ -49,17 +52,17 @@ class UploadListener(PreparationListener):
             self._report(JobStatus(stage=stage, done=done, total=total))
 
     def building(self) -> AbstractContextManager[Callable[[str], None]]:
-        """Report each stage of the build."""
+        """Return a context for the build of the model, which yields the function that reports each stage."""
         return nullcontext(
             lambda text: self._report(JobStatus(stage=f"downloading and building {self._model}: {text}"))
         )
 
     def reading(self, preparation: Preparation) -> AbstractContextManager[Progress]:
-        """Report the counts of each step."""
+        """Return a context for the reading of the data, which yields the function that reports its counts."""
         return nullcontext(self.progress)
 
     def run_labeller(self, work: Callable[[Callable[[int, int], None]], Coroutine[Any, Any, T]]) -> T:
-        """Report the count of labelled photos."""
+        """Run the labelling in ``work`` to its end, report its counts of photos, and return its result."""
         stage = f"labelling with {self._model}"
         return asyncio.run(
             work(lambda done, total: self._report(JobStatus(is_prepared=True, stage=stage, done=done, total=total)))
@@ -69,7 +72,8 @@ class UploadListener(PreparationListener):
 def serve(work: Callable[[JobRequest, Callable[[JobStatus], None]], None]) -> None:
     """Do the work for the request on the standard input, and report its progress and its errors."""
     collect_rarely()
-    # Libraries may print. Only reports may reach the gateway.
+    # Libraries may print, but only reports may reach the gateway. So keep a private copy of the standard output
+    # (descriptor 1) for the reports, and send everything else to the standard error (descriptor 2).
     reports = os.fdopen(os.dup(1), "w", encoding="utf-8")
     os.dup2(2, 1)
 
@@ -86,7 +90,7 @@ def serve(work: Callable[[JobRequest, Callable[[JobStatus], None]], None]) -> No
 
 
 def problem_of(error: FedbusError, request: JobRequest) -> JobProblem:
-    """Return an error in the form in which the dashboard gets it."""
+    """Return an error for the dashboard. A ``QuestionError`` also names an option, and the values that may solve it."""
     question = {"option": error.option, "choices": error.choices} if isinstance(error, QuestionError) else {}
     message = without_folder(error.message, request)
     hint = without_folder(error.hint, request)

@@ -2,6 +2,12 @@
 
 Each method is a ``Side`` with one run for each seed. The two runs with the same seed form a pair, and the verdict rests
 on the differences within the pairs (``paired.py``). A central baseline trains on all examples in one place.
+
+The *metric* of the runs is their accuracy or R². A *measure* is the one number of each run that is compared:
+
+- ``FINAL`` and ``BEST`` are the metric of the last and of the best model. A measure can also use another criterion.
+- ``USERS`` is the users' mean accuracy on examples that each has held back from the training.
+- A cost counts rounds, megabytes or seconds, possibly until a *target* score. A run that misses it costs infinity.
 """
 
 from __future__ import annotations
@@ -129,7 +135,7 @@ class MethodComparison:
 
     @property
     def why_no_pairs(self) -> str:
-        """The reason why ``pairs`` is empty."""
+        """The reason why ``pairs`` is empty. It is found by trying whether more basic measures have pairs."""
         if not replace(self, measure=FINAL).pairs:
             if replace(self, measure=RunMeasure(criterion=Criterion("loss"))).pairs:
                 return "the own code reports no accuracy: compare the runs with --metric loss"
@@ -193,17 +199,23 @@ class MethodComparison:
 
     @property
     def _worth_detecting(self) -> float:
-        """The unit's usual difference, or about the weight of one held-out example if that is more."""
+        """The default of ``detect``: the smallest difference for which more seeds are worth suggesting.
+
+        Each unit has a default. For percentage points, it is raised to the effect of a single held-out example, because
+        a score cannot resolve less.
+        """
         run = self.finished[0]
         criterion = self.measure.criterion
         if self.unit is not POINTS or self.measure == USERS:
             return self.unit.detect
+        # A score of one class rests on that class's examples, and any other score on all held-out examples.
         examples: float = run.classes.get(criterion.class_name, run.held_out)
         if criterion.measure in CLASS_MEASURES and not criterion.class_name and run.classes:
             # In a mean over the classes, an example of the smallest class weighs the most.
             counts = [count for count in run.classes.values() if count]
             examples = min(counts) * len(counts)
         if run.is_on_half(self.measure):
+            # One half of the examples has chosen the round, and only the other half scores it.
             examples /= 2
         return max(self.unit.detect, 1 / max(1, examples))
 
@@ -298,9 +310,11 @@ def plan_comparison(
     """Return a comparison whose runs have not been simulated yet.
 
     Args:
-        methods, options: see ``both_sides``.
-        seeds, first_seed: a list of seeds, or their number and the first one. Without both, see ``both_sides``.
-        measures: see ``choose_measure``.
+        methods: A and B, each as a text from the command line or as changes to the settings.
+        options: the settings of both methods.
+        seeds, first_seed: a list of seeds, or their number and the first one. Default: the seeds of a method that has
+            already finished, or else 0 to 9.
+        measures: those that the user asks for, if any. The comparison gets the first one.
         central: whether to add the central baselines of both methods.
         listener: gets each choice and warning that users should read before the start.
 

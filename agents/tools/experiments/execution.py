@@ -52,10 +52,10 @@ def simulate_runs(
     """
     check_workers(workers)
     waiting = deque[PlannedRun]()
-    different: dict[str, PlannedRun] = {}
+    by_digest: dict[str, PlannedRun] = {}
     for run in runs:
-        different.setdefault(run.digest, run)
-    for run in different.values():
+        by_digest.setdefault(run.digest, run)
+    for run in by_digest.values():
         if stop():
             return
         if scores := recordings.scores(run):
@@ -75,6 +75,7 @@ def simulate_runs(
         while (waiting or began) and not stop():
             claimed_elsewhere = []
             while waiting:
+                # The share is the number of workers for the next run, or 0 if it has to wait for free ones.
                 share = runner.share(len(waiting))
                 if not share:
                     break
@@ -83,7 +84,7 @@ def simulate_runs(
                     # It is tried again, because the other experiment can fail or be stopped.
                     claimed_elsewhere.append(run)
                     continue
-                # Another experiment may have finished it in the meantime.
+                # Another experiment may have finished the run in the meantime. ``add`` looks for its recording again.
                 recordings.add(run)
                 if scores := recordings.scores(run):
                     claims.release(run)
@@ -103,10 +104,12 @@ def simulate_runs(
                     claims.release(run)
                     yield done
                 elif run.digest in began:
-                    yield RunAdvanced(run, *step)
+                    round_number, score = step
+                    yield RunAdvanced(run, round_number, score)
 
 
 def _done(run: PlannedRun, recordings: RunRecordings, problem: str, seconds: float) -> RunDone:
+    """Return the outcome of a run that has ended. If ``problem`` is empty, read the scores from its new recording."""
     scores = None
     if not problem:
         recordings.add(run)

@@ -27,6 +27,7 @@ Style = dict[str, Any]
 COLOURS = ("#0072b2", "#d55e00", "#009e73", "#cc79a7", "#e69f00", "#332288", "#56b4e9", "#882255")
 """Colours that colour-blind readers can tell apart, from the palettes of Okabe and Ito and of Paul Tol."""
 _LINES = ("-", (0, (4, 1.5)), (0, (1, 1)), (0, (5, 1.5, 1, 1.5)))
+"""Solid, dashed, dotted and dash-dotted lines, in matplotlib's notation."""
 _MARKERS = "os^DvP<*"
 MAX_CURVES = len(COLOURS)
 MAX_BASELINES = len(_LINES)
@@ -45,8 +46,10 @@ _STYLE = {
     "grid.color": "0.92",
     "lines.linewidth": 1.2,
     "lines.markersize": 4,
+    # Type 42 embeds the fonts as TrueType.
     "pdf.fonttype": 42,
     "savefig.dpi": 300,
+    # Without a fixed salt, the ids in an SVG would differ each time.
     "svg.hashsalt": "fedbus",
 }
 
@@ -67,6 +70,7 @@ class PrintFigure(Figure):
             super().savefig(*arguments, **options)
 
     def _repr_svg_(self) -> str:
+        """Return the SVG with which a notebook displays the figure."""
         return as_bytes(self, "svg").decode()
 
 
@@ -87,7 +91,7 @@ def check_count(names: Sequence[str], most: int, things: str) -> None:
 
 
 def styles_of(methods: Sequence[Method]) -> dict[str, Style]:
-    """Return the style of each method by its name. Baselines are black and have no markers."""
+    """Return each method's style by name. Central baselines, which train in one place, are black without markers."""
     federated = list(dict.fromkeys(method.name for method in methods if not method.is_central))
     central = list(dict.fromkeys(method.name for method in methods if method.is_central))
     check_count(federated, MAX_CURVES, "curves")
@@ -101,7 +105,10 @@ def styles_of(methods: Sequence[Method]) -> dict[str, Style]:
 
 
 def spread_note(methods: Sequence[Method], repeats: str, means: str, spreads: str) -> str:
-    """Return a note such as "Lines: mean of 5 seeds. Bands: ± one standard deviation."."""
+    """Return a note such as "Lines: mean of 5 seeds. Bands: ± one standard deviation.".
+
+    In this example, ``repeats`` is "seeds", ``means`` is "Lines", and ``spreads`` is "Bands".
+    """
     counts = sorted({len(method.runs) for method in methods})
     if counts == [1]:
         return f"One {repeats.removesuffix('s')}."
@@ -133,7 +140,8 @@ def empty_figure(
 
     # The figure grows by the lines of its texts, so that the panels keep their height.
     legend = _legend(list(styles), width)
-    title_inches = (width - 0.5) / columns
+    margin_inches = 0.5
+    title_inches = (width - margin_inches) / columns
     shown = [_wrapped(title, title_inches) for title in titles]
     title_lines = rows * max(len(title.splitlines()) for title in shown)
     note = textwrap.fill(" ".join(notes), int(width * _CHARACTERS_PER_INCH))
@@ -180,6 +188,7 @@ class _Legend(NamedTuple):
 
 def _legend(names: Sequence[str], width: float) -> _Legend:
     """Arrange the names in as many columns as fit into ``width`` inches."""
+    # A name leaves room for its handle, the sample of its line. The upper limit lets two columns fit a wide figure.
     name_inches = min(width - 0.7, 2.7)
     handle_inches = 0.6
     line_with_spacing = 1.4

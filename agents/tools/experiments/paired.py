@@ -1,6 +1,7 @@
 """Compare two methods over paired seeds: the mean difference, its confidence interval, and the seeds needed.
 
-Functions import scipy when they need it, because it would slow down the start of commands.
+A *pair* is the results of both methods with one seed. Pairs *show* a difference if it is significant in a two-sided
+paired t test. Functions import scipy when they need it, because it would slow down the start of commands.
 """
 
 from __future__ import annotations
@@ -17,7 +18,7 @@ POWER = 0.8
 MAX_PAIRS = 1_000_000
 """Largest number of pairs that is suggested. More simulations would take too long."""
 MIN_PAIRS = 3
-"""Pairs from which an interval is given. With two, it would be more than ten times as wide as the difference."""
+"""Fewest pairs for which an interval is given. With two, the critical t value is 12.7, so the interval is useless."""
 ROUNDING = 1e-12
 """Means below this are 0: float64 numbers up to 1 have rounding errors of about 1e-16 each."""
 
@@ -42,7 +43,9 @@ def _margin(deviation: float, pairs: int) -> float:
 def detectable(deviation: float, pairs: int) -> float:
     """Return the true difference that so many pairs show with the probability ``POWER``.
 
-    With a true difference, the t statistic has a noncentral t distribution.
+    With a true difference, the t statistic has a noncentral t distribution. ``nctdtrinc`` finds the noncentrality at
+    which it stays below the critical value with the probability 1 - ``POWER``. The standard error scales that to a
+    difference.
     """
     from scipy.special import nctdtrinc
 

@@ -19,7 +19,7 @@ from fedbus.bus.process.files import try_lock, unlock_byte
 ENDING = ".jsonl.gz"
 CLAIMS = ".claims"
 DIGITS = 12
-"""Hexadecimal digits of the digest in a file's name. 10,000 runs share none of 48 bits by chance."""
+"""Hexadecimal digits of the digest in a file's name. With 48 bits, a collision among 10,000 runs is very unlikely."""
 MAX_NAME = 64
 """Characters of a run's name, which is also the name of its file."""
 
@@ -27,8 +27,8 @@ MAX_NAME = 64
 class RunRecordings:
     """The recordings in one folder.
 
-    Their names begin with the labels that the run had when it was simulated. Only the digest at their end counts, so a
-    run is found again under other labels.
+    A file's name begins with the run's label, such as its method, at the time of the simulation. Only the digest at
+    its end counts, so a run is found again under another label.
 
     Args:
         folder: gets the new recordings.
@@ -46,7 +46,8 @@ class RunRecordings:
     def find(self, run: PlannedRun) -> Path | None:
         """Return the recording of this run, or None."""
         path = self._by_digest.get(run.digest[:DIGITS], self.path_of(run))
-        # Earlier versions did not measure the users.
+        # If users hold back examples to measure their own accuracy, the results are in a file beside the recording.
+        # Earlier versions wrote no such file, so their runs are simulated again.
         is_complete = not run.config.held_back or users_file(path).is_file()
         return path if is_complete and path.is_file() else None
 
@@ -71,7 +72,8 @@ class RunRecordings:
 class Claims:
     """Locks with which experiments in the same folder share their runs. Use it as a context manager.
 
-    Each run has one byte of an empty file. The system releases the locks of a process when it ends, however it ends.
+    To claim a run, a process locks one byte of an empty file, at the offset that the run's digest gives. Locks may lie
+    beyond the end of a file. The system releases the locks of a process when it ends, however it ends.
     """
 
     def __init__(self, folder: Path) -> None:
@@ -85,7 +87,7 @@ class Claims:
         self._file.close()
 
     def take(self, run: PlannedRun) -> bool:
-        """Claim a run, unless another process has it. On a file system without locks, each process gets each run."""
+        """Claim a run, and return False if another process has it. Without file locks, every claim succeeds."""
         return try_lock(self._file.fileno(), byte=int(run.digest[:DIGITS], 16))
 
     def release(self, run: PlannedRun) -> None:

@@ -1,6 +1,7 @@
 """Collect the notices about data and privacy that an experiment prints for its runs, without repeating them.
 
 A run's label names the settings in which it differs from the others. Runs with the same label differ only in the seed.
+A *protected* run uses secure aggregation, usually with noise. Other runs have no notices about privacy.
 """
 
 from __future__ import annotations
@@ -22,7 +23,7 @@ if TYPE_CHECKING:
 def notices_of(runs: Sequence[PlannedRun]) -> list[Notice]:
     """Return the notices that all runs or all protected runs share, and the other warnings with the runs' labels."""
     runs_by_label = {run.label: run for run in runs}
-    # Only the run itself learns the size of a model of own code.
+    # A model without an ONNX graph, such as one of the user's own code, has no known size yet. It counts as 0.
     models = {run.sources.artifacts for run in runs if run.config.has_graph}
     parameters = {folder: load_manifest(folder, verify=False).trainable_count for folder in models}
     of_protection = {}
@@ -35,7 +36,10 @@ def notices_of(runs: Sequence[PlannedRun]) -> list[Notice]:
 
 
 def findings_of(runs: Sequence[PlannedRun]) -> list[str]:
-    """Return each doubtful finding of the runs' data once, with the runs' labels unless all have it."""
+    """Return the findings in the data that make scores doubtful, such as a leaked label.
+
+    Each is listed once, with the labels of its runs unless all runs have it.
+    """
     warnings = {}
     for run in runs:
         if run.sources.datasets:
@@ -45,7 +49,7 @@ def findings_of(runs: Sequence[PlannedRun]) -> list[str]:
 
 
 def _merged(by_label: Mapping[str, Sequence[Notice]]) -> list[Notice]:
-    """Return each notice once. If only some labels have it, a warning names them, and another notice is dropped."""
+    """Return each notice once. One that only some labels have is kept only if it is a warning, and then names them."""
     labels: dict[Notice, list[str]] = {}
     for label, notices in by_label.items():
         for notice in notices:

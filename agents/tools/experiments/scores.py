@@ -3,6 +3,9 @@
 A recording has a JSON line for its header, for each event, and for each stored object. The events have the overall
 scores of each round. Those of single classes are in an object for each evaluation, its details. The held-out examples
 have two halves: the selection half chooses the best round, and the report half gives its unbiased score.
+
+A *criterion* names one score, such as the loss or the recall of a class. A *curve* has its value for each round, with
+NaN where it is unknown. A *central* baseline trains on all examples in one place.
 """
 
 from __future__ import annotations
@@ -68,6 +71,7 @@ def read_scores(path: Path) -> RunScores:
         hint = _hint_without_scores(first_start(reader.events))
         raise MalformedRecordingError(f"{path.name} has no finished run with scores", hint=hint)
     scores = replace(scores_of(reader.events, reader.details), recording=path)
+    # If users held back examples, a file beside the recording has their accuracies, which take precedence.
     if measured := read_users(path):
         by_user = tuple(sorted(measured)) if len(measured) <= MAX_USERS else ()
         return replace(scores, users=statistics.fmean(measured), by_user=by_user)
@@ -92,6 +96,7 @@ class _RecordingReader:
         self._wanted_objects: set[str] = set()
 
     def read(self, path: Path) -> None:
+        """Read the file once. Events come before objects, so the needed objects are known when their lines arrive."""
         header = None
         for number, line in numbered_lines(path):
             try:
@@ -123,7 +128,7 @@ class _RecordingReader:
         if isinstance(event.data, ModelEvaluated) and event.data.details:
             self._wanted_objects.add(event.data.details.sha256)
         elif isinstance(event.data, RunStarted) and event.data.users <= MAX_USERS:
-            # The labels show each user's classes, which weigh that user's accuracy.
+            # A user's accuracy is estimated from the accuracy of each class, weighted by the user's labels.
             self._wanted_types.add(ImagesLabelled.TYPE.encode())
 
 
@@ -135,8 +140,8 @@ def scores_of(events: Sequence[Stored], details: Mapping[str, EvaluationDetails]
     config = started.config
     last = evaluated[max(evaluated)]
     # Each evaluation has the scores of the base model, and then those of its own round.
-    base_round = rounds_in(last)[0]
-    rounds = [base_round, *(rounds_in(data)[1] for data in evaluated.values())]
+    base_round, _ = rounds_in(last)
+    rounds = [base_round, *(own_round for _, own_round in map(rounds_in, evaluated.values()))]
     best = best_round(rounds)
     if best is None:
         raise MalformedRecordingError(
@@ -164,12 +169,16 @@ def scores_of(events: Sequence[Stored], details: Mapping[str, EvaluationDetails]
     if newest is not None and traits_of(config.kind).classes:
         of_classes = _class_scores(details_by_round, last.round)
         if not is_central:
+            # Take each user's accuracy from the events, or else estimate it from the last model's results by class.
             with suppress(NoUserResultsError):
                 by_user = sorted(user_results(events, newest).after.tolist())
 
+    # The curves on the report half exist only if the held-out examples were divided.
     reported = {}
     if best.halves:
         reported = of_classes.reported | curves({scored.round: scored.reported for scored in rounds})
+    # A run has stalled if early stopping ended it as soon as ``stop_after`` allowed, and no round beat the base model.
+    # A merit is a score for which more is better, and the first one is the base model's.
     merits = [config.criterion.merit(scored.halves.selection) for scored in rounds if scored.halves]
     has_gain = any(merit > merits[0] for merit in merits)
     stopped_at_first_chance = 0 < last.round < config.rounds and last.round == config.stop_after
@@ -191,6 +200,7 @@ def scores_of(events: Sequence[Stored], details: Mapping[str, EvaluationDetails]
         has_stop_rule=config.has_stop_rule,
         is_central=is_central,
         is_virtual=cost.is_virtual,
+        # Runs that differ only in their seeds have the same text here.
         method=f"{config.model_dump_json(exclude={'seed'})} {started.partition} {started.artifacts.sha256} {devices}",
         selection=curves({scored.round: scored.halves.selection for scored in rounds if scored.halves}),
         stops_by=frozenset([config.criterion] if config.stop_at else []),

@@ -1,6 +1,8 @@
 """Find the two methods of a comparison, which are called its sides: settings to simulate, or finished runs.
 
 Users name a method by a strategy, a file, a folder, or changes to the settings such as ``proximal=0.1 epochs=2``.
+``central`` is the other method's baseline, which trains on all examples in one place. ``FITS`` are the statistical
+models (linear and additive). An *entry* of a sweep is one combination of its settings, with a run for each seed.
 """
 
 from __future__ import annotations
@@ -41,6 +43,7 @@ _SHOWN_SEEDS = 5
 DEFAULT_SEEDS = 10
 """Seeds of a comparison. With fewer, the interval is much wider."""
 Finished = Mapping[int, RunScores]
+"""The scores of a side's finished runs, by seed."""
 
 
 @dataclass(frozen=True)
@@ -109,7 +112,7 @@ def both_sides(
     scores_of_a = a.finished if a else None
     scores_of_b = b.finished if b else None
     seeds = seeds_to_compare((scores_of_a, scores_of_b), seeds, options)
-    # A run file can be in another folder.
+    # The paths of a run file start at its own folder. Absolute paths keep their meaning when they are merged into it.
     options = _with_absolute_paths(options, folder)
     planner = _Planner(seeds, folder, options, preparer or RunPreparer())
     if first == CENTRAL and second == CENTRAL:
@@ -124,7 +127,10 @@ def both_sides(
 
 
 def are_only_fits(methods: Sequence[str]) -> bool:
-    """Return whether these texts name no method that needs training artifacts."""
+    """Return whether both methods are fits or their baseline, which need no ONNX training artifacts.
+
+    A fit can be written as ``linear`` or as ``model=linear``.
+    """
     return all(method.rpartition("model=")[2] in (*FITS, CENTRAL) for method in methods)
 
 
@@ -137,6 +143,7 @@ def _with_absolute_paths(settings: Settings, folder: Path) -> Settings:
 
 
 def _is_path(source: str, value: object, folder: Path) -> bool:
+    """Return whether the value of the setting with this name under ``sources`` is a path."""
     if not isinstance(value, str | Path):
         return False
     if source in ("model", "code", "python"):
@@ -181,6 +188,7 @@ class _Planner:
             return self._changed(method, changes_of(method))
         if method in FITS:
             return self._changed(method, {"sources.model": method})
+        # A colon marks the user's own strategy, which is named by its module and its class.
         if method in built_in() or ":" in method:
             return self._changed(method, {"strategy": method})
         if is_recording_name(Path(method)):
@@ -190,6 +198,7 @@ class _Planner:
         raise RunFileError(f"{method!r} is not a strategy, a change or a file", hint=f"{suggestion}{FORMS}")
 
     def _changed(self, name: str, changes: Settings) -> Side:
+        """Plan a side whose settings are the shared options with these changes."""
         if "seed" in changes:
             raise RunFileError("a method has no seed, because both run with the same ones", hint="leave seed out")
         settings = merged(self.options, config_names(nested(changes)))
@@ -197,7 +206,7 @@ class _Planner:
 
     def _in_file(self, path: Path, entry: str) -> Side:
         """Return the side in a run file, or the one with this name in a sweep file."""
-        # The seeds are those of the comparison.
+        # The file's own seeds are ignored, because both sides need those of the comparison.
         entries = settings_in(read_toml(path))
         names = [candidate.name for candidate in entries]
         found = entries[_named(names, entry, path)]

@@ -3,6 +3,9 @@
 A sweep file is a run file (TOML) with further keys. Each list under ``[grid]`` is a dimension, and so are the tables
 ``[[runs]]`` together. The sweep has an entry for each combination of the dimensions' values, and each entry has a run
 for each seed. ``[short]`` has the changes for a quick trial with ``--short``.
+
+``rows``, ``columns`` and ``metric`` lay out the table of results. ``central = true`` adds baselines that train on all
+examples in one place.
 """
 
 from __future__ import annotations
@@ -30,13 +33,13 @@ MAX_SEED = 2**32
 RUNS = "run"
 """Name of the dimension whose values are the entries of ``[[runs]]``."""
 SWEEP_KEYS = ("grid", "runs", "seeds", "short", "rows", "columns", "metric", CENTRAL)
-"""Keys of a sweep file that a run file does not have, besides ``devices`` and those of ``Speed``."""
+"""Keys that describe the sweep itself. All other keys are passed on as settings of its runs."""
 
 
 def merged(settings: Settings, changes: Settings) -> dict[str, Any]:
     """Return the settings with these changes. Tables are merged, and other values are replaced.
 
-    A change of the strategy drops the settings of the earlier one. Settings without a strategy are for any.
+    A change of the strategy drops the earlier ``strategy_settings``. They are kept if ``settings`` name no strategy.
     """
     result = dict(settings)
     if "strategy" in settings and changes.get("strategy", settings["strategy"]) != settings["strategy"]:
@@ -45,7 +48,10 @@ def merged(settings: Settings, changes: Settings) -> dict[str, Any]:
 
 
 class NamedSettings(NamedTuple):
-    """The name, the labels and the settings of a sweep's entry. ``SweepEntry`` explains them."""
+    """An entry of a sweep, before its runs are planned.
+
+    ``labels`` has a text for its value in each dimension. ``name`` joins them, as in "FedProx, fraction 0.5".
+    """
 
     name: str
     labels: tuple[str, ...]
@@ -129,7 +135,8 @@ def _planned(content: Settings, *, short: bool) -> tuple[list[Dimension], list[N
         raise RunFileError(f"the sweep has {count:,} runs, and the limit is {MAX_RUNS:,}", hint="use a smaller grid")
     entries = []
     for chosen in combinations(dimensions):
-        # One dimension can have the strategy, and another one its settings.
+        # One dimension can have the strategy, and another one its settings. Merge them with each other first, because
+        # changing the strategy of ``base`` would drop those settings.
         varied: Settings = {}
         for choice in chosen:
             varied = merged(varied, choice.settings)
@@ -179,6 +186,7 @@ def _check_dimension(dimension: Dimension, short_settings: Settings) -> None:
             raise RunFileError(
                 f"{choice.label} sets a seed, and all entries have the same seeds", hint="write seeds = 5 at the top"
             )
+    # A dimension is named after its setting. Spell that name like the keys of ``short_settings`` to look it up.
     if _has(short_settings, config_names(nested({dimension.name: {}}))):
         raise RunFileError(
             f"[short] sets {dimension.name}, which the grid varies", hint="write a list under [short.grid]"

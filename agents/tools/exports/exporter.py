@@ -91,6 +91,7 @@ def exporter(target: str, run: str, folder: Path) -> Exporter:
 
 def settled(view: RunView) -> list[RoundReport]:
     """Return the rounds before the first one whose metrics can still change. Round 0 is the base model."""
+    # A run with a website's visitors may have no held-out examples. Its rounds are final once they have a model.
     last_phase = "evaluated" if view.has.evaluations else "published"
     final = []
     for row in round_rows(view):
@@ -128,7 +129,8 @@ async def export_run(bus: EventBus, run: str, exporter: Exporter, *, live: bool 
                         # Without the details, the round lacks only its results by class.
                         with contextlib.suppress(ObjectMissingError):
                             await note_details(bus, view, item.event.data)
-                    # The first call waits for ``CaughtUp``, which follows the existing events. No task ends a round.
+                    # Export nothing until the marker ``CaughtUp`` has followed the existing events, so that those take
+                    # one call. Also skip the many events of tasks, which never make a round final.
                     if not has_begun or isinstance(item.event.data, TaskAssigned | UpdateSubmitted):
                         continue
                 if not has_begun:
@@ -168,7 +170,8 @@ async def _retry_while_unreachable(call: Callable[..., None], *arguments: object
 async def export_runs(bus: Bus, exporter_of: Callable[[str], Exporter]) -> None:
     """Export every run that is open or starts later, until cancelled.
 
-    A run that finished within the last minute is exported too, but only if it began after the oldest open run.
+    Reading begins at the start of the oldest open run. Runs that began after that and have finished are skipped,
+    unless they finished within ``RECENT_PERIOD``.
 
     A failed export is retried with the same exporter. It does not delay the exports of other runs.
     """

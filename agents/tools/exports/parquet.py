@@ -13,7 +13,11 @@ EXTRA = "fedbus[parquet]"
 
 
 class Export(TableFiles):
-    """``rounds.parquet``, ``users.parquet``, ``clients.parquet`` and ``classes.parquet``."""
+    """Writes ``rounds.parquet``, ``users.parquet``, ``clients.parquet`` and ``classes.parquet``.
+
+    ``TableFiles`` calls ``encode`` whenever it rewrites a table. Before the first time, it calls ``columns_of`` to
+    check that an existing file is an earlier export, which it may replace.
+    """
 
     ENDING = ".parquet"
 
@@ -28,7 +32,7 @@ class Export(TableFiles):
         return file.getvalue()
 
     def columns_of(self, path: Path) -> list[str]:
-        """Return the names in the file's schema."""
+        """Return the names of the file's columns, or an empty list if it is not valid Parquet."""
         try:
             return list(self._polars.read_parquet_schema(path))
         except (self._polars.exceptions.PolarsError, ValueError):

@@ -30,6 +30,9 @@ class Export:
     """Exports to a run of the W&B project ``fedbus``.
 
     An offline export replaces the files of an earlier one. An online export continues the run of an earlier one.
+
+    ``fedbus export`` calls ``begin`` once, ``take`` whenever further rounds are final, and ``end`` last. Each gets the
+    run's state as ``view``. The command then prints ``hint``, which tells the user where to find the export.
     """
 
     def __init__(self, run: str, folder: Path) -> None:
@@ -72,6 +75,7 @@ class Export:
             )
         if self._mode == "offline":
             folder = Path(self._tracked.dir).parent
+            # Store the start time, by which a later export recognises this folder.
             # wandb's own file has the start time too, but may still be incomplete after wandb has closed the run.
             (folder / IDENTITY_FILE).write_text(json.dumps({START_TIME_KEY: config[START_TIME_KEY]}))
             self.hint = f"wandb sync {shlex.quote(os.path.relpath(folder))}"
@@ -90,6 +94,7 @@ class Export:
             self._tracked.finish(exit_code=1 if has_failed else 0)
 
     def _remove_earlier(self, config: Mapping[str, Any]) -> None:
+        """Delete the offline folders of earlier exports of this run. Keep those of other runs with the same name."""
         folder = Path(self._wandb.Settings(root_dir=str(self._folder)).wandb_dir)
         for old, old_config in list(earlier_folders(folder, self._run)):
             if _same_run(config, old_config):
@@ -116,6 +121,7 @@ class Export:
             )
 
     def _errors(self) -> AbstractContextManager[None]:
+        """Return a context that turns the errors of wandb into those of fedbus."""
         hint = "check WANDB_API_KEY, or set WANDB_MODE=offline and upload the run later with wandb sync"
         return errors_of("W&B", hint, unreachable=(TimeoutError,))
 

@@ -1,8 +1,13 @@
 """Declare the messages between a lesson and its pages: the teacher's on the projector, and those on the phones.
 
-In a lesson, pupils photograph a few *things*, which are the classes, and their phones train one model. Some phones
-later become *saboteurs*, and one that *shouts* scales up its update. Pages poll for a view of the whole state. The
-teacher sends orders, and phones send reports.
+A lesson demonstrates federated learning in a classroom, with the teacher's *laptop* as the server. Pupils photograph a
+few *things*, which are the classes, and their phones train one model. The teacher's *test photos* measure it. Each
+phone is shown under the name of an *animal*.
+
+Some phones later become *saboteurs*, which swap their labels. One that *shouts* also scales up its update, by the
+*loudness*. The lesson is *defended* while a robust strategy replaces the average.
+
+Pages poll for a view of the whole state. The teacher sends orders, and phones send reports.
 """
 
 from __future__ import annotations
@@ -30,11 +35,13 @@ POLL_S = 4.0
 """Seconds for which a page's request waits for a change. The requests also show that a phone is awake."""
 
 Step = Literal["join", "photos", "train", "try", "cheat", "end"]
+"""The parts of a lesson, in their usual order. The teacher chooses which one all pages show."""
 Training = Literal["stopped", "once", "on"]
-"""Whether no further round starts, one does, or one after the other."""
+"""``stopped``: no further round starts. ``once``: one more round starts. ``on``: rounds follow each other."""
 Cheating = Literal["none", "quiet", "loud"]
 """``quiet``: saboteurs swap their labels. ``loud``: they may also scale up their updates."""
 PhoneState = Literal["away", "blocked", "photos", "ready", "learning", "sent"]
+"""A phone is absent, lacks its WebSocket, is not ready with its photos, can train, trains, or has sent its update."""
 Count = Annotated[int, Field(ge=0)]
 Thing = Annotated[str, StringConstraints(strip_whitespace=True, min_length=1, max_length=MAX_THING_NAME)]
 

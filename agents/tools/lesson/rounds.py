@@ -1,8 +1,10 @@
 """Carry out the training of a lesson on the bus, while ``Classroom`` keeps its state and its rules.
 
-The phones of a class train one model to tell a few *things* apart. Each round of the lesson is a run of its own, with
-one round and a place for each ready phone, so that phones can come and go. Each new model then predicts the teacher's
-*test photos*, whose score the projector shows.
+A lesson demonstrates federated learning in a school class, whose phones train one model to tell a few *things* apart.
+Each round of the lesson is a run of its own, with one round and one task (a *place*) for each ready phone, so that
+phones can come and go. Each new model then predicts the teacher's *test photos*, whose score the projector shows.
+
+Some phones *cheat* by poisoning their updates. A *defended* round aggregates with a robust strategy.
 """
 
 from __future__ import annotations
@@ -136,7 +138,7 @@ class Lesson:
             try:
                 result = await self._round(f"lesson-{number}", phones)
             except FedbusError as error:
-                # Ending the command would delete the photos of the whole class.
+                # Show the error and repeat the round. Raising it would end the lesson, and delete all photos.
                 result = f"The laptop cannot finish the round, and tries again: {error.message}"
             async with self._predicting:
                 if isinstance(result, RoundModel):
@@ -162,11 +164,16 @@ class Lesson:
             await self.change(left_s)
 
     async def _round(self, run: str, phones: Sequence[Phone]) -> RoundModel | str:
-        """Run one round, and return its model or why it has none."""
+        """Run one round, and return its model, or a sentence for the projector on why it has none.
+
+        One timeout is moved along three phases: the agents plan the round, a quorum of phones sends updates, and the
+        agents make the model.
+        """
         is_defended = self.room.is_defended
         loop = asyncio.get_running_loop()
         quorum = quorum_among(phones, is_defended=is_defended)
         config = await self._start(run, phones, quorum, is_defended)
+        # Events name a phone by its place in round 1, which is the run's only round.
         by_user = {place_name(phone.token, 1): phone for phone in phones}
         updates: dict[int, UpdateSubmitted] = {}
         cheating: dict[str, Cheating] = {}
@@ -179,7 +186,7 @@ class Lesson:
                         continue
                     match item.event.data:
                         case RoundPlanned():
-                            # A round of visitors has no deadline of its own.
+                            # The phones join like a website's visitors, whose rounds have no deadline. So set one here.
                             is_planned = True
                             timeout.reschedule(loop.time() + DEADLINE_S)
                         case UpdateSubmitted(user=user) as update:
@@ -253,12 +260,13 @@ class Lesson:
         return await put_document(self._bus.objects, spec)
 
     async def _guesses(self, model: RoundModel, features: dict[str, Tensor]) -> dict[str, int]:
+        """Return the index of the thing that a model predicts for each test photo, by the photo's ID."""
         if not features:
             return {}
         return await asyncio.to_thread(self._predictor.guesses, await self._bus.objects.get(model.weights), features)
 
 
 def _counted(updates_by_sequence: dict[int, UpdateSubmitted], closed: RoundClosed) -> list[UpdateSubmitted]:
-    """Return the updates that have come in time, and are no outliers."""
+    """Return the updates in the model: those up to the stream sequence ``closed.through`` that are no outliers."""
     in_time = [sequence for sequence in updates_by_sequence if sequence <= closed.through]
     return [updates_by_sequence[sequence] for sequence in in_time if sequence not in closed.outliers]

@@ -25,7 +25,7 @@ class Periods:
     """The times at which devices are available, in seconds since the start of the run.
 
     Attributes:
-        first: index of each device's first period, and behind them the number of periods [devices + 1].
+        first: index of each device's first period, followed by the total number of periods [devices + 1].
         starts: starts of the periods, ascending for each device. The first is negative if its period begins in the
             repetition before.
         ends: their ends, which are before the next start.
@@ -40,16 +40,18 @@ class Periods:
     def next_period(self, device: int, at_s: float) -> tuple[float, float] | None:
         """Return start and end of the period that contains the time, or of the next one, or None."""
         first = self.first[device]
-        last = self.first[device + 1]
-        if first == last:
+        stop = self.first[device + 1]
+        if first == stop:
             return None
+        # A simulated clock may round a time down, so look a millisecond ahead.
         at_s += EARLY_S
         repeat_s = self.repeat_s[device]
         repetition_start = 0.0
         if repeat_s < math.inf:
             repetition_start = math.floor(at_s / repeat_s) * repeat_s
-        index = bisect_right(self.ends, at_s - repetition_start, first, last)
-        if index == last:
+        index = bisect_right(self.ends, at_s - repetition_start, first, stop)
+        if index == stop:
+            # All periods of this repetition are over.
             if repeat_s == math.inf:
                 return None
             index = first
@@ -99,8 +101,12 @@ def merged_periods(index: _Indices, starts: _Floats, ends: _Floats, repeat_s: _F
 def _in_one_repetition(
     index: _Indices, starts: _Floats, ends: _Floats, repeat_s: _Floats
 ) -> tuple[_Indices, _Floats, _Floats]:
-    """Return the periods between 0 and ``repeat_s``. Those that go on behind it have their rest at the beginning."""
+    """Move each period into the time from 0 to ``repeat_s``, and return the new ``index``, ``starts`` and ``ends``.
+
+    A period that crosses the end of the repetition is split, and its rest becomes a further period from time 0.
+    """
     repeat = repeat_s[index]
+    # This is the time of the whole repetitions before each start. It is 0 for devices that do not repeat.
     earlier = starts - np.mod(starts, repeat)
     starts = starts - earlier
     ends = np.minimum(ends - earlier, starts + repeat)
@@ -114,7 +120,11 @@ def _in_one_repetition(
 
 
 def _join_repetitions(bounds: _Indices, starts: _Floats, ends: _Floats, repeat_s: _Floats) -> None:
-    """Join a device's last period to its first one in the next repetition, if they touch. This changes the arrays."""
+    """Join a device's last period to its first one in the next repetition, if they touch.
+
+    Both are extended in place to the whole joined period, so that a device does not seem to leave at midnight.
+    ``bounds`` has the layout of ``Periods.first``.
+    """
     devices = np.flatnonzero((np.diff(bounds) > 0) & np.isfinite(repeat_s))
     first = bounds[devices]
     last = bounds[devices + 1] - 1

@@ -1,7 +1,7 @@
 """Define the interface of a crew: whatever does the computing for a simulated run.
 
-``Elastic`` is the crew of this machine's processes, ``ClusterCrew`` that of a Dask cluster, and a rehearsal has one
-that consists of sites.
+``Elastic`` is the crew of this machine's processes, and ``ClusterCrew`` that of a Dask cluster. A rehearsal, which
+simulates a run at sites such as hospitals, has those sites as its crew.
 """
 
 from __future__ import annotations
@@ -22,17 +22,20 @@ class Crew(Protocol):
         """Name of the software that trains, as events contain it."""
 
     def train(self, tasks: Sequence[TaskAssigned], shared: RoundInputs) -> Iterator[TrainedUpdate]:
-        """Yield the updates of the tasks in their order."""
+        """Yield the updates of the tasks in their order. ``shared`` has the round's base model and settings."""
 
 
 class ScoringCrew(Crew, Protocol):
     """Also evaluates the run's models: the processes of this machine, or the workers of a cluster."""
 
     def evaluate(self, model: Vector, end: RoundEnd) -> None:
-        """Begin to evaluate a model."""
+        """Queue the evaluation of these trainable parameters, whose result a later call of ``scores`` returns.
+
+        ``end`` has the round's number, and the users' states and metrics after it, for the user's own evaluation code.
+        """
 
     def scores(self) -> Scores:
-        """Return the result of the oldest evaluation, and wait for it."""
+        """Wait for the oldest queued evaluation, remove it from the queue, and return its result."""
 
     def time_shares(self) -> TimeShares:
-        """Return what the cores have done so far."""
+        """Return how the cores' time so far divides into arithmetic, other client work, server work and idleness."""

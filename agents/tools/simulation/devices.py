@@ -81,7 +81,9 @@ class FleetSpec(Frozen):
     def swing(self) -> float:
         """Amplitude of the share of available devices over the day, relative to its mean.
 
-        Each cycle of a device has the share of its middle, which flattens the pattern. The divisor makes up for it.
+        The share follows 1 + swing * cos(time of day), so the ratio ``night`` needs (night - 1) / (night + 1). But a
+        device uses the share at the middle of a cycle for that whole cycle. This averages the cosine over a cycle, and
+        shrinks it by sin(angle) / angle, which the division undoes. Cycles of a day or more can show no pattern.
         """
         if self.night == 1:
             return 0.0
@@ -92,7 +94,7 @@ class FleetSpec(Frozen):
 
     @model_validator(mode="after")
     def _can_have_nights(self) -> FleetSpec:
-        """Reject a pattern for which the devices are available too often, or change too rarely."""
+        """Reject a pattern that needs a share of available devices below 0 at noon, or above 1 at midnight."""
         if self.swing > 1:
             raise ValueError(
                 f"night = {self.night:g} needs shorter periods: devices are available once in {self.cycle_s / 3600:.1f}"
@@ -183,16 +185,17 @@ class SimulatedFleet:
         """Return when the device is available next."""
         if self._is_always_available:
             return at_s
-        start, end = self._period(user, at_s, 0)
+        start, end = self._period(user, at_s, later=0)
+        # ``EARLY_S`` is a tolerance of a millisecond, because a simulated clock may round a time down.
         if at_s + EARLY_S >= end:
-            start, _ = self._period(user, at_s, 1)
+            start, _ = self._period(user, at_s, later=1)
         return start if at_s + EARLY_S < start else at_s
 
     def available_until(self, user: str, at_s: float) -> float:
         """Return the end of the available period at ``at_s``, or ``at_s`` if the device is not available then."""
         if self._is_always_available:
             return inf
-        start, end = self._period(user, at_s, 0)
+        start, end = self._period(user, at_s, later=0)
         return end if start <= at_s + EARLY_S < end else at_s
 
     def drops_out(self, user: str, round: int) -> bool:
@@ -212,6 +215,7 @@ class SimulatedFleet:
         """Return start and end of the available period in the cycle at ``at_s``, or so many cycles later."""
         cycle_s = self._cycle_s
         share = self._share
+        # These draws decide when the device's cycles begin, how long its period is, and where that lies in a cycle.
         _, _, _, offset, length, place, _, _ = self._drawn(user)
         number = floor((at_s + EARLY_S) / cycle_s + offset * _UNIT) + later
         begin = (number - offset * _UNIT) * cycle_s

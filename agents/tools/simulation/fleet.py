@@ -16,7 +16,8 @@ PREDICTION_COST = 1 / 3
 """Time to predict an example, relative to training on it. The backward pass takes about twice as long as the forward
 pass, as FedScale assumes, too."""
 EARLY_S = 1e-3
-"""Seconds before its start from which a period counts. A simulated clock may round the start down."""
+"""Tolerance in seconds: a device counts as available this long before its available period starts. A simulated clock
+that is set to that start may round it down, and would otherwise find the device still unavailable."""
 
 
 class FleetError(FedbusError):

@@ -1,7 +1,7 @@
 """Define the learner of a simulation, which trains all users and evaluates the models.
 
 ``EngineLearner`` is the default: it computes as native clients and the evaluator of a live run do. Other modules have
-learners for many users in one call, for torch, for a training function, for own code and for fits.
+learners for many users in one call, for torch, for the user's training function or code, and for statistical fits.
 """
 
 from __future__ import annotations
@@ -54,7 +54,7 @@ class RunData:
         manifest: describes the run's model.
         contents: the examples of the users and the held-out ones, by SHA-256.
         folder: the folder with the model's files.
-        pooled: the examples and labels of the only user, if its tasks have none.
+        pooled: for a central baseline, all examples and labels. Its only user trains on these, and not on its tasks'.
     """
 
     task_type: str
@@ -80,8 +80,8 @@ class SimulatedLearner(ABC):
 
     Attributes:
         arithmetic: measures the time inside the engine.
-        child_seconds: the CPU time of a child process that computes for it.
-        forks: whether it works in a forked process.
+        child_seconds: the CPU time of a child process that computes for the learner.
+        forks: whether the learner still works after a fork. Otherwise, workers must be fresh processes.
         start_s: further seconds that a fresh worker needs before it trains, for instance to import torch in a child.
     """
 
@@ -94,7 +94,7 @@ class SimulatedLearner(ABC):
         self.child_seconds = 0.0
 
     def __getstate__(self) -> dict[str, object]:
-        """Leave out open models, which cannot be copied to another process. It opens them itself."""
+        """Leave all cached properties out of a pickle. They hold open models, which each process must open itself."""
         opened = set[str]()
         for base in type(self).__mro__:
             opened |= {name for name, member in vars(base).items() if isinstance(member, cached_property)}
@@ -106,7 +106,7 @@ class SimulatedLearner(ABC):
         """Name of the software that trains, as events contain it."""
 
     def at_once(self, spec: TaskSpec) -> int:
-        """Return how many users it trains in one call, if a round with these settings has so many."""
+        """Return the most users that one call of the engine trains. Callers hand out tasks in groups of this size."""
         return 1
 
     @abstractmethod
@@ -115,7 +115,10 @@ class SimulatedLearner(ABC):
 
     @abstractmethod
     def scores(self, model: Vector, end: RoundEnd = BEFORE_TRAINING) -> Scores:
-        """Return the scores of the model with these trainable parameters."""
+        """Return the scores of the model with these trainable parameters.
+
+        Only the user's own evaluation code needs ``end``, which has the users' states and metrics after the round.
+        """
 
     def cpu_seconds(self, jobs: float, total: float) -> CpuSeconds:
         """Return the CPU time of this process and its child, given the time of its jobs and its total."""
@@ -138,6 +141,7 @@ class EngineLearner(SimulatedLearner):
         super().__init__(data)
         self._manifest = data.graph
         self._task_type = open_task_type(data.task_type, self._manifest.model)
+        # Choose an installed engine that can open these artifacts.
         self._choice = choose(offered=self._manifest.offered)
 
     @property
@@ -147,6 +151,7 @@ class EngineLearner(SimulatedLearner):
 
     @cached_property
     def _model(self) -> RememberedFeatures:
+        """The open engine, which caches the outputs of the model's frozen layers."""
         files = self._data.paths_of(self._choice.maker.opens)
         return open_remembering(self._manifest, files, choice=self._choice, wrap=self.arithmetic.timed_engine)
 
@@ -177,8 +182,10 @@ class EngineLearner(SimulatedLearner):
         return self._task_type.decode(find(self._data.contents, on_server(task.shard))).examples
 
     def _inputs(self, task: TaskAssigned, shared: RoundInputs) -> TaskInputs:
+        """Collect what a client would download for a task, and the time limit of the user's simulated device."""
         vectors = NO_VECTORS
         if shared.spec.keeps_user_state:
+            # Methods such as SCAFFOLD and personal layers keep a vector for each user between rounds.
             personal = personal_parameters(self._manifest.trainable, shared.spec.personal)
             vectors = UserVectors(shared.state_of(task.user), shared.control, personal)
         pooled = self._data.pooled

@@ -109,7 +109,7 @@ class FreshProcess:
             [sys.executable, "-u", "-c", _PROGRAM, call, *map(str, sys.path)],
             pass_fds=descriptors,
             stdin=subprocess.DEVNULL,
-            # Dask sets this variable, with which ``keep_freed_memory`` has no effect.
+            # Dask sets this variable, which would stop the worker from keeping freed memory (``keep_freed_memory``).
             env={name: value for name, value in os.environ.items() if name != "MALLOC_TRIM_THRESHOLD_"} | ONE_THREAD,
             start_new_session=True,
         )
@@ -132,7 +132,10 @@ class FreshProcess:
 
 
 def messages_of(connection: Connection) -> Iterator[bytes]:
-    """Return the messages for a worker. Its process ends when the other side is closed, also during a job."""
+    """Return an endless iterator over a worker's messages.
+
+    A thread receives them, and ends the whole process as soon as the parent closes the connection, even during a job.
+    """
     messages = queue.SimpleQueue[bytes]()
 
     def receive() -> None:
@@ -140,7 +143,7 @@ def messages_of(connection: Connection) -> Iterator[bytes]:
             while True:
                 messages.put(connection.recv_bytes())
         if os.getpgrp() == os.getpid():
-            # A fresh worker also ends the processes that a training function has started.
+            # Only a fresh worker leads its process group. End the processes that the user's training function started.
             os.killpg(0, signal.SIGTERM)
         os._exit(0)
 

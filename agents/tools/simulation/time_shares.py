@@ -38,6 +38,8 @@ class Stopwatch:
 
 
 class _TimedMethods:
+    """A proxy for an engine, the library that runs the model. It times each call of a method."""
+
     def __init__(self, engine: object, stopwatch: Stopwatch) -> None:
         self._engine = engine
         self._stopwatch = stopwatch
@@ -85,6 +87,7 @@ class TimeShares:
         engine, jobs, total = map(sum, zip(*processes, strict=True))
         # The threads of a training function can use further cores.
         available = max(seconds * cores, total)
+        # The total includes the jobs, which include the engine. The differences are arithmetic, tasks, server and idle.
         parts = (engine, jobs - engine, total - jobs, available - total)
         return cls(seconds, cores, *(max(0.0, part) / available for part in parts))
 

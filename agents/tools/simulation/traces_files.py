@@ -2,6 +2,10 @@
 
 The name of a column shows which property of a device it has, and in which unit. JSON files, such as the traces of
 FedScale and FLASH, are converted to such a table first.
+
+The property "speed" counts examples per second, and "time" is its inverse. "network" is one bandwidth for both
+directions. "from" and "to" limit a period in which a device is available, and its periods recur after "repeat".
+A *gap* is an empty cell. Throughout, ``index`` has the device of each row, and ``count`` is the number of devices.
 """
 
 from __future__ import annotations
@@ -130,7 +134,7 @@ class _Columns:
             if meaning is None:
                 self._ignored.append(name)
             elif meaning.property == "name" and "name" in self._found:
-                # Some files have the model of a user's device, too.
+                # Some files name both the user and the model of the phone. Only the user identifies a device.
                 if "user" in name.lower():
                     self._ignored.append(self._found["name"].name)
                     self._found["name"] = _Column(name, None)
@@ -141,6 +145,7 @@ class _Columns:
             else:
                 self._found[meaning.property] = _Column(name, meaning.factor)
         numeric = [column.name for kind, column in self._found.items() if kind != "name"]
+        # The notation is how the file writes numbers and dates, such as with a decimal comma.
         self._notation: Notation = find_notation(table, numeric)
 
     def notes(self) -> tuple[str, ...]:
@@ -163,6 +168,7 @@ class _Columns:
                     # A name that consists of spaces counts as missing.
                     texts[row] = plain(text) or None
             found, distinct = pandas.factorize(np.array(texts, object))
+            # A missing name gets the code -1.
             if (found < 0).any():
                 row = int(np.argmin(found))
                 raise self._error(f"has no name in column {column}", row, hint="name each device")
@@ -242,7 +248,7 @@ class _Columns:
         """Return the value of each device. Its rows must agree; some may have gaps."""
         result = np.full(count, np.nan)
         is_filled = ~np.isnan(values)
-        # The first row of a device counts, so it is written last.
+        # With repeated indices, the last assignment wins. Reversing the rows thus keeps each device's first value.
         result[index[is_filled][::-1]] = values[is_filled][::-1]
         differs = np.flatnonzero(is_filled & (result[index] != values))
         if len(differs):
@@ -260,6 +266,7 @@ class _Columns:
         return self._checked(name, dates) if are_dates else None
 
     def _checked(self, name: str, content: Content) -> Content:
+        """Return a parsed column. Raise FleetError if a cell was unreadable, or has several numbers."""
         if content.unreadable:
             row, cell = content.example
             raise self._error(f"{name} is {cell!r}, which is not a {content.kind}", row)
@@ -284,6 +291,7 @@ def _seconds_since_start(columns: Sequence[Content]) -> list[NDArray[np.float64]
     Raises:
         _MixedTimesError: some dates have a time zone, and others have none.
     """
+    # Parsed dates are days since 1970 in UTC. Rounding keeps a date at exactly midnight from falling on the day before.
     days = [np.asarray(column.numbers, np.float64) for column in columns]
     earliest = min((float(np.nanmin(column)) for column in days if not np.isnan(column).all()), default=0.0)
     offset = _offset_at(earliest, columns) / timedelta(days=1)
@@ -293,7 +301,10 @@ def _seconds_since_start(columns: Sequence[Content]) -> list[NDArray[np.float64]
 
 
 def _offset_at(day: float, columns: Sequence[Content]) -> timedelta:
-    """Return the offset from UTC that a date of the columns has. Dates without a time zone count as UTC."""
+    """Return the offset from UTC with which the columns write the date ``day``. Dates without a zone count as UTC.
+
+    This also raises _MixedTimesError if only some dates have a time zone.
+    """
     offset = timedelta()
     has_zone = set[bool]()
     for column in columns:
@@ -302,6 +313,7 @@ def _offset_at(day: float, columns: Sequence[Content]) -> timedelta:
             if column.filled:
                 has_zone.add(False)
             continue
+        # ``values`` are the distinct texts of the column, and ``codes`` has each row's index into them.
         zones = [_ZONE.search(str(value)) for value in column.cells.values]
         has_zone |= {zone is not None for zone in zones}
         rows = np.flatnonzero(column.numbers == day)

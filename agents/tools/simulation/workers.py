@@ -1,7 +1,8 @@
 """Decide where a simulation trains and evaluates: in this process at first, and in worker processes once that pays.
 
-Most learners can be forked, which is cheap. A training function of the caller and own code need fresh processes, which
-import their packages again, so these start later. ``worker_pool.py`` has the processes.
+The *learner* is the object that does the computing. Most learners can be forked, which is cheap. Those that call the
+user's training function or code need fresh processes, which import their packages again. So their workers start only
+after more work. ``worker_pool.py`` has the processes.
 """
 
 from __future__ import annotations
@@ -28,9 +29,9 @@ ALONE_S = 0.05
 """Seconds of work in a round after which workers take over the rest. To start them and to hand them the tasks of a
 short round would take longer than to train alone."""
 _TURN_SHARE = 0.1
-"""Share of ``ALONE_S`` for which this process trains before it hands the updates to the server's rules."""
+"""Share of ``ALONE_S`` for which this process trains before it hands the updates to the simulated aggregator."""
 FORK_S = 0.02
-"""Seconds of all evaluations, for each worker, after which forked workers take over the evaluations."""
+"""Seconds allowed to fork one worker. Workers start once evaluations have taken longer than forking them all."""
 FRESH_AFTER_S = 2.0
 """Seconds of work in all rounds before workers take over a training function. They import its packages first."""
 START_METHOD = "fork" if sys.platform == "linux" else "spawn"
@@ -62,7 +63,9 @@ class Elastic:
         self._has_scored = False
         self._running = contextlib.ExitStack()
         self._jobs = Stopwatch()
+        """The CPU time of all training and evaluation in this process."""
         self._scoring = Stopwatch()
+        """The CPU time of the evaluations in this process, without the first."""
         self._began_at = time.monotonic()
         self._cpu_before_s = time.process_time()
         keep_freed_memory()
@@ -86,15 +89,18 @@ class Elastic:
 
     def train(self, tasks: Sequence[TaskAssigned], shared: RoundInputs) -> Iterator[TrainedUpdate]:
         """Begin to train the tasks. The result yields their updates in the same order, and waits for them."""
+        # This is the number of users that one call of the engine trains.
         at_once = self._jobs.timed(self._learner.at_once)(shared.spec)
         if self._forks and self._workers and self._workers.new_seconds() < ALONE_S / 2:
-            # The rounds are short after all. A pause of the garbage collector can have made one of them long.
+            # The workers have had little to do since the last call, so train here again. The round that started them
+            # may have been long only because of a pause of the garbage collector.
             self._wants_workers = False
         return self._train_anywhere(tasks, shared, at_once)
 
     def _train_anywhere(
         self, tasks: Sequence[TaskAssigned], shared: RoundInputs, at_once: int
     ) -> Iterator[TrainedUpdate]:
+        """Train in workers if they are wanted and can start, and otherwise in this process."""
         workers = self._employ() if self._wants_workers else None
         if workers:
             return self._with_fallback(workers.train(tasks, shared, at_once), tasks, shared)
@@ -103,7 +109,8 @@ class Elastic:
     def _train_here(self, tasks: Sequence[TaskAssigned], shared: RoundInputs, at_once: int) -> Iterator[TrainedUpdate]:
         """Train in this process, and pass the rest of the round to workers once it has proved to be long."""
         updates = self._learner.train(tasks, shared)
-        # Other programs make a short round seem long. Only a training function may wait for something, such as a GPU.
+        # Use the CPU time, because other programs can make a short round take long. But the user's function, which is
+        # not forked, may wait for a GPU, and only the wall clock shows that.
         clock = time.process_time if self._forks else time.monotonic
         done = 0
         spent_s = 0.0
@@ -147,6 +154,7 @@ class Elastic:
         yield from self.train(tasks[done:], shared)
 
     def _stay_alone(self, reason: str) -> None:
+        """Do all further training in this process, and log the reason once."""
         if self._most > 1:
             log.warning("training goes on in one process, as with workers=1: %s", reason)
         self._most = 1
@@ -188,7 +196,7 @@ class Elastic:
 
 
 def _next_updates(updates: Iterator[TrainedUpdate], at_once: int) -> list[TrainedUpdate]:
-    """Return the updates of one call of the engine, or of several short ones.
+    """Return the next updates: whole groups of ``at_once``, until a few milliseconds have passed.
 
     Training and server then take turns less often, and the code of each stays in the CPU's cache.
     """

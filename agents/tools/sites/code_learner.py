@@ -1,5 +1,9 @@
 """Train and evaluate with a site's own code (``--code``), in child processes that start again after a failure.
 
+A site is an institution that keeps its data, and the *coordinator* runs the server. The seeds of the code depend on the
+site's *secret*, so that the coordinator cannot compute the code's random numbers. A ``check`` is a function that raises
+an error once a result is no longer needed. It is called while the site waits for a child process.
+
 For comparison, a site can also train a model on its data alone. That model has a process and a working folder of its
 own, because code can keep its state in global variables or in files.
 """
@@ -128,7 +132,8 @@ class SiteCodeLearner:
             take = Take(training.examples, _labels_of(training), held_out.examples, _labels_of(held_out))
             return process.call(take, check)
         check_options(setup, process)
-        # Earlier versions had no secret. With one, a random split would change in a run that began with them.
+        # Earlier versions had no secret, and ``by_position`` marks a run that began with one. Such a run goes on
+        # without the secret, because another seed would change which examples the code holds out.
         began_without_secret = read_split(self._run).by_position
         secret = b"" if began_without_secret else setup.secret
         load = Load(
@@ -141,13 +146,19 @@ class SiteCodeLearner:
         return process.call(load, check)
 
     def _seeds(self, seed: int, *facts: object) -> Seeds:
-        """Return the seeds of a call. The name of the run's folder differs even between runs of the same name."""
+        """Derive the seeds of a call from the secret, the public ``seed``, the run, and the call's other inputs.
+
+        So the coordinator cannot get the same random numbers for two different inputs, which would let it cancel any
+        noise that the code adds. The name of the run's folder differs even between runs of the same name.
+        """
         run = self._run
         return seeds_for(self._setup.secret, seed, run.site, run.folder.name, run.started.model_dump_json(), *facts)
 
     def _call(
         self, call: Call[AnswerT], check: Check, *, is_alone: bool = False, limit_s: float = TIME_LIMIT_S
     ) -> AnswerT:
+        """Send one call at a time to a child process. Give up if the task or the run ends, or the learner is closed."""
+
         def watch() -> None:
             check()
             self._run.check()
@@ -159,6 +170,7 @@ class SiteCodeLearner:
             return self._living_process(watch, is_alone=is_alone).call(call, watch, limit_s)
 
     def _living_process(self, check: Check, *, is_alone: bool) -> CodeProcess:
+        """Return the child process, and start it if needed. A new one must find as many examples as the first did."""
         if process := self._processes.get(is_alone):
             if process.is_alive:
                 return process
@@ -196,7 +208,10 @@ class SiteCodeLearner:
         return Trained(delta, examples, state, self._metrics.of_training(trained.measured, examples))
 
     def evaluate(self, parameters: Vector, task: LocalTask) -> UserSums | Problem:
-        """Return the code's means without those that are undefined, or else the graph's results."""
+        """Return the scores on the held-out examples, or a code that says why there are none.
+
+        The scores are the code's metrics, without undefined ones. Code without ``evaluate`` leaves this to the graph.
+        """
         if "evaluate" not in self._source.functions:
             return self._graph.evaluate(parameters, task) if self._graph else "no_evaluate"
         if self._loaded.held_out == 0:

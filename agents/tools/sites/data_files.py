@@ -1,4 +1,4 @@
-"""Open a site's data files, with its options ``--without`` and ``--map`` applied.
+"""Open a site's data files. Its option ``--without`` drops columns, and ``--map`` renames columns and values.
 
 The readers are those of ``fedbus data prepare``, whose notes and errors can advise options that ``fedbus site join``
 does not have. This module removes such advice.
@@ -34,11 +34,14 @@ def check_mapping(setup: SiteSetup) -> None:
 
 @contextmanager
 def opened_data(setup: SiteSetup) -> Iterator[tuple[SiteSource, Note]]:
-    """Yield the site's data, and a function that logs each note once. Turn the readers' errors into problems."""
+    """Yield the site's data, and a function that logs each note once.
+
+    An error about the data becomes a SiteProblemError, also if the caller's block raises it.
+    """
 
     @cache
     def note(sentence: str) -> None:
-        # The ranges of a merged schema are estimates, so values outside them are normal.
+        # A column's range in the schema is only estimated from the sites' summaries, so values outside are normal.
         if re.search(r"values? outside ", sentence):
             return
         clauses = [clause for clause in sentence.split("; ") if not OTHER_OPTION.search(clause)]
@@ -48,6 +51,7 @@ def opened_data(setup: SiteSetup) -> Iterator[tuple[SiteSource, Note]]:
         with open_source(setup.data, setup.held_out, setup.without, note) as source:
             yield mapped(source, setup.mapping, setup.allowed), note
     except FedbusError as error:
+        # The errors of the data readers are recognised by the module that defines them.
         is_about_data = type(error).__module__ == errors.__name__
         if not is_about_data:
             raise

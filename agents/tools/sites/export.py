@@ -2,6 +2,9 @@
 
 That code reads from a bus, and a site has no access to the coordinator's. So it gets a bus in memory, with the events
 that the site has followed and the objects that it has downloaded.
+
+A *fit* is a statistical model, whose rounds are only iterations towards one result. So it has no best round, and its
+export also gets a report. The files ``run.own_*`` were written when the site read its data.
 """
 
 from __future__ import annotations
@@ -48,6 +51,7 @@ def export_models(events: EventLog, participant: Participant) -> dict[int, Path]
     run = participant.run
     started = run.started
     folder = run.folder.parent
+    # This schema has the site's own column names and notation, so that the exported model can read the site's files.
     own_schema = SchemaFile.model_validate_json(run.own_schema.read_bytes()) if run.own_schema.exists() else None
     doubts = _doubts(run)
     shared = _shared_objects(run)
@@ -59,11 +63,13 @@ def export_models(events: EventLog, participant: Participant) -> dict[int, Path]
         return {}
 
     found = asyncio.run(find_models(_bus_with(events, run, []), started))
+    # Without a choice, this is the newest round. Below, round 0 is the base model, which is not exported as the best.
     last = found.pick(None)
     folders = {last: folder / "model"}
     if found.best and found.best.round and not fit_result:
         folders.setdefault(found.best.round, folder / "best")
-    # A state can be a part of the model, like the batch norms of FedBN. The site deletes ``run.folder`` after this.
+    # What the site's own code keeps between rounds can be a part of the model, like the batch norms of FedBN. Copy that
+    # state, because the site deletes ``run.folder`` after the export.
     state = participant.state_after(last) if started.config.code_digest else None
     if state:
         with replacing(folder / STATE_FILE, mode=0o600) as file:
@@ -72,17 +78,20 @@ def export_models(events: EventLog, participant: Participant) -> dict[int, Path]
         doubts.append(_STATE_WARNING)
 
     async def write(number: int, out: Path) -> Vector:
+        """Export the model of a round, and return its trained parameters."""
         bus = _bus_with(events, run, [*shared, found.models[number]])
         async with fetched_model(bus, started, number) as model:
             local = replace(model, doubts=(*model.doubts, *doubts))
             if own_schema:
                 local = replace(local, table=own_schema.table, scaling=own_schema.scaling)
-            write_model(local, out, possible_formats(model)[0])
+            formats, _ = possible_formats(model)
+            write_model(local, out, formats)
             return model.trained
 
     for number, out in folders.items():
         check_folder(out)
         parameters = asyncio.run(write(number, out))
+        # The site's own code can add files in its own format.
         participant.learner.save(parameters, out)
     if fit_result:
         recording = asyncio.run(recorded_to_view(_bus_with(events, run, shared), list(events)))
@@ -91,7 +100,7 @@ def export_models(events: EventLog, participant: Participant) -> dict[int, Path]
 
 
 def _doubts(run: SiteRun) -> list[str]:
-    """Return the sentences about the site's data that the description of the model gets."""
+    """Return warnings for the model card: findings that make scores doubtful, and values that ``--map`` replaced."""
     findings = []
     if run.own_findings.exists():
         findings += run.own_findings.read_text("utf-8").splitlines()

@@ -1,6 +1,7 @@
 """Train and evaluate a run's ONNX model (its graph) on a site's data, with the engines of all native clients.
 
-This is the learner of a site without own code. If no class has ``--min-count`` examples, it sends empty updates.
+This is the learner of a site without own code. A class is *full* if it has ``--min-count`` examples. A site without a
+full class sends updates of zeros, because a real update could reveal its few examples.
 """
 
 from __future__ import annotations
@@ -26,13 +27,17 @@ from fedbus.artifacts.manifest import ArtifactManifest
 
 
 class GraphLearner:
-    """A ``SiteLearner`` that needs no code. ``examples`` are those for training and the held-out ones."""
+    """A ``SiteLearner`` that needs no code. ``examples`` are those for training and the held-out ones.
+
+    The site calls ``train`` for each task, ``evaluate`` for each model, and ``save`` after it has exported a model.
+    """
 
     def __init__(self, setup: SiteSetup, run: SiteRun) -> None:
         data = read_site_examples(setup, run)
         training = data.training
         held_out = data.held_out
         self._halves = data.halves
+        """The indices of the two halves of the held-out examples, or None if they are too few to score a model."""
         self._has_full_class = data.has_full_class
         self._training_examples = training.examples
         self.examples = training, held_out
@@ -53,7 +58,7 @@ class GraphLearner:
         self._pass_frozen_layers(run.check)
 
     def _pass_frozen_layers(self, check: Callable[[], None]) -> None:
-        """Let the engine cache the outputs of the frozen layers. That can take minutes, and the site can stop here."""
+        """Let the engine cache the outputs of the frozen layers. That is slow, so ``check`` can interrupt it."""
         if not self._engine.has_frozen_layers:
             return
         for example in self._training_examples:
@@ -64,11 +69,13 @@ class GraphLearner:
         """Train on all training examples. Return an empty update if it would describe too few of them."""
         if not self._has_full_class:
             nothing = np.zeros(len(parameters), np.float32)
+            # With SCAFFOLD, each update needs a control variate as its state.
             zero_control = encode_state(nothing) if task.spec.has_control else None
             return Trained(nothing, len(self._labels), zero_control)
         spec = task.spec
         deadline = time.monotonic() + (spec.time_limit_s or math.inf)
-        # This task is never published, so the event's limit on the number of labels does not apply.
+        # ``run_task`` takes the labels and the seed from a task event, so build one with placeholders for the rest. It
+        # is never published, so skip the validation, which would limit the number of labels.
         assigned = TaskAssigned.model_construct(
             run=spec.run,
             round=spec.round,
@@ -90,7 +97,10 @@ class GraphLearner:
         return Trained(result.delta, len(examples), new_state)
 
     def evaluate(self, parameters: Vector, task: LocalTask) -> UserSums | Problem:
-        """Return the sums of both halves of the held-out examples. One chooses the best round, and one scores it."""
+        """Return the sums from which the server computes scores, or the code of the reason why there are none.
+
+        Each half of the held-out examples has its own sums. One half chooses the best round, and the other scores it.
+        """
         labels = self._scorer.labels
         if self._halves is None:
             return "too_few"

@@ -1,7 +1,11 @@
 """Choose how a site works with its data: with a privacy budget, with its own code, or with the run's model.
 
-The choice is made here, for the summary of the data and for each run. Each way imports its
-modules only when it is chosen, so that a site whose own code reads the data loads no reader of files and no engine.
+The choice is made here, for each run and for the *summary*, which describes the site's data to the coordinator. For a
+run, a *learner* computes on the data, and a *participant* turns its results into the site's messages. Two kinds of runs
+ask for sums instead of training: a *fit* is a statistical model of a table, and *class sums* give a linear head.
+
+Each way imports its modules only when it is chosen. So a site whose own code reads the data, with a function ``load``,
+imports no reader of files and no engine.
 """
 
 from __future__ import annotations
@@ -27,6 +31,7 @@ def first_summary(setup: SiteSetup) -> bytes | None:
     if setup.code:
         with as_site_problem():
             source = read_source(setup.code)
+            # Refuse a Flower app that works only with its own ServerApp.
             check_app(source)
             with contextlib.closing(CodeProcess(source, setup.python)) as process:
                 process.import_code()
@@ -39,7 +44,7 @@ def first_summary(setup: SiteSetup) -> bytes | None:
 
 
 def adds_noise(setup: SiteSetup, run: SiteRun) -> bool:
-    """Return whether the site may answer a run only with noise."""
+    """Return whether the site adds noise to all it sends, because it has a privacy budget or the run sets an ε."""
     return setup.budget is not None or run.started.config.row_epsilon is not None
 
 
@@ -75,6 +80,7 @@ def open_learner(setup: SiteSetup, run: SiteRun) -> SiteLearner:
 
     if source is None:
         return GraphLearner(setup, run)
+    # The code trains. The ONNX graph evaluates for it, unless the code does that itself or brings a model without one.
     if "evaluate" in source.functions or isinstance(run.manifest, CodeManifest):
         return SiteCodeLearner(setup, run, source, read_examples(setup, run))
     graph = GraphLearner(setup, run)

@@ -1,6 +1,7 @@
 """Simulate a run at sites on one machine. The sites work as live ones do, so the run ends with the same model.
 
-The sites have no secret for their seeds, and none is ever absent.
+A site is an institution with its own data. Its *learner* computes on them, and its ``Participant`` makes its messages.
+Unlike live sites, these mix no secret into the seeds of their own code, and none is ever absent.
 A problem ends the simulation with the full error, which a live site keeps to itself.
 """
 
@@ -75,7 +76,7 @@ def rehearse(
             bus.log, objects, dataset, arrivals, sites, sites, keeps_updates=options.keeps_updates, watch=options.watch
         ).finish()
         cpu_s = time.process_time() - cpu_before
-        shares = TimeShares.of(time.monotonic() - began, 1, [CpuSeconds(0, cpu_s, cpu_s)])
+        shares = TimeShares.of(time.monotonic() - began, 1, [CpuSeconds(engine=0, jobs=cpu_s, total=cpu_s)])
         return SimulatedBus(started, finished, bus, shares)
 
 
@@ -88,7 +89,7 @@ def _check_options(options: SimulationOptions) -> None:
 
 
 def _budget_of(site: str, config: RunConfig, folder: Path) -> Budget | None:
-    """Return a budget that just pays for a run with noise. That noise follows from the seed, so it protects nothing."""
+    """Return a privacy budget of exactly the run's ε, if any. The seed gives the noise, so it protects nothing."""
     if config.row_epsilon is None:
         return None
     seed = hashlib.sha256(f"{config.seed} {site}".encode()).digest()
@@ -96,7 +97,12 @@ def _budget_of(site: str, config: RunConfig, folder: Path) -> Budget | None:
 
 
 class _Sites:
-    """Trains and evaluates for a ``SimulatedRun``, as its ``Crew`` and its ``Evaluations``, by asking each site."""
+    """Trains and evaluates for a ``SimulatedRun``, as its ``Crew`` and its ``Evaluations``, by asking each site.
+
+    The run calls ``train`` for each round, and ``begin`` for each model, starting with the base model. It then
+    publishes the events from ``next`` while any ``are_waiting``. Nothing cancels the work, so the sites get an empty
+    lambda as their check for that.
+    """
 
     engine = "site native"
 
@@ -108,20 +114,24 @@ class _Sites:
         self._objects = objects
         self._folder = folder
         self._models = KeptModels(started, objects, keeps_all=keeps_models)
+        """Frees the memory of old models after their evaluation, except for the base model and the best."""
         self._of_base: list[UserEvaluated] = []
         """The sites' answers for the base model, which every later evaluation is compared with."""
         self._events = deque[Payload]()
         self.members: dict[str, Participant] = {}
 
     def file_of(self, ref: Ref) -> Path:
+        """Return a file with an object, in place of the download of a live site."""
         path = self._folder / ref.sha256
         if not path.exists():
             path.write_bytes(self._objects.read(ref))
         return path
 
     def train(self, tasks: Sequence[TaskAssigned], shared: RoundInputs) -> Iterator[TrainedUpdate]:
+        """Let each site train its task, and yield the updates in order."""
         for task in tasks:
             if task.state:
+                # Put the site's state from its previous round where ``file_of`` finds it.
                 (self._folder / task.state.sha256).write_bytes(shared.states[task.user])
             with _naming(task.user):
                 result = self.members[task.user].train(task, shared.spec, lambda: None)
@@ -135,6 +145,7 @@ class _Sites:
         return bool(self._events)
 
     def begin(self, model: Ref, end: RoundEnd) -> None:
+        """Let each site score a model. Queue their events, and then the one with the score over all sites."""
         number = end.round
         answers = []
         for name, member in self.members.items():
@@ -151,6 +162,7 @@ class _Sites:
         self._models.add(number, model)
 
     def next(self) -> Payload:
+        """Remove the oldest event from the queue, and return it."""
         event = self._events.popleft()
         if isinstance(event, ModelEvaluated | EvaluationFailed):
             self._models.fold(event)

@@ -1,7 +1,12 @@
 """Keep one ``FollowedRun`` for each run of a site, and replace it when that run has to start over.
 
+A site is an institution that trains on its own data, and the *coordinator* runs the server. A ``FollowedRun`` reads one
+run's events from its ``feed``, and does the site's work for it. The site's ``book`` records each run's state for
+``fedbus site studies``.
+
 A run starts over after a pause (the operator's approval has ended, or the data have changed), and after a rewind (the
-coordinator was restored from a backup, and has lost events). After a problem, the site stays out of it.
+coordinator was restored from a backup, and has lost events). After a *problem*, such as unusable data or failing code,
+the site stays out of that run.
 """
 
 from __future__ import annotations
@@ -38,7 +43,10 @@ class OnlyRunEnded(Exception):
 
 
 class RunRoster:
-    """Follows the runs of a site. As the ``Trainer`` of its client, it passes each task to its run."""
+    """Follows the runs of a site.
+
+    It is also the ``Trainer`` of the site's client, which calls ``keep``, ``prepare`` and ``run`` for its tasks.
+    """
 
     engine = "site native"
 
@@ -57,7 +65,10 @@ class RunRoster:
         return self._runs[name]
 
     def review(self, open_runs: Iterable[str]) -> None:
-        """Check the open runs that the site has left. After a restore they can be open again, or be other runs."""
+        """Check the runs that the gateway lists as open, although the site has left them.
+
+        After a restore from a backup, a finished run can be open again, or a new run can have its name.
+        """
         for name in self._left.intersection(open_runs):
             self._left.remove(name)
             self._group.create_task(self._supervise(name, self._stay_out(name)))
@@ -84,11 +95,12 @@ class RunRoster:
         self.followed(name)
 
     async def _stay_out(self, name: str) -> None:
-        """Leave a run alone again, unless its events have changed. That raises RunRewoundError."""
+        """Mark a run as left again. Raise RunRewoundError instead if the server has lost or changed its events."""
         await self._runs[name].feed.check_history()
         self._left.add(name)
 
     async def _follow(self, name: str) -> None:
+        """Take part in a run until it ends or the site has a problem, and then record and log the outcome."""
         run = self._runs[name]
         finished = await run.follow()
         self._left.add(name)
@@ -126,6 +138,7 @@ class RunRoster:
             with contextlib.suppress(RunRewoundError):
                 run = self.followed(task.run)
                 upload = await run.train(task, check)
+                # The operator can withdraw the approval while the upload waits, so it is checked again before sending.
                 return SiteUpload(**vars(upload), check=run.check_consent)
             await asyncio.sleep(FIRST_PAUSE_S)
             check()

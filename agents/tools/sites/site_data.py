@@ -1,8 +1,11 @@
 """Turn a site's files into the examples of a run.
 
-The site divides its data into training and held-out examples, encodes both as the run's schema demands (``encoder``),
-checks them for mistakes such as a leaked label, and removes what fewer than ``--min-count`` rows share (``min_count``).
-The findings of the checks stay at the site.
+A site is an institution that keeps its data. It divides them into training and held-out examples, the two *sides*, and
+encodes both as the run's schema demands. It checks them for mistakes such as a leaked label, and these *findings* stay
+at the site. Last, it *guards* them: it removes the values that fewer than ``--min-count`` rows share, because updates
+could reveal those rows.
+
+The *split* records the division for restarts and later runs, so that no model is scored on its training examples.
 """
 
 from __future__ import annotations
@@ -63,9 +66,10 @@ def read_site_examples(setup: SiteSetup, run: SiteRun) -> SiteExamples:
         findings = checked_findings(parts, source, setup, run, note)
         split = division.split
         if len(parts) == 2 and _divides_examples(source):
+            # The data may have been edited. Move each example back to the side on which the split has recorded it.
             training, held_out = parts
             parts, split = on_known_sides(training, held_out, split)
-        # That can move all held-out examples of a small site back to the training.
+        # Moving examples back can leave a small site without held-out examples, so an empty part is dropped.
         examples = guarded([part for part in parts if len(part)], setup, run, note)
         fingerprint = division.fingerprint()
     keep_split(run, split)
@@ -77,11 +81,12 @@ def read_site_examples(setup: SiteSetup, run: SiteRun) -> SiteExamples:
             setup.min_count,
         )
 
+    # Each key is a hash of one held-out example. Two halves need at least two examples.
     keys = examples.held_out_keys
     if len(keys) < 2 or not examples.has_full_class:
         halves = None
     elif division.split.by_position:
-        # Earlier versions divided in this way, and a run that began with one keeps its halves.
+        # Earlier versions divided by position. A run that began with such a version keeps its halves.
         halves = halves_of(len(keys), fewest=2)
     else:
         halves = halves_by_content(keys, setup.min_count)
@@ -89,7 +94,12 @@ def read_site_examples(setup: SiteSetup, run: SiteRun) -> SiteExamples:
 
 
 def keep_findings(run: SiteRun, findings: Sequence[Finding], fingerprint: int, *, trains: bool) -> None:
-    """Log the findings, and keep the doubtful ones in the run's folder. ``Reading`` explains the other arguments."""
+    """Log the findings, and keep those that make scores doubtful in the run's folder.
+
+    Args:
+        fingerprint: a number that changes with the examples.
+        trains: whether the site has enough examples of a class to train.
+    """
     for finding in findings:
         log.warning("%s", finding)
     doubtful = [finding for finding in findings if finding.doubtful]
@@ -99,15 +109,20 @@ def keep_findings(run: SiteRun, findings: Sequence[Finding], fingerprint: int, *
 
 
 def _divides_examples(source: SiteSource) -> bool:
-    """Return whether the site chooses the side of each example. Running text is divided before it has examples."""
+    """Return whether the site chooses the side of each example.
+
+    It does not if it has separate held-out data, or running texts (a mapping), which are divided before they are cut
+    into examples.
+    """
     return source.held_out is None and not isinstance(source.data, Mapping)
 
 
 def checked_findings(
     parts: Sequence[Examples], source: SiteSource, setup: SiteSetup, run: SiteRun, note: Note
 ) -> tuple[Finding, ...]:
-    """Check the examples, and note their strongest inputs. Prepared data were checked when they were prepared."""
+    """Check the examples for mistakes, and pass a sentence on their most predictive inputs to ``note``."""
     if isinstance(source.data, Examples):
+        # These data come from ``fedbus data prepare``, which has checked them already.
         return source.findings
     are_files = isinstance(source.data, list)
     has_schema = run.dataset.table is not None

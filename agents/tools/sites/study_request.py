@@ -2,6 +2,9 @@
 
 A request lists in plain words everything that would leave the site. Its digest covers the coordinator's settings and
 the site's own options, so an approval ends when either changes. ``study_book.py`` stores requests and decisions.
+
+The *coordinator* runs the server. Most runs ask for trained parameters. A *fit* asks for sums over the rows of a table,
+for a statistical model. A run with *class sums* asks for sums of a frozen encoder's vectors, for a linear head.
 """
 
 from __future__ import annotations
@@ -33,7 +36,10 @@ _COLUMN_KINDS = {"number": "numbers", "yes-no": "yes or no", "date": "dates"}
 
 @dataclass(frozen=True)
 class SiteTerms:
-    """The site's side of a request: whom it answers, and its own choices."""
+    """The site's side of a request: the coordinator's address, and the site's own options.
+
+    ``policy`` has its demands on secure aggregation. Its ``pins`` are the helpers whose keys the site insists on.
+    """
 
     coordinator: str
     setup: SiteSetup
@@ -41,7 +47,10 @@ class SiteTerms:
 
     @property
     def limits(self) -> list[str]:
-        """The options that keep something at the site, and that its folder does not remember."""
+        """The options that keep something at the site, and must be repeated at each start.
+
+        The site compares them with those of its previous start, to notice one that the operator has forgotten.
+        """
         options = [f"--without {name!r}" for name in self.setup.without]
         options += [f"--helper {name}" for name in self.policy.pins]
         if self.setup.keeps_scores:
@@ -98,6 +107,8 @@ def run_request(terms: SiteTerms, run: SiteRun, start_id: str) -> Request:
     }
     request = _request(started.run, by, lines, json.dumps(content, indent=1, sort_keys=True), terms)
     if terms.setup.budget and run.dataset.table:
+        # With a privacy budget, unexpected cells cause no error, because an error would reveal them. So the operator
+        # sees them here, before approving.
         from fedbus.agents.tools.sites.private.reading import misfits
 
         request.misfits = [*map(one_line, misfits(terms.setup, run.dataset.table))]
@@ -105,6 +116,7 @@ def run_request(terms: SiteTerms, run: SiteRun, start_id: str) -> Request:
 
 
 def _request(name: str, by: str, lines: Iterable[str], content: str, terms: SiteTerms) -> Request:
+    """Return a request with its digest. ``one_line`` keeps a text of the coordinator from posing as further lines."""
     digest = hashlib.sha256(json.dumps([name, terms.coordinator, content]).encode()).hexdigest()
     return Request(name=name, by=one_line(by), digest=digest, lines=[*map(one_line, lines)], content=content)
 
@@ -114,7 +126,11 @@ def _names(names: Iterable[object]) -> str:
 
 
 def _data_lines(dataset: RunDataset) -> Iterator[str]:
-    """Name every class, category and gap code in full. A coordinator could use any of them to single out a person."""
+    """Describe the label and the columns that the run reads.
+
+    Every class, category and gap code (a number that stands for a missing value) is named in full, because a
+    coordinator could use any of them to single out a person.
+    """
     label_line, *column_lines = data_lines(dataset, _names)
     yield label_line
     if dataset.table is None:
@@ -151,6 +167,7 @@ def _summary_lines(setup: SiteSetup) -> Iterator[str]:
 
 
 def _answer_lines(terms: SiteTerms, run: SiteRun) -> Iterable[str]:
+    """Describe what the site would send in a run, and which noise protects it."""
     if not adds_noise(terms.setup, run):
         return [*_sent_lines(terms, run), _noise_line(run.started)]
     # Imported here, because code that reads the data itself needs no reader of files.
@@ -186,6 +203,7 @@ def _sent_lines(terms: SiteTerms, run: SiteRun) -> Iterator[str]:
     if config.code_digest:
         scores += ", or the means that your code returns"
     alone = "" if config.skip_alone else ", also for a model that it trains alone"
+    # The base model is scored too, so there is one more score than there are rounds.
     yield f"sends up to {config.rounds + 1:,} times: a model's scores on its held-out examples ({scores}){alone}"
     if config.fit:
         yield "sends with the last scores: predicted and observed means in groups of held-out rows"

@@ -33,6 +33,7 @@ _MAX_NAME_LENGTH = 50
 def read_code(request: RunRequest) -> tuple[RunRequest, OwnCode | None]:
     """Return the request with the settings that its code implies, and that code. Raise FedbusError if they conflict."""
     if request.is_live:
+        # The run is no simulation, so this machine does not train with the code.
         return request, None
     name = code_of(request)
     if name is None:
@@ -68,6 +69,7 @@ def with_code(run: PreparedRun, code: OwnCode) -> PreparedRun:
     """Return the run with its code. Raise FedbusError if the code would not follow a setting."""
     config = run.config
     check_function_settings(config)
+    # ``code.data`` is filled if the code reads the examples itself. An attack can then change only the updates.
     if code.data and config.attack and not config.attack.changes_updates:
         raise WrongUsageError(f"{config.attack.kind} changes examples that only the code reads", hint="use sign-flip")
     if config.criterion.class_name and "evaluate" in code.source.functions:
@@ -76,7 +78,10 @@ def with_code(run: PreparedRun, code: OwnCode) -> PreparedRun:
 
 
 def _users_in(folder: Path | None, code: str) -> dict[str, Path]:
-    """Return the file or folder of each user, by a name that events can contain."""
+    """Treat each visible file or folder in ``folder`` as one user's data, and return them by a name that suits events.
+
+    A dataset that fedbus has prepared is not raw, and is refused. ``code`` names the code's file in the error.
+    """
     paths = sorted(folder.glob("[!.]*")) if folder and is_raw(folder) else []
     paths = [path for path in paths if path.stem.upper() not in ("README", "LICENSE")]
     if not 0 < len(paths) <= MAX_USERS:

@@ -44,11 +44,15 @@ class DispatcherReplay:
         self._tasks: dict[tuple[int, str], TaskAssigned] = {}
 
     def check(self, stored: Stored, outcome: Replay) -> EventOrReason:
-        """If the dispatcher published this event, repeat its decision from the earlier events."""
+        """If the dispatcher published this event, repeat its decision, and add any difference to ``outcome``.
+
+        Call this for every event of the run in order, because it also applies the event to ``state``.
+        """
         data = stored.event.data
         expected: EventOrReason = data
         if isinstance(data, RoundFailed) and data.code == "went_back":
-            # Check only the request, because the round's model can arrive while the dispatcher decides.
+            # The operator's request for the next round must name an earlier model, or contributions to remove
+            # (``without``). Check only that, because this round's model can arrive while the dispatcher decides.
             following = self.state.rounds.get(data.round + 1)
             request = following.started if following else None
             if not (request and (request.base_model or request.without)):
@@ -58,14 +62,17 @@ class DispatcherReplay:
             expected = self._task(data) if isinstance(data, TaskAssigned) else self._expected(stored, outcome)
             outcome.expect(stored, "dispatcher", f"the event {data.TYPE}", expected)
         elif isinstance(data, RunFinished) and data.final_model is not None:
+            # An operator has cancelled the run. Its final model must be the one from which a next round would start.
             expected = data.model_copy(update={"final_model": self.state.newest_model(data.rounds + 1)})
-        # The dispatcher may publish further events before it reads the end of the run, or the failure of a round.
+        # The dispatcher may publish further events before it reads the end of the run. The end is therefore not applied
+        # to the state, which would then explain none of them.
         if not isinstance(data, RunFinished):
             self.state.fold(stored)
         if isinstance(data, RoundPlanned):
             self._assign()
         elif isinstance(data, UpdateSubmitted) and self.state.further_places.of_round(data.round):
-            # The round can end before the task of the further place is published.
+            # If a website's visitor sends several updates in a round, the dispatcher adds a task (a further place) for
+            # each extra one. Compute it now, because the round can end before that task is published.
             self._assign()
         return expected
 
@@ -73,7 +80,8 @@ class DispatcherReplay:
         """Return whether the dispatcher's rules have to explain an event. Other roles publish some types, too."""
         match data:
             case RunFinished(status="failed", final_model=None):
-                # The events show invalid settings, but not a failure of the labeller or damage to the store.
+                # Deciding sets ``state.problem`` if the run's settings are invalid. Other causes, such as a failure of
+                # the labeller or damage to the store, do not show in the events.
                 self._decide()
                 return bool(self.state.problem)
             case RunFinished():
@@ -81,10 +89,12 @@ class DispatcherReplay:
                 return data.status != "cancelled"
             case RoundStarted():
                 # An operator can start a round with special settings. The dispatcher starts rounds without settings.
-                # A stop rule delays its requests, so an operator can be faster. The round's plan is still checked.
+                # With a rule for early stopping, the dispatcher requests rounds later, so even a plain request may be
+                # an operator's. The round's plan is still checked.
                 is_plain = data.round > 1 and data == RoundStarted(run=data.run, round=data.round)
                 return is_plain and not self.state.started.config.has_stop_rule
             case RoundFailed():
+                # The dispatcher fails only rounds that it cannot plan. Later failures are the aggregator's.
                 return data.round not in self.state.rounds or self.state.rounds[data.round].planned is None
             case _:
                 return DISPATCHER in data.PUBLISHERS and not isinstance(data, OpenRunsCheckpoint)
@@ -100,6 +110,7 @@ class DispatcherReplay:
         self._tasks |= {(task.round, task.user): task for task in self._decide() if isinstance(task, TaskAssigned)}
 
     def _task(self, data: TaskAssigned) -> TaskAssigned | None:
+        """Return the task that the dispatcher would assign to this user in this round, if any."""
         if (data.round, data.user) not in self._tasks:
             self._assign()
         return self._tasks.get((data.round, data.user))
@@ -121,7 +132,10 @@ class DispatcherReplay:
         return expected
 
     def _end_as_released(self, recorded: RunFinished) -> RunFinished | None:
-        """Return the end of a run at sites if an earlier release would have stopped it for the recorded reason."""
+        """Return the end of a run at sites if an earlier release would have stopped it for the recorded reason.
+
+        The rules for early stopping in those releases took no notice of absent sites.
+        """
         if recorded.reason != self.state.stop.released_reason:
             return None
         final_model = self.state.newest_model(recorded.rounds + 1)

@@ -19,10 +19,10 @@ from fedbus.bus.schemas.envelope import Stored
 class LabellerReplay:
     """Repeats the labelling with the run's config and data.
 
-    With the provider ``truth``, the labels are computed again from the true labels in the dataset. A recording has
-    neither the answers of the providers ``openai`` (a vision model) and ``recorded`` (a file), nor the true labels of
-    an edge site. In these cases, the answers are reconstructed from the recorded event, and the labels are derived from
-    them again.
+    With the provider ``truth``, the labels are computed again from the true labels in the dataset. A recording lacks
+    the answers of other providers, which are the texts that a vision model or a file gives for each image. It also
+    lacks the true labels of an edge site, which keeps its data behind its own broker. In these cases, the answers are
+    reconstructed from the recorded event. The replay then checks only how they were matched to the classes.
     """
 
     def __init__(self, started: RunStarted, dataset: RunDataset, objects: Objects) -> None:
@@ -34,7 +34,7 @@ class LabellerReplay:
         self._labeller: SimulatedLabeller | None = None
 
     def check(self, stored: Stored, outcome: Replay) -> None:
-        """Label the user's examples again, if this event has their labels, and compare the result."""
+        """Label the user's examples again, if this event has their labels, and add any differences to ``outcome``."""
         data = stored.event.data
         if not isinstance(data, ImagesLabelled):
             return
@@ -56,7 +56,9 @@ class LabellerReplay:
             outcome.compare(stored.sequence, "labeller", f"{what} ({field})", recorded, replayed)
 
     def _labels(self, data: ImagesLabelled) -> UserLabels:
+        """Derive a user's labels from the true ones if they are at hand, or else from the reconstructed answers."""
         if self._started.config.labelling.provider != "truth" or self._truth is None or data.shard.edge:
+            # ``settle`` matches each answer to a class, and drops the images for which that fails.
             return settle(reconstruct_answers(data, self._dataset.classes), self._matcher)
         if self._labeller is None:
             self._labeller = SimulatedLabeller(

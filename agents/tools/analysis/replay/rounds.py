@@ -6,6 +6,9 @@ reason if the rules give no such event.
 
 In a protected run, *helpers* remove the masks from the sum of the updates. A round fails with ``went_back`` if the
 operator returns to an earlier model, which the dispatcher handles.
+
+Models are aggregated again only if their updates are at hand. A recording may omit all updates (``has_updates``), and
+an endless run has deleted those before ``outcome.first_round``. Only the events of such rounds are checked.
 """
 
 from __future__ import annotations
@@ -38,7 +41,7 @@ from fedbus.bus.schemas.payload import Payload
 
 LOST_OBJECT_CODES = ("object_missing", "object_corrupt")
 """Codes of failures caused by missing or damaged objects. The events alone do not explain them."""
-_OF_HELPERS = ("too_few", "helper_missing", "helper_refused")
+_HELPER_FAILURE_CODES = ("too_few", "helper_missing", "helper_refused")
 """Codes of failures that follow from the answers of helpers, without any object."""
 
 
@@ -54,16 +57,22 @@ class AggregatorReplay:
         self._has_updates = has_updates
         self._driver = DryRun(RecordedStore(objects))
         self._events: dict[RoundAggregation, list[Stored]] = {}
+        """The events applied to each round so far, from which an earlier state of the round can be rebuilt."""
 
     def check(self, stored: Stored, outcome: Replay) -> EventOrReason:
-        """If the aggregator published this event, repeat its decision from the round's earlier events."""
+        """If the aggregator published this event, repeat its decision, and add any difference to ``outcome``.
+
+        Call this for every event of the run in order, because it also applies the event to ``run``.
+        """
         data = stored.event.data
         expected: EventOrReason = data
         self._driver.time = stored.event.time or stored.time
         if AGGREGATOR in data.PUBLISHERS and isinstance(data, RoundPayload) and not isinstance(data, UpdateRejected):
             expected = self._check_decision(data, stored, outcome)
+        # The deliveries are this event and any earlier ones that had to wait for it, each with the round it counts in.
         for aggregation, event in self.run.deliveries(stored):
-            # The gateway has published the other rejections, of uploads that did not become an event.
+            # The aggregator rejects only updates that are in the stream. Other rejections are the gateway's, and
+            # concern uploads that never became an event.
             rejected = event.event.data
             if isinstance(rejected, UpdateRejected) and is_attempt_of_stream(rejected.attempt):
                 self._check_rejection(rejected, aggregation, event, outcome)
@@ -74,6 +83,7 @@ class AggregatorReplay:
         return expected
 
     def _check_decision(self, data: RoundPayload, stored: Stored, outcome: Replay) -> EventOrReason:
+        """Check an event that extends, closes or fails a round or publishes its model, and return the expected one."""
         aggregation = self.run.round(data.round)
         what = f"the decision on round {data.round}"
         expected: EventOrReason
@@ -82,7 +92,8 @@ class AggregatorReplay:
                 return self._check_model(data, aggregation, stored, outcome)
             case RoundClosed():
                 state = self._as_read(aggregation, data)
-                # The oldest aggregators left out no outliers. Later ones also left out those of sites and own code.
+                # Versions differ in whether they leave out outliers: the oldest never did, and some later ones even did
+                # in runs with sites or own code. So the filter is replayed only if the event lists outliers.
                 config = self.run.started.config
                 was_filtered = state.rejects_outliers or bool(config.sites or config.code_digest)
                 state.rejects_outliers = was_filtered and bool(data.outliers)
@@ -96,7 +107,7 @@ class AggregatorReplay:
                 what = f"the failure of round {data.round}"
                 expected = self._failure(data, aggregation, outcome)
             case _:
-                # A recording has no messages about progress. An extension itself shows that there were some.
+                # Clients' reports of progress are not recorded, so trust an extension that says that there were some.
                 aggregation.state.has_progress = isinstance(data, RoundExtended) and data.progress
                 # The first part of a reason has the numbers. Other versions of fedbus word the rest differently.
                 decided = aggregation.decide(self._driver.time)
@@ -133,7 +144,7 @@ class AggregatorReplay:
             # The recording does not show that an object was missing or damaged in the store.
             early = f"{failed} before it closed, when a lost object only leads to a rejected update"
             return early if state.closed is None else data
-        if data.code in _OF_HELPERS:
+        if data.code in _HELPER_FAILURE_CODES:
             if data.code == self._failure_of_helpers(aggregation):
                 return data
             return f"{failed}, but its answers do not show that"
@@ -153,6 +164,7 @@ class AggregatorReplay:
         """
         if (answers := aggregation.state.answers) is None:
             return None
+        # Compute the helpers' deadline as it stood while their sums were still missing.
         deadline = replace(answers, sums={}).deadline
         late = set()
         for stored in self._events.get(aggregation, ()):
@@ -161,12 +173,15 @@ class AggregatorReplay:
                 late.add(data.helper)
         in_time = replace(answers, sums={name: total for name, total in answers.sums.items() if name not in late})
         failure = in_time.failure(len(aggregation.state.counted), self._driver.time)
+        # A failure is a pair of code and reason.
         return failure[0] if failure else None
 
     def _check_rejection(
         self, data: UpdateRejected, aggregation: RoundAggregation, stored: Stored, outcome: Replay
     ) -> None:
         """Check that the events, or else the bytes of the update, explain a rejection."""
+        # ``attempt`` identifies the update. ``refusals`` follow from the events alone, and ``wanted`` lists the updates
+        # whose bytes the aggregator has yet to read.
         expected = next((rejection for rejection in aggregation.refusals() if rejection.attempt == data.attempt), None)
         if expected is None and any(attempt_of(update.sequence) == data.attempt for update in aggregation.wanted()):
             if not self._has_updates or data.round < outcome.first_round:
@@ -190,7 +205,8 @@ class AggregatorReplay:
         if aggregation.state.closed is None:
             compare("the model", data.model.sha256, None)
             return None
-        # The privacy contains the users' reports, which follow only from the unmasked sum. So do a head's counts.
+        # Some fields follow only from the updates' bytes: the privacy figures, the progress of a statistical fit, and
+        # the numbers of examples behind a linear head. Copy them for now. They are compared after aggregating, below.
         expected = aggregation.published(data.model, data.server_state, data.negative_variances, data.fit)
         expected = expected.model_copy(update={"privacy": data.privacy, "head": data.head})
         compare("the inputs", data.inputs_digest, expected.inputs_digest)

@@ -1,7 +1,15 @@
 """Build the report on a run from its view, which is the state that follows from its events.
 
-``content.py`` describes the fields. ``view.has`` tells which figures the run has, and the others become null. Results
-by class come from the *details* of an evaluation: an object with confusion matrices, to which its event only refers.
+``content.py`` describes the fields. Results by class come from the *details* of an evaluation: an object with confusion
+matrices, to which its event only refers. *Real users* are sites, such as hospitals, which score each model on their own
+examples. *Visitors* train in the pages of a website, which uses one of the run's models, the *shared* one.
+
+Figures that the server cannot know become null. These flags of ``view.has`` decide that:
+
+- ``labels``: the server has the users' labelled examples, which is not so with sites and visitors.
+- ``user_figures``: updates report their counts and times. Those masked for secure aggregation do not.
+- ``user_counts``: both of these hold, so the number of trained examples is known.
+- ``user_predictions``: updates report what the model predicted for the user's examples.
 """
 
 from __future__ import annotations
@@ -77,7 +85,7 @@ def build_report(
     criterion = view.criterion
     rounds = [round_view for _, round_view in sorted(view.rounds.items())]
     if finished is not None and finished.status == "completed":
-        # A stop rule can complete the run after a round was requested.
+        # Early stopping can complete the run after another round was requested. That round never took place.
         rounds = [round_view for round_view in rounds if round_view.phase != "asked"]
     counts = ClientCounts.model_validate(clients) if clients is not None else _client_counts(view)
     wall_s = (view.last_at - view.started_at).total_seconds()
@@ -135,6 +143,7 @@ def visitors_report(view: RunView) -> VisitorsReport | None:
     if (visitors := view.visitors) is None:
         return None
     choice = visitors.choice
+    # ``choice.round`` is the round of the shared model. ``held_back`` has the reason for each model that was withheld.
     return VisitorsReport(
         count=len(visitors.totals),
         new_examples=visitors.examples.total() if view.has.user_figures else None,
@@ -152,6 +161,8 @@ def _real_user(user: RealUserView, criterion: Criterion, pooled: Score | None) -
     newest = max(scores, default=0)
     best = None
     if scores:
+        # For comparison, the site also trains a model on its data alone. Find that model's best round, by a measure
+        # that the run's scores contain.
         typical = pooled if pooled and pooled.measures() else scores[newest]
         best = user.best_alone(leading_measure(criterion, typical))
     return RealUserReport(
@@ -172,7 +183,7 @@ def _real_user(user: RealUserView, criterion: Criterion, pooled: Score | None) -
 async def read_details(bus: EventBus, view: RunView) -> EvaluationDetails | None:
     """Return the confusion matrices of the run's newest evaluation, or None before the first one.
 
-    The view gets the results by class of that model and of the best one.
+    As a side effect, this stores in ``view`` the results by class of that model and of the best one.
     """
     newest = view.newest_evaluation
     best = view.best
@@ -214,6 +225,7 @@ def round_report(run: RunView, view: RoundView, own_accuracy: float | None = Non
     figures = _with_means(run, view.number, view.evaluation.updated).figures() if view.evaluation else {}
     rejected = [task for _, task in sorted(view.tasks.items()) if task.state == "rejected"]
     if view.rules.closed:
+        # A site is excused if the round goes on without it. The closing event does not count it as missing.
         missing = view.rules.closed.missing + view.counts["excused"]
     else:
         missing = max(0, view.users - accepted - view.refused)
@@ -243,7 +255,7 @@ def round_report(run: RunView, view: RoundView, own_accuracy: float | None = Non
 
 
 def _final(view: RunView, rounds: Sequence[RoundView]) -> FinalModel:
-    """Return the newest model that counts, with its scores if it was evaluated."""
+    """Return the newest model, or with visitors the shared one, with its scores if it was evaluated."""
     assert view.started is not None
     digest = view.started.base_model.sha256
     for round_view in rounds:
@@ -252,12 +264,14 @@ def _final(view: RunView, rounds: Sequence[RoundView]) -> FinalModel:
     newest = view.newest_evaluation
     if newest is None or newest.model != digest:
         return FinalModel(model_sha256=digest)
+    # Early stopping decides on one half of the held-out examples, so only the other half gives an unbiased score.
     if (result := view.independent_result) is not None:
         return FinalModel(**result.reported.figures(), model_sha256=digest, is_independent=True)
     return FinalModel(**_with_means(view, newest.round, newest.updated).figures(), model_sha256=digest)
 
 
 def _best(view: RunView) -> BestModel | None:
+    """Return the best model. If one half of the held-out examples has chosen it, report its score on the other half."""
     best = view.best
     if best is None or view.started is None:
         return None
@@ -311,6 +325,7 @@ def _per_class(details: EvaluationDetails) -> tuple[ClassReport, ...]:
 
 
 def _time(view: RunView, rounds: Sequence[RoundView], clients: int, wall_s: float) -> TimeReport:
+    """Return the seconds of each phase. Overhead is the clients' time in which they neither predict nor train."""
     tasks = [task for round_view in rounds for task in _accepted_tasks(round_view)]
     predict_s = sum(task.predict_s for task in tasks)
     train_s = sum(task.train_s for task in tasks)

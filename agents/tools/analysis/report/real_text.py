@@ -38,6 +38,7 @@ def pooled_table(report: RunReport) -> TextTable:
 
 def _site_rounds(report: RunReport, models: Sequence[RoundReport]) -> TextTable:
     """Return a table with a row for each of these models. It is built as a list of headings with their cells."""
+    # Mark the best model only if a round was evaluated, so that the base model has a rival.
     best_round = report.best.round if report.best and report.compared else None
     columns = [("round", [_round_cell(model, best_round) for model in models])]
     criterion = Criterion.parse(report.best_by)
@@ -63,7 +64,7 @@ def _shown_measures(report: RunReport, models: Sequence[RoundReport]) -> list[Me
     others = list(dict.fromkeys(measure for model in models for measure in model.measures()))
     has_class_means = report.base is not None and report.base.recall is not None
     if has_class_means:
-        # A line below the table has these.
+        # The report prints precision, recall and the other means over the classes in a line below the table.
         others = [measure for measure in others if not measure.is_per_class]
     by_name = {measure.name: measure for measure in (report.metric, LOSS, *others)}
 
@@ -89,7 +90,10 @@ def _updates_cell(model: RoundReport, sites: int) -> str:
 
 
 def sites_table(report: RunReport, has: RunContents) -> TextTable:
-    """Return a row for each site. It names rounds only if the run has more than one model that counts."""
+    """Return a row for each site.
+
+    A statistical fit has no ``interim_models``: its rounds are iterations towards one result, so its table names none.
+    """
     return real_users_table(report) if has.interim_models else fitting_sites_table(report)
 
 

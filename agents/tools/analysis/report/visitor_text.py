@@ -56,6 +56,7 @@ def visitor_lines(report: VisitorsReport | None) -> dict[str, str]:
     if report is None:
         return {}
     counts = {"new examples": report.new_examples, "corrections": report.corrections}
+    # Both counts are None if secure aggregation masks the updates. ``reported`` is empty then.
     reported = " and ".join(number_of(count, noun) for noun, count in counts.items() if count is not None)
     lines = {"visitors": str(report.count)}
     if report.new_examples:
@@ -86,7 +87,11 @@ def download_clause(report: VisitorsReport | None) -> str:
 
 
 def _shared_text(report: VisitorsReport) -> str:
-    """Name the model that visitors get. If it is a linear head from their answers, say how many it rests on."""
+    """Name the model that visitors get.
+
+    ``report.head`` is set if that model is a linear head, solved from sums over the visitors' labelled examples (their
+    answers). Answers are doubted and left out if they contradict the trusted examples, which the operator has labelled.
+    """
     text = f"the model of round {report.shared_round}" if report.shared_round else name_of(0)
     if head := report.head:
         text += f", from {number_of(head.answers, 'answers')}"

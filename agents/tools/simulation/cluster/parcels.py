@@ -32,6 +32,7 @@ _FILE_BYTES = 256
 _HIDDEN_DATA = frozenset({".zarray", ".zattrs", ".zgroup", ".zmetadata"})
 """The hidden files of Zarr, without which its arrays cannot be read."""
 Files = Mapping[str, Path | bytes]
+"""The files of a parcel by their relative names: each as a local path, or as its content."""
 
 
 class ClusterError(FedbusError):
@@ -52,7 +53,10 @@ class Slice(NamedTuple):
 
 
 class Parcels(dict[str, Files]):
-    """Folders of files by their digests. Each method adds files, and returns their place on a worker."""
+    """Folders of files by their digests.
+
+    The methods that add files return their path on a worker, or a copy of their argument that has such paths.
+    """
 
     def add(self, files: Files) -> Path:
         """Add files by their relative names. Raise ClusterError if they are too large."""
@@ -76,7 +80,7 @@ class Parcels(dict[str, Files]):
         return self.add({name: folder / name for name in names if (folder / name).is_file()})
 
     def code(self, code: OwnCode) -> OwnCode:
-        """Add own code as it was read, its first model, and the data that it loads."""
+        """Add the user's training code as it was read, its initial weights, and the data that it loads."""
         folders = {path.parent for path in code.data.values()}
         data = {folder: self.add(_data_in(folder)) for folder in folders}
         return replace(
@@ -96,7 +100,11 @@ class Parcels(dict[str, Files]):
         return replace(sources, artifacts=artifacts, code=code)
 
     def data(self, data: RunData) -> RunData:
-        """Add the model of a started run. The result has the examples, and no second copy of the model."""
+        """Add the model of a started run, and return the data to pickle with a job.
+
+        These keep the examples in memory, but not the model's files, which travel as a parcel. Only a model with an
+        ONNX graph needs one.
+        """
         of_model = {file.sha256 for file in data.manifest.files.values()}
         examples = {digest: content for digest, content in data.contents.items() if digest not in of_model}
         data = replace(data, contents=examples)

@@ -1,7 +1,9 @@
 """Read the table of a site with a privacy budget (``--epsilon``), for a differentially private fit.
 
-The coordinator learns the kind of each error, and no noise covers that. So no error here depends on a cell. A cell that
-does not fit the run's schema counts as missing or as "other", and only the site's operator is told (``misfits``).
+A *fit* is a linear or additive model, and its ``Study`` lists the inputs and the label. The run's *schema* says how
+to read each column. The coordinator, who runs the server, learns the kind of each error, and no noise covers that. So
+no error here depends on a cell. A cell that does not match the schema counts as missing (a *gap*) or as the catch-all
+category "other", and only the site's operator is told (``misfits``).
 """
 
 from __future__ import annotations
@@ -60,8 +62,8 @@ def _is_plain(part: object) -> bool:
 def read_divided(setup: SiteSetup, run: SiteRun, study: Study, seed: int) -> DividedRows:
     """Return all rows, divided into training and held-out ones.
 
-    Without a separate held-out table, the secret ``seed`` decides for each row. The usual split by content would let
-    one row move others.
+    Without a separate held-out table, the secret ``seed`` decides for each row independently. With the usual split by
+    content, one row could move others to the other part, but the noise covers only the effect of a single row.
     """
     schema = run.dataset.table
     assert schema is not None
@@ -70,6 +72,7 @@ def read_divided(setup: SiteSetup, run: SiteRun, study: Study, seed: int) -> Div
         tables = tables_of(source, setup)
         notation = source.contents.notation
         rows, *separate = [Rows(study, _columns(table, schema, notation, setup)) for table in tables]
+        # Keep the site's own headers and notation of numbers and dates, so that the exported model can read its files.
         write_own_schema(setup, run, source, schema.model_copy(update=notation._asdict()))
     if separate:
         return DividedRows(rows, separate[0], version)
@@ -90,6 +93,7 @@ def _cells_by_column(
 ) -> Iterator[tuple[Column | ClassLabel | QuantityLabel, Cells]]:
     """Yield the inputs and the label. Raise SiteProblemError if the header lacks one, or shows that it has ids."""
     columns = (*schema.columns, schema.label)
+    # ``folded`` normalises the spelling of names. ``allowed`` has the columns that --allow declares harmless.
     id_columns = {folded(name) for name in table.columns if is_named_id(table, name)}
     withheld = id_columns - set(map(folded, setup.allowed))
     table = with_columns(table, [column.name for column in columns], setup)
@@ -113,22 +117,26 @@ def misfits(setup: SiteSetup, schema: TableSchema) -> list[str]:
     """Return sentences on cells that do not fit a schema. They stay at the site, and nothing else depends on them."""
     try:
         with opened_data(setup) as (source, _):
-            by_column = _cells_by_column(tables_of(source, setup)[0], schema, setup)
+            main_table, *_ = tables_of(source, setup)
+            by_column = _cells_by_column(main_table, schema, setup)
             found = [_misfit(column, cells, source.contents.notation) for column, cells in by_column]
     except SiteProblemError as problem:
         return [problem.message]
     except Exception as error:
-        # An error that went on would tell the coordinator something about the data.
+        # If this error were raised, the site's failure would tell the coordinator something about the data.
         return [f"the site cannot compare them with the study: {error!r}"]
     return [*filter(None, found)]
 
 
 def _misfit(column: Column | ClassLabel | QuantityLabel, cells: Cells, notation: Notation) -> str:
+    """Return a sentence that counts a column's unexpected cells, or an empty text if it has none."""
     values = values_of(column, cells, notation)
     if isinstance(column, CategoryColumn):
+        # The code after those of the listed categories stands for "other".
         is_misfit = values == len(column.categories)
         fate = 'count as "other"'
     else:
+        # Empty cells, and words such as "unknown" (``NONE``), get the code -1. They are missing on purpose.
         is_filled = cells.without(NONE).codes >= 0
         is_misfit = np.isnan(values) & is_filled
         fate = "are left out" if isinstance(column, ClassLabel | QuantityLabel) else "count as gaps"
