@@ -33,7 +33,8 @@ MEAN = (0.5,)
 STD = (0.5,)
 SCARCE_CLASSES = (CLASSES.index("sneaker"), CLASSES.index("bag"))
 IMAGE_POOL = (range(40_000), range(42_000, 60_000))
-"""The Fashion-MNIST images to choose from: all but those of the sample's users."""
+"""The training images of Fashion-MNIST that the base model may see. The 2,000 others ship with fedbus as the sample
+data, on which federated runs train."""
 SCARCE_IMAGES = 15
 """Number of images of each scarce class that the base model is trained on."""
 _EPOCHS = 11
@@ -152,6 +153,7 @@ def main() -> None:
     if not arguments.keep_base:
         _write_base(folder, arguments.source)
     loaded = load_base(str(folder))
+    # The manifest names the base model by its folder within the artifacts, and not by a path on this machine.
     base = ImageModel(
         loaded.model, "fashion-vit", loaded.mean, loaded.std, _LICENCE, {**loaded.origin, "source": "base"}
     )

@@ -1,5 +1,8 @@
 """Name the inputs, outputs and parameters of the ONNX graphs in artifacts and in exported models.
 
+Artifacts, the files of a trainable model, have three graphs. The backbone computes the frozen layers, the prediction
+computes the trained ones, and the step takes one optimizer step. onnxruntime's training build has graphs of its own.
+
 ``browser_client/src/training/step_engine.ts`` uses the same names for the backbone, the prediction and the step.
 """
 
@@ -18,7 +21,7 @@ PARAMETERS = "parameters"
 STATE = "state"
 """State of the optimizer, float32 [rows, trainable_count]. It is zero before the first step."""
 ANCHOR = "anchor"
-"""The parameters at the beginning of the task, for the proximal term."""
+"""The parameters before a user's first step in a round. FedProx's proximal term pulls towards them."""
 RATE = "learning_rate"
 STEP = "step"
 """Number of the step since the optimizer was reset, as float32. The first step is 1."""
@@ -26,6 +29,7 @@ LOSS = "loss"
 OUTPUTS = "outputs"
 NEW_PARAMETERS = "new_parameters"
 NEW_STATE = "new_state"
+"""The results of a step, with `LOSS` and `OUTPUTS`: the new parameters and state are the inputs of the next step."""
 PIXELS = "pixel_values"
 """Input of an image model for onnxruntime's training build, and of an exported one: float32 [n, C, H, W]."""
 ACTIVATIONS = "activations"
@@ -34,10 +38,11 @@ LABELS = "labels"
 """Class indices for onnxruntime's training build, int64 [n]."""
 LOGITS = "logits"
 QUANTITY = "quantity"
-"""Output of an exported model that estimates a quantity, in its own unit: float32 [n]."""
+"""Output of an exported regression model: the estimate in the label's own unit, float32 [n]."""
 # Parts that peft's wrapper modules add to parameter names.
 _WRAPPER_NAMES = re.compile(r"base_model\.model\.|base_layer\.|modules_to_save\.default\.|(?<=lora_[AB]\.)default\.")
 LEARNING_RATE_INITIALIZER = "fedbus.learning_rate"
+"""The constant with the learning rate in the optimizer's graph for onnxruntime's training build."""
 
 
 def plain_name(name: str) -> str:
@@ -46,5 +51,5 @@ def plain_name(name: str) -> str:
 
 
 def exported_name(name: str) -> str:
-    """Return the `plain_name` of a tensor in a graph of a `TrainableModel`."""
+    """Return the `plain_name` of a tensor in a graph of a `TrainableModel`, which holds the model as `wrapped`."""
     return plain_name(name.removeprefix("wrapped."))

@@ -2,7 +2,7 @@
 
 Artifacts are the ONNX graphs and initial parameters that a build derives from a torch model. An *engine* is a way to
 run them, and opens some of the files. A *role*, such as ``step``, is the key of a file in the manifest. The *prefix*,
-or backbone, is the frozen layers before the first trained one.
+or backbone, is the frozen layers before the first trained one. A *task* is one user's training in one round.
 
 Clients of earlier versions reject unknown fields. So newer facts are entries of the free-form field `base`.
 """
@@ -42,9 +42,10 @@ MAX_NAME_LENGTH = 200
 FOLDED_PREFIX = "settled_"
 """Prefix of the names of constants that the build computes, such as masks. They depend on no input or parameter."""
 LAYERS_KEY = "layers"
-"""Key in `base` of a suggested model's layers as torch prints them, because its user has no source code of it."""
+"""Key of `ArtifactManifest.base` with the layers as torch prints them, for a model that fedbus chose for a dataset.
+Its user has no source code of such a "suggested" model."""
 SUGGESTED_KEY = "suggested"
-"""Key of `ArtifactManifest.base` with the reason for a model that fedbus suggested."""
+"""Key of `ArtifactManifest.base` with a sentence on why fedbus chose this model for a dataset."""
 POOLING_KEY = "pooling"
 """Key of `ArtifactManifest.base` with the settings of `MeanPoolingClassifier`, if it is the model."""
 FROM_NAMES_KEY = "head_from_names"
@@ -60,6 +61,7 @@ _FORWARD_BYTES = 8 * 1024 * 1024
 _FORWARD_EXAMPLES = 1_000
 _WHOLE_ROLES = ("training_model", "eval_model", "checkpoint")
 _SPLIT_ROLES = ("prefix_model", "suffix_training_model", "suffix_eval_model", "suffix_checkpoint")
+"""The files of `ort-training` for a whole model, and for one that is split into frozen prefix and trained suffix."""
 _Identifier = Annotated[str, Field(pattern=r"^[a-z0-9][a-z0-9_-]{0,63}$")]
 OptimizerKind = Literal["sgd", "momentum", "adamw"]
 ReducedAs = Literal["float16", "int8"]
@@ -230,6 +232,7 @@ class ArtifactManifest(ManifestPart):
     version: Literal[1]
     name: Annotated[str, Field(max_length=MAX_NAME_LENGTH)]
     kind: _Identifier = DEFAULT_TASK_TYPE
+    # The last alternative is a shell pattern for the names of parameters, such as `*.bias`.
     mode: Annotated[str, Field(pattern=r"^(head|head-weight|full|last-[1-9][0-9]*|lora:[1-9][0-9]*|\S*[.*?\[]\S*)$")]
     model: ModelFacts
     inputs: tuple[str, ...]
@@ -257,8 +260,8 @@ class ArtifactManifest(ManifestPart):
     def train_on(self) -> Literal["mismatched", "all"] | None:
         """The examples to train on if a run does not choose them; None leaves it to the task type.
 
-        It is part of `base`, so that clients of earlier versions accept the manifest. Without it, an image classifier
-        with `new_classes` trains on all images.
+        "mismatched" means only the examples whose prediction differs from their label. The build can store a choice in
+        `base`. Without one, an image classifier with `new_classes` trains on all images.
         """
         needs_all = self.new_classes and isinstance(self.model, ImageSpec)
         chosen = self.base.get("train_on", "all" if needs_all else None)
@@ -277,14 +280,15 @@ class ArtifactManifest(ManifestPart):
     @property
     def has_new_head(self) -> bool:
         """Whether the build gave a pretrained model a new head, which has seen no example."""
-        # `pooling` describes the new head of a text encoder.
+        # `fresh_head` marks a replaced head. A text encoder has no head of its own, and gets one with `pooling`.
         return bool(self.base.get("fresh_head") or self.base.get("pooling"))
 
     @property
     def new_classes(self) -> bool:
         """Whether the model has not learned its classes yet, as far as the manifest shows.
 
-        This is unknown for a user-defined image classifier. Most of them have random weights or a new last layer.
+        The manifest cannot show this for a model from the user's own code, which has the key "own" in `base`. Such an
+        image classifier counts as untrained, because most have random weights or a new last layer.
         """
         return self.has_new_head or ("own" in self.base and isinstance(self.model, ImageSpec))
 
@@ -317,6 +321,7 @@ class ArtifactManifest(ManifestPart):
 
     @model_validator(mode="after")
     def _tensors_tile_the_buffer(self) -> Self:
+        """Check that the tensors follow each other without gaps, and fill their file with four bytes per value."""
         offset = 0
         for tensor in self.trainable:
             if tensor.offset != offset:

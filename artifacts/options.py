@@ -1,4 +1,7 @@
-"""Define the settings of an artifact build: the parameters to train, the optimizer and the engines."""
+"""Define the settings of an artifact build: the parameters to train, the optimizer and the engines.
+
+A build turns a torch model into artifacts, the ONNX files with which clients train. An engine is a way to run them.
+"""
 
 from __future__ import annotations
 
@@ -81,12 +84,12 @@ def parse_mode(text: str) -> TrainMode:
 
 @dataclass(frozen=True)
 class BuildFlag:
-    """Makes a setting an option of `fedbus artifacts build`.
+    """Makes a field of `BuildOptions` an option of `fedbus artifacts build`, if it is in the field's annotation.
 
     Attributes:
         least: the smallest value that the command accepts and shows in its help. `check_options` checks the whole
             range, also for callers in Python.
-        suggested: whether a suggested model has its own default.
+        suggested: whether a model that fedbus chooses for a dataset brings its own default for this setting.
     """
 
     help: str
@@ -106,8 +109,8 @@ class BuildOptions:
             onnxruntime package, and `step-half` is the same for GPUs that compute in float16. Files for `ort-training`
             are written only if that build is installed and supports the model, its loss and the optimizer. Files for
             `step-half` need those for `step`, and are left out if float16 is not accurate enough for the model.
-        exact_masks: the gradient of a ReLU is 0 where torch's is, even if the gradient that it gets there is infinite.
-            This takes more time, so the build sets it only for a model that needs it.
+        exact_masks: whether an inactive ReLU replaces its incoming gradient by 0, as torch does. Otherwise it
+            multiplies by 0, which is faster but turns infinity into NaN. The build sets this if a model needs it.
     """
 
     mode: str
@@ -176,13 +179,13 @@ def check_options(options: BuildOptions) -> None:
 
 
 def options_for(model: ModelFacts, options: BuildOptions) -> BuildOptions:
-    """Return the options for a model. One that estimates a quantity gets no files for GPUs that compute in float16.
+    """Return the options for a model. A regression model gets no files for GPUs that compute in float16.
 
-    Raises ExportError for label smoothing if the model estimates a quantity.
+    Raises ExportError for label smoothing with such a model, whose labels are quantities instead of classes.
     """
     if quantity_in(model) is None:
         return options
     if options.label_smoothing:
         raise ExportError("label smoothing is for classes, and the labels are quantities", hint="leave it out")
-    # float16 has three significant digits, too few to distinguish 1,000 levels.
+    # A quantity is encoded as levels. The three significant digits of float16 cannot distinguish 1,000 of them.
     return replace(options, engines=tuple(engine for engine in options.engines if engine != STEP_HALF))

@@ -30,7 +30,8 @@ def standardised_estimates(outputs: NDArray[np.float32], levels: NDArray[np.floa
     low = float(levels[0])
     high = float(levels[-1])
     # An output is the negative squared distance from its level. The distance from the first level leaves two values,
-    # one on each side of it. The distance from the last level decides between them.
+    # one on each side of it. The value is below the first level if the last level is farther from it than the first
+    # one, and also farther than the whole range of the levels.
     from_low, from_high = np.sqrt(-outputs[:, [0, -1]].astype(np.float64)).T
     is_below = from_high > np.maximum(from_low, high - low)
     return np.asarray(low + np.where(is_below, -from_low, from_low))

@@ -1,4 +1,9 @@
-"""The client of the event bus: publish and follow events, share work, send live messages, store objects."""
+"""The client of the event bus: publish and follow events, share work, send live messages, store objects.
+
+Events are stored in one JetStream stream, and an event's sequence is its position there. A dead letter records a
+message that is malformed, or that a worker could not handle. It is open until it is handled or dismissed. The operator
+is the login that administers the broker.
+"""
 
 from __future__ import annotations
 
@@ -127,6 +132,7 @@ class Bus:
         load_settings = settings if callable(settings) else lambda: settings
         async with open_connection(load_settings, name=name, wait_s=wait_s, on_waiting=on_waiting) as link:
             await prepare_streams(link, create=create_streams, limited=wait_s is not None)
+            # Record the stream's identity, so that a reconnect can detect a broker whose stream was replaced.
             await link.remember_stream()
             yield Bus(link, name)
 
@@ -172,6 +178,7 @@ class Bus:
         return await self._publisher.publish_all([self._event(data, cause) for data, cause in events])
 
     def _event(self, data: Payload, cause: Event | None) -> Event:
+        """Wrap a payload in a new event, which reports the CPU time that this process used since its previous one."""
         now_ms = _cpu_ms()
         spent_ms = now_ms - self._reported_cpu_ms
         self._reported_cpu_ms = now_ms
@@ -179,7 +186,8 @@ class Bus:
 
     async def find(self, subject: str) -> Stored | None:
         """Return the event on ``subject``, or ``None``. If there are several, the first valid one counts."""
-        return (await find_event(self.connection, subject))[0]
+        stored, _last_sequence = await find_event(self.connection, subject)
+        return stored
 
     async def newest(self, filter: str) -> Stored | None:
         """Return the newest event that matches ``filter``, or ``None`` if there is none.
@@ -208,7 +216,7 @@ class Bus:
         """Return some open dead letters, oldest first, and the number of all open ones.
 
         The list has the ``first`` oldest and the ``newest`` newest ones. If there are many, this is faster than
-        ``read_dead_letters``.
+        ``dead_letters``.
         """
         return await list_dead_letters(self.connection, first, newest)
 
@@ -234,8 +242,8 @@ class Bus:
 
         An object expires if no event refers to it, directly or through a JSON document, and it was last put at least
         ``older_than_s`` seconds ago. Choose an age well above the longest time between storing an object and publishing
-        the event that refers to it, broker outages included. With ``dry_run`` nothing is deleted. A ``rule`` can also
-        release objects that events refer to.
+        the event that refers to it, broker outages included. With ``dry_run`` nothing is deleted. A retention ``rule``
+        also lets objects expire that events refer to but no longer need, such as those of old rounds.
 
         Raises:
             ObjectCorruptError, ObjectTimeoutError: a JSON document that events refer to cannot be read, so its own
@@ -304,7 +312,8 @@ class Bus:
 
         Args:
             durable: name of the consumer, which is created if it does not exist. On a broker with a login for each
-                role, agents may only use the name of their role; edge sites may use any name that is not a role.
+                role, agents may only use the name of their role. Edge sites, which connect through a broker of their
+                own, may use any name that is not a role.
             filter: one or several NATS subjects, with wildcards.
             ack_wait_s: seconds after which an event without acknowledgement is delivered again.
             max_deliver: how often an event is delivered at most; -1 for no limit.

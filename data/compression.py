@@ -11,8 +11,8 @@ from pathlib import Path
 from typing import Any
 
 MAX_RATIO = 250
-"""Most unpacked bytes for each packed one. Tables shrink to about a tenth and blank images to a hundredth. An archive
-that was made to fill disks reaches a thousand."""
+"""Most unpacked bytes that callers should accept for each packed one. Tables shrink to about a tenth and blank images
+to a hundredth. An archive that was made to fill disks shrinks to a thousandth."""
 _BLOCK_BYTES = 1 << 24
 """Most bytes of one read. Asking for all at once would reserve that much memory, however short the file is."""
 _OPENERS: dict[str, Callable[[Path, str], Any]] = {".gz": gzip.open, ".bz2": bz2.open, ".xz": lzma.open}

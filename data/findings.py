@@ -1,6 +1,6 @@
 """Describe a problem that the check of prepared data has found, in the form that datasets and runs store.
 
-The rules are in `checks/`. This module is separate so that reading a manifest does not import them.
+The checks are in `checks/`. This module is separate so that reading a dataset's manifest does not import them.
 """
 
 from __future__ import annotations
@@ -10,7 +10,7 @@ from pydantic import Field
 from fedbus.bus.schemas.values import Frozen
 
 MAX_FINDINGS = 5
-"""Most findings of a dataset. People skip a longer list, and settling the worst ones often settles others."""
+"""Most findings of a dataset. People skip a longer list, and fixing the worst problems often fixes others too."""
 
 
 class Finding(Frozen):
@@ -20,6 +20,7 @@ class Finding(Frozen):
     evidence: str = Field(description="what the check has measured")
     advice: str = Field(description="what settles the finding")
     options: tuple[str, ...] = Field(default=(), description="the arguments of `fedbus data prepare` in the advice")
+    # This is true if scores cannot be trusted, as with a leaked label, and false if the problem only weakens the model.
     doubtful: bool = Field(default=True, description="whether it makes the figures of a run doubtful")
 
     def __str__(self) -> str:

@@ -37,6 +37,7 @@ def sizes_of(users: int, mean: int, sizes: str) -> list[int]:
         case "square", "":
             weights = number**2
         case "exponential", "":
+            # Subtracting `users` keeps the proportions, and prevents an overflow.
             weights = np.exp(number - users)
         case "power-law", _:
             exponent = float(argument)
@@ -86,7 +87,7 @@ def _within_bounds(weights: NDArray[np.float64], total: int) -> NDArray[np.int64
     weights = np.maximum(weights / weights.max(), 1e-12)
     low = 0.0
     high = MAX_IMAGES_PER_USER / float(weights.min())
-    # Find the scale factor by bisection. The sum grows with it.
+    # Find the scale factor by bisection, until no float lies between the bounds. The sum grows with the factor.
     while low < (factor := (low + high) / 2) < high:
         if np.clip(weights * factor, 1, MAX_IMAGES_PER_USER).sum() < total:
             low = factor
@@ -97,5 +98,6 @@ def _within_bounds(weights: NDArray[np.float64], total: int) -> NDArray[np.int64
     # Distribute what rounding down has lost, beginning with the numbers that lost most.
     by_loss = np.argsort(sizes - exact, kind="stable")
     while missing := total - int(sizes.sum()):
-        sizes[by_loss[sizes[by_loss] < MAX_IMAGES_PER_USER][:missing]] += 1
+        can_grow = by_loss[sizes[by_loss] < MAX_IMAGES_PER_USER]
+        sizes[can_grow[:missing]] += 1
     return sizes

@@ -18,7 +18,7 @@ from fedbus.data.encodings import read_text
 from fedbus.data.errors import SourceMissingError, TextError, importing
 
 PADDING = -1
-"""Marks the positions after the end of a short text to classify. Each model has its own token for them."""
+"""Fills the positions after the end of a short text to classify. A model replaces it by its own padding token."""
 BYTES = tuple(chr(byte) if 0x20 < byte < 0x7F else f"\\x{byte:02x}" for byte in range(256))
 """Classes of the byte tokenizer: visible ASCII characters, and escapes such as `\\x0a` for all other bytes."""
 TOKENIZER_NAME = "tokenizer.json"
@@ -90,9 +90,10 @@ def open_tokenizer(source: Path | None = None) -> Tokenizer:
             f"cannot read the tokenizer {source}: {' '.join(str(error).split())[:_REASON_LENGTH]}",
             hint=f"use a {TOKENIZER_NAME}, or the name of a model on the Hugging Face hub",
         ) from error
-    # Files often contain the length for which a model was trained. It must not cut the texts that windows are made of.
+    # Files often set the length for which a model was trained. `encode` must not cut a long running text to it.
     loaded.no_truncation()
     loaded.no_padding()
+    # A token's id must be its index in `classes`, so ids that the vocabulary skips get a placeholder.
     names = (loaded.id_to_token(id_) for id_ in range(max(loaded.get_vocab().values(), default=-1) + 1))
     return Tokenizer(
         tuple(f"unused {id_}" if name is None else name for id_, name in enumerate(names)),
@@ -121,7 +122,7 @@ def _encode_texts(tokenizer: Any, texts: Sequence[str], length: int) -> NDArray[
     values = np.full((len(texts), length), PADDING, np.int32)
     tokenizer.enable_truncation(length)
     try:
-        # Encodings need much more memory than their ids.
+        # Encode in batches, because the library's results need much more memory than the ids that are kept.
         for start in range(0, len(texts), _BATCH_TEXTS):
             encodings = tokenizer.encode_batch_fast(texts[start : start + _BATCH_TEXTS])
             for row, encoding in zip(values[start:], encodings, strict=False):
@@ -138,7 +139,8 @@ def usual_length(texts: Sequence[str | None], tokenizer: Tokenizer) -> int:
     if not measured:
         return _LENGTH_STEP
     lengths = (tokenizer.encode_texts(measured, longest) != PADDING).sum(axis=1)
-    return min(longest, _LENGTH_STEP * int(np.ceil(np.quantile(lengths, _UNCUT_SHARE) / _LENGTH_STEP)))
+    needed = np.quantile(lengths, _UNCUT_SHARE)
+    return min(longest, _LENGTH_STEP * int(np.ceil(needed / _LENGTH_STEP)))
 
 
 def convert_tokenizer(source: str) -> Path:
@@ -157,7 +159,7 @@ def convert_tokenizer(source: str) -> Path:
 
 def _download_tokenizer(name: str) -> Path:
     """Return the `tokenizer.json` of a model on the hub, or else its converted vocabulary."""
-    # The library tokenizers depends on this one.
+    # huggingface_hub is installed, because the library tokenizers, which the caller has imported, depends on it.
     from huggingface_hub import file_exists, hf_hub_download
     from huggingface_hub.errors import EntryNotFoundError
 

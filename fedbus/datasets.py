@@ -31,15 +31,15 @@ from fedbus.data.wording import some_of
 _SHOWN_NAMES = 12
 """Number of classes, and of columns that were left out, that are printed by name. ``Dataset.summary`` has more."""
 _SHOWN_SKIPPED = 3
-"""Most skipped rows or files that are listed. Of more, the line has their number and one example."""
+"""Most skipped rows or files that are listed. If there are more, only their number and one example are printed."""
 _INDENT = 10
-"""Characters before the text of a printed line. The first line of each part has its name there."""
+"""Width of the headings, such as "classes", at the start of printed lines. The HTML table splits each line there."""
 _OPTIONS = {
     option.name: option
     for option in options_of(Preparation).values()
     if option.name not in ("out", "held_out", "like", "for_new_model")
 }
-"""The options that ``prepare`` passes on as they are, by their names."""
+"""The options that ``prepare`` takes as ``**options``, by name. It declares or sets the four others itself."""
 _Function = TypeVar("_Function", bound=Callable[..., object])
 _temporary = ExitStack()
 """Folders for datasets without a folder of their own. They are deleted when the program ends."""
@@ -89,6 +89,7 @@ class Dataset:
         return "\n".join(_lines(self.summary))
 
     def _repr_html_(self) -> str:
+        """Return the printed lines as a table. Jupyter calls this to display a dataset."""
         first, *lines = _lines(self.summary)
         style = "text-align: left; white-space: pre-wrap; font-family: monospace"
         rows = "".join(
@@ -101,9 +102,10 @@ class Dataset:
 def _with_options(function: _Function) -> _Function:
     """Put the options that ``function`` takes as ``**options`` into its signature and its docstring."""
     signature = inspect.signature(function)
-    *parameters, _ = signature.parameters.values()
+    *parameters, _options_parameter = signature.parameters.values()
     for option in _OPTIONS.values():
         shown = str | os.PathLike[str] | None if option.is_path else option.value_type
+        # Copying the last parameter makes the new one keyword-only too.
         parameters.append(parameters[-1].replace(name=option.name, default=option.default, annotation=shown))
     vars(function)["__signature__"] = signature.replace(parameters=parameters)
     lines = [f"{option.name}: {option.description()}" for option in _OPTIONS.values()]
@@ -152,9 +154,11 @@ def prepare(
         like=None if like is None else Path(like),
         held_out=_source(held_out),
         default_share=HELD_OUT_SHARE,
+        # Keep the colours and more pixels of photos, instead of reducing them to the bundled model's format.
         for_new_model=True,
         **passed_on,
     )
+    # `with_tables` converts data in memory, such as data frames and arrays, into tables.
     prepared = prepare_data(with_tables(request, owners))
     users, evaluated = prepared.datasets
     for finding in users.manifest.findings:
@@ -180,12 +184,14 @@ def _source(source: object) -> Any:
 
 
 def _lines(summary: DataSummary) -> Iterator[str]:
-    """Yield the lines of a printed dataset. All but the first one are indented, or begin with the name of a part."""
+    """Yield the lines of a printed dataset. All but the first one begin with a heading, which may be blank."""
     yield f"{summary.name}: {summary.examples:,} examples for training, {summary.held_out:,} for evaluation"
     predicted = f"{summary.label}: " if summary.label else ""
     if summary.quantity is not None:
+        # The label is a number to estimate, so its range is shown instead of classes.
         yield _line("predicts", f"{predicted}{summary.quantity.low:g} to {summary.quantity.high:g}")
     elif summary.classes:
+        # `users` and `held_out` count the examples of a class in the two datasets.
         counts = [f"{found.name} ({found.users + found.held_out:,})" for found in summary.classes]
         yield _line("classes", predicted + some_of(counts, _SHOWN_NAMES))
     else:
@@ -210,7 +216,7 @@ def _lines(summary: DataSummary) -> Iterator[str]:
 
 
 def _in_python(finding: Finding) -> str:
-    """Return a finding, followed by its options as arguments of ``prepare``."""
+    """Return a warning about the data, followed by the command-line options of its advice as Python arguments."""
     arguments: dict[str, Any] = {}
     options = {option.flag: option for option in options_of(Preparation).values()}
     words = iter(finding.options)

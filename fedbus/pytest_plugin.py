@@ -33,7 +33,7 @@ def fedbus_system(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Instance
     from fedbus.agents.tools.system.local_system import running_system
 
     store = tmp_path_factory.mktemp("fedbus")
-    # The system needs its own event loop, because the loop of a test ends with the test.
+    # The portal gives the system its own event loop in a thread, because the loop of a test ends with the test.
     with (
         start_blocking_portal() as portal,
         portal.wrap_async_context_manager(running_system(store, store / "logs", gateway_port=0)) as system,

@@ -1,7 +1,7 @@
 """Connect a Python program to a running fedbus.
 
 ``local`` and ``connect`` open a ``Fedbus``, which starts runs. Each ``Run`` follows its events in a background task
-until the connection's block ends, so that its view is always current.
+until the connection's block ends, so that its ``view``, the state that follows from these events, is always current.
 """
 
 from __future__ import annotations
@@ -124,24 +124,28 @@ class Fedbus:
             raise TypeError("start() takes data and model with single settings, not with a whole config or from_run")
         chosen = config_or_settings(config, settings)
         run = valid_token(name or new_run_name())
+        # Temporary datasets and models must exist until ``begin_run`` has uploaded them.
         with contextlib.ExitStack() as files:
             if from_run:
                 if not isinstance(chosen, Mapping):
                     raise TypeError("start() takes from_run with single settings, not with a whole config")
-                file = await self._successor(run, from_run, from_round, chosen)
+                prepared = await self._successor(run, from_run, from_round, chosen)
             elif from_round is not None:
                 raise TypeError("start() takes from_round only with from_run")
             else:
+                # Preparing is slow, so it runs in a thread. From there, ``find_sites`` looks up the invited sites on
+                # this event loop, which the bus belongs to.
                 loop = asyncio.get_running_loop()
 
                 def find_sites(request: RunRequest) -> RunRequest:
                     return asyncio.run_coroutine_threadsafe(request.at_invited(self._bus), loop).result()
 
-                prepared = prepared_run(chosen, {}, data, model, find_sites)
-                file = await asyncio.to_thread(lambda: files.enter_context(prepared))
-            file, noise_notices = await with_needed_noise(self._bus, file)
-            warn_of(noise_notices + await start_notices(file, self._bus.objects))
-            await begin_run(self._bus, run, file.config, file.sources, first_round=go)
+                preparing = prepared_run(chosen, {}, data, model, find_sites)
+                prepared = await asyncio.to_thread(lambda: files.enter_context(preparing))
+            # Sites with a privacy budget accept a run only if it adds enough noise.
+            prepared, noise_notices = await with_needed_noise(self._bus, prepared)
+            warn_of(noise_notices + await start_notices(prepared, self._bus.objects))
+            await begin_run(self._bus, run, prepared.config, prepared.sources, first_round=go)
         return await self.get_run(run)
 
     async def _successor(
@@ -171,6 +175,7 @@ class Fedbus:
         return await self.get_run(name)
 
     def _stop_following(self) -> None:
+        """Cancel the tasks that follow unfinished runs, so that the connection's block can end."""
         for run, following in self._followers.items():
             # At the end of a run its task unsubscribes by itself. nats-py logs an error if that is cancelled.
             if run.view.finished is None:
@@ -195,6 +200,7 @@ class Run:
         self._is_current = False
         """Whether ``view`` has all events that existed when the run was opened."""
         self._is_disconnected = False
+        """Whether ``_follow`` has ended, with the run or with the connection. ``view`` then no longer changes."""
 
     def __repr__(self) -> str:
         return f"<Run {self.name}: {self.view.status}>"
@@ -204,6 +210,7 @@ class Run:
 
         ``view`` already includes an event when it is yielded.
         """
+        # Events up to ``after`` are skipped. A ``since`` beyond the end of the stream starts at the next new event.
         after = min(since - 1, await self._bus.last_sequence()) if since > 1 else 0
         end = await self._bus.find(events_of_type(RunFinished.TYPE, self.name)) if after else None
         if end is not None and end.sequence <= after:
@@ -268,6 +275,7 @@ class Run:
         Raises:
             RecordingNameError: The file name has another extension.
         """
+        # Endless runs delete the objects of old rounds. ``expired_in`` names them, so that they are not required.
         await record(self._bus, self.name, Path(path), expired=expired_in)
         return load_recording(path)
 
@@ -284,7 +292,8 @@ class Run:
                             # This item follows the last event that existed at the start.
                             self._is_current = True
                         self._changed.notify_all()
-                    # The last evaluation can follow the end of a cancelled run.
+                    # The last evaluation of a cancelled run can be stored after its end. So read all events that
+                    # existed at the start before returning.
                     if self.view.finished is not None and self._is_current:
                         return
         finally:

@@ -20,7 +20,9 @@ from fedbus.artifacts.errors import ExportError
 from fedbus.bus.errors import FedbusError
 
 _OPERATOR = re.compile(r"OpOverload\(op='([\w.]+)'")
+"""Finds the name of the operator in torch's message that it cannot be translated to ONNX."""
 _DATA_DEPENDENCE = re.compile(r"data-dependent|\b_local_scalar_dense\b|aten\.item\b|DataDependent|unbacked symbol")
+"""Matches torch's messages about code that needs a tensor's values, which are unknown during tracing."""
 
 
 @contextmanager
@@ -45,12 +47,12 @@ class _StderrWithoutGraphs(io.TextIOBase):
 
     def __init__(self) -> None:
         self._stream = sys.stderr
-        self._dropped = False
+        self._awaits_line_feed = False
 
     def write(self, text: str) -> int:
-        # torch writes the line feed after the graph in a separate call.
-        if "def forward(" in text or (self._dropped and text == "\n"):
-            self._dropped = text != "\n"
+        # The graph is printed as Python code. The line feed after it comes in a separate call, and is dropped too.
+        if "def forward(" in text or (self._awaits_line_feed and text == "\n"):
+            self._awaits_line_feed = text != "\n"
             return len(text)
         return self._stream.write(text)
 
@@ -76,6 +78,7 @@ def _silent(logger: logging.Logger) -> Iterator[None]:
 
 
 def _export_error(error: Exception) -> ExportError:
+    """Return the error for the first known failure that the messages of the exception and its causes match."""
     message = " ".join(str(cause) for cause in _causes(error))
     if "complex-valued" in message:
         return ExportError(
@@ -117,6 +120,7 @@ def _data_dependence_error(message: str, functions: Sequence[str]) -> ExportErro
 
     `functions` are the names of the functions in the traceback.
     """
+    # torch quotes the lines of the model's code in its message.
     frames = frames_in(message)
     where = location_text(frames[0]) if frames else ""
     if "_detect_is_causal_mask" in functions:

@@ -31,17 +31,18 @@ def check_module(module: torch.nn.Module) -> None:
 def check_outputs(model: torch.nn.Module, example: torch.Tensor, spec: ModelFacts) -> None:
     """Raise ExportError unless the model returns logits [n, classes], or [n, tokens, classes] for text.
 
-    A model that estimates a quantity must return one value for each example, [n, 1] or [n].
+    A regression model, which estimates a quantity such as a price, must return one value for each example: [n, 1] or
+    [n]. `example` is a batch of n inputs, and `spec` is the user's declaration of the model.
     """
     call = f"{spec.architecture}, called with a batch of shape {list(example.shape)},"
-    outputs, returned = _run_forward(model, example, call)
+    outputs, returned_type = _run_forward(model, example, call)
     if not isinstance(outputs, torch.Tensor):
         keys = f" with the keys {', '.join(map(str, outputs))}" if isinstance(outputs, Mapping) else ""
         raise ExportError(
-            f"{call} returns a {returned}{keys}, and no logits",
+            f"{call} returns a {returned_type}{keys}, and no logits",
             hint="return the logits as one tensor, as the first entry of a tuple, or under the name logits",
         )
-    tensor = f"a {returned} that starts with a tensor" if returned in ("tuple", "list") else "a tensor"
+    tensor = f"a {returned_type} that starts with a tensor" if returned_type in ("tuple", "list") else "a tensor"
     if quantity_in(spec):
         if outputs.shape not in ((len(example), 1), (len(example),)):
             raise ExportError(
@@ -69,7 +70,8 @@ def check_outputs(model: torch.nn.Module, example: torch.Tensor, spec: ModelFact
 def _run_forward(model: torch.nn.Module, example: torch.Tensor, call: str) -> tuple[object, str]:
     """Return the model's outputs, and the name of the type that the user's module returns.
 
-    `TrainableModel` selects the logits among them. Raises ExportError when the model fails.
+    A `TrainableModel` wraps the user's module, and picks the logits from its tuple or mapping. So only a hook on the
+    wrapped module sees the original type. Raises ExportError, whose message begins with `call`, if the model fails.
     """
     types: list[str] = []
     module = model.wrapped if isinstance(model, TrainableModel) else model

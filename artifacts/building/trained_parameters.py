@@ -40,6 +40,7 @@ def trained_names(model: torch.nn.Module, mode: TrainMode, used: Sequence[str] =
 
 
 def _selected_names(model: torch.nn.Module, mode: TrainMode, used: Sequence[str]) -> set[str]:
+    """Return the names of the parameters that the mode selects, including those that the model freezes."""
     names = [name for name, _ in model.named_parameters()]
     match mode.kind:
         case "head":
@@ -75,7 +76,8 @@ def head_parameters(model: torch.nn.Module, used: Sequence[str] = ()) -> list[st
     For a Hugging Face model, the head is everything outside the base model. For any other, it is the last layer that
     the output depends on, and everything after it, such as a scale. Without `used`, it is the last layer defined.
 
-    A parameter that is shared with another module, such as an embedding, gets its first name in the model.
+    A parameter that is shared with another module, such as an embedding, has several names. The result has the first
+    one, which `named_parameters` lists.
     """
     head = outside_base(model)
     if not head and used:
@@ -89,19 +91,19 @@ def head_parameters(model: torch.nn.Module, used: Sequence[str] = ()) -> list[st
 
 def unshared_head(model: torch.nn.Module, used: Sequence[str] = ()) -> set[str]:
     """Return the names of the head's parameters that no module outside the head shares."""
-    head = set(outside_base(model))
+    hugging_face_head = set(outside_base(model))
     parameters = model.named_parameters(remove_duplicate=False)
-    uses = Counter(id(parameter) for name, parameter in parameters if name not in head)
+    uses = Counter(id(parameter) for name, parameter in parameters if name not in hugging_face_head)
     # The head of a Hugging Face model is not counted, because it can use one parameter under several names, as BERT's
     # does with its bias. For other models, the count includes the head's own use.
-    allowed = 0 if head else 1
+    allowed = 0 if hugging_face_head else 1
     return {name for name in head_parameters(model, used) if uses[id(model.get_parameter(name))] <= allowed}
 
 
 def outside_base(model: torch.nn.Module) -> list[str]:
     """Return the names of the parameters outside the base model of a Hugging Face model.
 
-    The list is empty for other models. A shared parameter occurs with the name that it has there.
+    The list is empty for other models. A parameter that the base model shares occurs with its name outside of it.
     """
     base = getattr(model, "base_model_prefix", "")
     if not base or not hasattr(model, base):
@@ -113,7 +115,8 @@ def outside_base(model: torch.nn.Module) -> list[str]:
 def _start_of_last_layer(model: torch.nn.Module, used: Sequence[str]) -> int:
     """Return the position in `used` where the last layer begins.
 
-    It is the module with the last weight, because a parameter with one axis can also be a scale or a norm.
+    That layer is the module with the last parameter of several axes. One with a single axis may belong to a scale or a
+    norm after the layer.
     """
     weights = [position for position, name in enumerate(used) if model.get_parameter(name).ndim > 1]
     start = weights[-1] if weights else len(used) - 1
@@ -186,7 +189,10 @@ def order_of_use(model: torch.nn.Module, example: torch.Tensor) -> list[str]:
 
 
 def _last_uses(output: torch.Tensor) -> dict[int, int]:
-    """Return when the output's operations used each parameter last: a number that increases, by the parameter's id."""
+    """Walk the output's autograd graph, and return the number of each parameter's last use, by the parameter's id.
+
+    torch numbers its operations in the order in which the forward pass ran them.
+    """
     last_uses: dict[int, int] = {}
     seen = {output.grad_fn}
     pending = [output.grad_fn]

@@ -3,6 +3,9 @@
 `batching.py` derives this graph from the artifacts' training step, for one batch size at a time. It may take the
 parameters as one vector, or divided into their tensors, which is faster. A model for which no such graph can be derived
 is trained user by user with the ordinary `StepEngine`, which also does all predictions.
+
+A session is such a graph, opened in onnxruntime. The graph for `many` users has a first axis for them, and the graph
+for a single user does not. "Feeds" are the inputs of a graph, by name.
 """
 
 from __future__ import annotations
@@ -72,16 +75,18 @@ class ManyUsersEngine:
         self._manifest = manifest
         self._files = files
         self._single = StepEngine(manifest, files, threads=threads)
+        """The ordinary engine. Its `task_feeds` keep what all users share: initial parameters and learning rate."""
         self.features = self._single.features
         self.predict = self._single.predict
         self._model: onnx.ModelProto | None = None
         self._sessions: dict[tuple[int, bool], _Session | None] = {}
-        """The open sessions by batch size, for many users and for one. None if the graph does not allow it."""
+        """The sessions by batch size and `many`. A value is None if no such graph can be derived or opened."""
         self._ignores_padding: bool | None = None
-        """Whether an example without a target changes nothing. None if no batch needed to know it yet."""
+        """Whether padding a batch with examples whose targets are zero leaves a step unchanged. None until tested."""
         self._parameters: list[Floats] = []
-        """The trained tensors of all users, each [users, values]."""
+        """The parameters of all users, each [users, values]: one array for all, or one per tensor; see `_divide`."""
         self._state: Floats | None = None
+        """The optimizer's state, [users, vectors, trainable_count], or None for an optimizer without one."""
         self._steps = np.zeros(0, np.int64)
         """The number of steps that each user has taken."""
 
@@ -104,7 +109,7 @@ class ManyUsersEngine:
         """
         self._single.begin(base, learning_rate)
         self._steps = np.zeros(users, np.int64)
-        # The steps of a single user replace the tensors, and never write into them.
+        # `base` need not be copied for a single user, whose steps replace the tensors and never write into them.
         self._parameters = [base[None] if users == 1 else np.tile(base, (users, 1))]
         state = self._single.task_feeds().get(STATE)
         self._state = None if state is None else np.zeros((users, *state.shape), np.float32)
@@ -123,17 +128,18 @@ class ManyUsersEngine:
             EngineError: an array does not fit the model.
         """
         losses = np.zeros(len(users), np.float32)
-        # Users share a call if they need the same session, and have taken equally many steps.
+        # Users share a call if they need the same session, and have taken equally many steps, because a call has only
+        # one step number. `alike` lists their positions in the arguments, by batch size and number of steps.
         alike: dict[tuple[int, int], list[int]] = defaultdict(list)
-        # In ascending order, so that consecutive users are recognised.
-        for place in sorted(range(len(users)), key=users.__getitem__):
-            size = self._session_size(features[place], labels[place])
-            alike[size, int(self._steps[users[place]])].append(place)
-        for (size, _), places in alike.items():
-            chosen = np.array([users[place] for place in places])
-            batches = np.stack([_padded(features[place], size) for place in places])
-            targets = self._padded_targets([labels[place] for place in places], size)
-            losses[places] = self._advance(chosen, batches, targets)
+        # Sort by user, so that `_advance` can address consecutive users with a slice.
+        for position in sorted(range(len(users)), key=users.__getitem__):
+            size = self._session_size(features[position], labels[position])
+            alike[size, int(self._steps[users[position]])].append(position)
+        for (size, _), positions in alike.items():
+            chosen = np.array([users[position] for position in positions])
+            batches = np.stack([_padded(features[position], size) for position in positions])
+            targets = self._padded_targets([labels[position] for position in positions], size)
+            losses[positions] = self._advance(chosen, batches, targets)
             self._steps[chosen] += 1
         return losses
 
@@ -160,7 +166,10 @@ class ManyUsersEngine:
         return padded
 
     def _advance(self, users: NDArray[np.int64], features: Floats, targets: Floats) -> Floats:
-        """Take a step for users with the same number of earlier steps. All arrays have a first axis for the users."""
+        """Take a step for users with the same number of earlier steps, store its results, and return the losses.
+
+        All arrays have a first axis for the users.
+        """
         many = len(self._steps) > 1
         everyone = len(users) == len(self._steps)
         session = self._session(features.shape[1], many=many)
@@ -187,11 +196,13 @@ class ManyUsersEngine:
         task = self._single.task_feeds()
         feeds[RATE] = task[RATE]
         if ANCHOR in task:
+            # The anchor is the initial parameters, towards which FedProx's proximal term pulls.
             anchors = np.split(task[ANCHOR], np.cumsum(session.sizes)[:-1])
             feeds |= dict(zip(_names(ANCHOR, session.sizes), anchors, strict=True))
         if self._state is not None:
             feeds |= {STATE: self._state[rows], STEP: np.array(self._steps[users[0]] + 1, np.float32)}
             names.append(NEW_STATE)
+        # The results are the new tensors, followed by the optimizer's new state if it has one.
         losses, *results = session.run.run(names, feeds)
         for index, new in enumerate(results[: len(session.sizes)]):
             if everyone:
@@ -207,6 +218,7 @@ class ManyUsersEngine:
         self._divide((self._manifest.trainable_count,))
         feeds = {**self._single.task_feeds(), PARAMETERS: self._parameters[0][0]}
         if self._state is not None:
+            # `advance` adds 1 to the step number itself, and writes its results into `feeds`.
             feeds |= {STATE: self._state[0], STEP: np.array(self._steps[0], np.float32)}
         loss = self._single.advance(feeds, features, targets)
         self._parameters = [feeds[PARAMETERS].reshape(1, -1)]
@@ -224,7 +236,8 @@ class ManyUsersEngine:
     def _session_size(self, features: Floats, labels: NDArray[np.int64]) -> int:
         """Return the batch size of the session for a batch.
 
-        A model that ignores examples without a target can take a smaller last batch in the session of the others.
+        A user's last batch is often smaller. To save opening another session, it is padded to the next size that has
+        one, unless padding changes the result, as it does with batch norms.
         """
         size = len(features)
         many = len(self._steps) > 1
@@ -258,6 +271,7 @@ class ManyUsersEngine:
         return self._sessions[batch, many]
 
     def _opened(self, batch: int, *, many: bool) -> _Session | None:
+        """Derive and open the graph for this batch size. Return None if the ordinary engine must be used instead."""
         try:
             if self._model is None:
                 self._model = self._read_model()

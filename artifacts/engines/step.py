@@ -34,7 +34,12 @@ from fedbus.bus.process.files import temporary_folder
 
 
 class StepEngine(SessionEngine):
-    """Opens `predict`, `step` and, if the manifest lists them, `prefix` (the frozen backbone) and `weights`."""
+    """Trains one user at a time.
+
+    `files` has paths by their keys in the manifest: the graphs `predict` and `step`, and optionally `prefix` (the
+    frozen backbone) and `weights`. The base class provides `features`, which runs `_prefix`, and `_parts`, which
+    divides examples into batches for a forward pass.
+    """
 
     def __init__(self, manifest: ArtifactManifest, files: Mapping[str, Path], *, threads: int = 1) -> None:
         if manifest.step is None:
@@ -49,7 +54,11 @@ class StepEngine(SessionEngine):
         self._files = files
 
     def thinned_features(self, inputs: Floats) -> Floats:
-        """Return the features of images from half of their patches. Models other than ViTs use whole images."""
+        """Return the features of images from half of their patches, which is faster for augmented copies.
+
+        Only a frozen Vision Transformer can skip patches. Its artifacts have the file `VIT_PREFIX`. Other models use
+        whole images.
+        """
         if VIT_PREFIX not in self.manifest.files:
             return self.features(inputs)
         features: Floats = self._thinned.run(None, {INPUTS: inputs})[0]
@@ -71,6 +80,7 @@ class StepEngine(SessionEngine):
         self._check_parameters(base)
         self._feeds = {PARAMETERS: np.ascontiguousarray(base), RATE: np.array(rate_of_task(learning_rate), np.float32)}
         if self.spec.state:
+            # `state` is the number of vectors that the optimizer keeps, such as AdamW's two moments.
             self._feeds |= {STATE: np.zeros((self.spec.state, len(base)), np.float32), STEP: np.zeros((), np.float32)}
         if self.spec.anchored:
             # FedProx's proximal term needs the parameters from the beginning of the task.
@@ -95,7 +105,10 @@ class StepEngine(SessionEngine):
         return self.advance(self.task_feeds(), features, targets)
 
     def train_summed(self, features: Floats, labels: NDArray[np.int64]) -> float:
-        """Like `train_step`, but with n times the learning rate, so that the steps of n examples add up."""
+        """Take a step with the sum of the examples' gradients, which stands for a separate step on each example.
+
+        The graph averages over the batch, so the learning rate is multiplied by its size. Return the mean loss.
+        """
         feeds = self.task_feeds()
         rate = feeds[RATE]
         feeds[RATE] = np.array(rate * len(labels), np.float32)
@@ -104,14 +117,16 @@ class StepEngine(SessionEngine):
         return loss
 
     def advance(self, feeds: dict[str, Any], features: Floats, targets: Floats) -> float:
-        """Take a step for a task with these `task_feeds`, and replace those that it changes.
+        """Take a step, and return the loss before it.
+
+        `feeds` are inputs as from `task_feeds`. Their parameters, optimizer state and step number are replaced.
 
         `targets` are class probabilities in the shape of the outputs.
         """
         if STEP in feeds:
             feeds[STEP] = np.array(feeds[STEP] + 1, np.float32)
         inputs = {FEATURES: np.ascontiguousarray(features), TARGETS: targets, **feeds}
-        loss, _, feeds[PARAMETERS], *state = self._step.run(None, inputs)
+        loss, _outputs, feeds[PARAMETERS], *state = self._step.run(None, inputs)
         if state:
             (feeds[STATE],) = state
         return float(loss)

@@ -19,7 +19,9 @@ from fedbus.data.image_processors import PLAIN_PROCESSOR, steps_of
 def processor_settings(manifest: ArtifactManifest) -> dict[str, Any]:
     """Return the settings of an image processor that prepares images as in the training.
 
-    They are those of the base model if they have this result. Early versions of fedbus ignored some of them.
+    The pretrained model's own settings are preferred, if necessary with the size of the training. They may not match
+    the training, because early versions of fedbus ignored some of them. The settings are then written from scratch,
+    for a processor without special rules.
     """
     resizing = input_of(manifest).resizing
     facts = manifest.images
@@ -52,11 +54,13 @@ def _if_faithful(settings: Mapping[str, Any], manifest: ArtifactManifest, resizi
         return None
     resizes_alike = steps.size == (facts.height, facts.width) and steps.resizing == resizing
     normalises_alike = steps.mean == facts.mean and steps.std == facts.std
-    # Early versions, which recorded no resizing, did not swap the channels.
+    # Some processors reverse the colour channels. Early versions of fedbus trained without doing so. Their manifests
+    # are recognised by the missing record of the resizing.
     ignored_swap = steps.swaps_channels and RESIZING_KEY not in manifest.base
     if not resizes_alike or not normalises_alike or ignored_swap:
         return None
-    # The processor can have another class than the settings name, and so other defaults.
+    # transformers may choose another class than old settings name, with other defaults. So name the class and the
+    # resampling filter explicitly, and drop the obsolete key for the class.
     kept = {key: value for key, value in settings.items() if key != "feature_extractor_type"}
     return {**kept, "image_processor_type": steps.processor, "resample": resizing.resample}
 
@@ -64,11 +68,13 @@ def _if_faithful(settings: Mapping[str, Any], manifest: ArtifactManifest, resizi
 def _size_settings(resizing: Resizing, size: Mapping[str, int]) -> dict[str, Any]:
     """Return the settings of `PLAIN_PROCESSOR` that resize and crop an image to this height and width."""
     settings: dict[str, Any] = {"size": size}
+    # The default filter, which is bilinear, need not be written.
     if resizing.resample != Resizing.resample:
         settings["resample"] = resizing.resample
     if resizing.shortest_edge is not None:
         settings["size"] = {"shortest_edge": resizing.shortest_edge}
     elif resizing.whole is not None:
+        # The image is stretched to this height and width before its centre is cropped.
         settings["size"] = dict(zip(("height", "width"), resizing.whole, strict=True))
     if settings["size"] != size:
         settings |= {"do_center_crop": True, "crop_size": size}

@@ -3,6 +3,10 @@
 The program goes into the model's README.md. It reads a CSV file, and encodes its cells as the table's schema describes:
 the same categories, units, dates and values for gaps (missing cells) as in the training. To stay short, it has code
 only for the types of columns that this table has. So it is put together from pieces of text.
+
+In the program, `encode(column, cell)` returns the model's input values for one cell. `column` is an entry of the
+schema's JSON file. Its "gap" replaces a missing cell, or is None if such rows are left out. The pieces share the
+program's global variables `number` (of the current row), `decimal` and `thousands` (the separators in numbers).
 """
 
 from __future__ import annotations
@@ -22,7 +26,8 @@ ROWS = "rows.csv"
 _GROUPS = r"(?:\d\d,)*\d{3}(?!\d)"
 """Matches what follows a separator of thousands, also in Indian numbers such as 1,23,456."""
 _FAR = 20
-"""Factor by which a number must miss the range of the training before the program warns. 9.755 alone can mean 9755."""
+"""Factor by which a number must miss the range of the training before the program warns. This catches a misread
+separator: 9.755 means 9755 in German notation."""
 
 
 def has_plain_cells(schema: TableSchema) -> bool:
@@ -35,8 +40,8 @@ def table_usage(schema: TableSchema, output: str, *, keeps_gaps: bool = False) -
 
     Args:
         schema: the schema of the training data. The program applies it as `fedbus data prepare` does.
-        output: the end of the program. It computes and prints the predictions for `examples`, float32 [n, values].
-            It is empty without an ONNX file.
+        output: the code at the end of the program. It computes and prints the predictions for `examples`, float32
+            [n, values]. It is empty if the export has no ONNX file.
         keeps_gaps: whether a missing number becomes NaN, instead of the schema's value for gaps.
     """
     packages = ["numpy"]
@@ -113,6 +118,7 @@ def _encoding_code(schema: TableSchema) -> str:
     """Return the body of the program's function `encode`, with a branch for each type of column."""
     encode = ""
     if _has(schema, CategoryColumn):
+        # A category is one-hot encoded, with a last value for all words that the schema does not list.
         encode += r"""
     if column["type"] == "category":
         names = column["categories"]
@@ -136,6 +142,7 @@ def _encoding_code(schema: TableSchema) -> str:
             return [0]
         raise ValueError(cell)"""
     if _has(schema, DateColumn):
+        # A date becomes the days since the column's first date. Dates with dots, as 05.01.2024, begin with the day.
         day_first = "" if schema.day_first else ' and "." in cell'
         encode += f"""
     if column["type"] == "date":
@@ -155,10 +162,11 @@ def _number_code(schema: TableSchema) -> str:
     cell = cell.replace(column.get("unit", ""), "")"""
     codes = ""
     if any(column.gap_codes for column in numbers):
+        # These are numbers that stand for a missing value, such as -999.
         codes = """
     if value in column.get("gap_codes", []):
         return [column["gap"]]"""
-    # Only signs before three digits are removed, so 72,5 in the wrong notation does not become 725.
+    # A separator of thousands is removed only before a group of digits, so that 72,5 never becomes 725.
     return rf"""{unit}
     cell = re.sub(re.escape(thousands) + r"(?={_GROUPS})", "", cell)
     value, low, high = float(cell.replace(decimal, ".").strip("%€$£ ")), column["low"], column["high"]{codes}
@@ -170,7 +178,8 @@ def _number_code(schema: TableSchema) -> str:
 
 def _notation_code(schema: TableSchema) -> str:
     """Return the lines that find the decimal sign, because new rows can come from another program than the old ones."""
-    # The sort keeps the schema's sign first in a tie.
+    # The program counts the points and commas that follow a lone 0, or that no group of three digits follows. The more
+    # frequent one is the decimal sign. In a tie, the stable sort chooses the schema's sign, which comes first here.
     signs = ",." if schema.decimal == "," else ".,"
     return rf"""
 # Find the decimal sign from the signs that cannot separate thousands.

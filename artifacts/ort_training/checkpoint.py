@@ -16,16 +16,21 @@ EXPORT_ROLES = ("eval_model", "checkpoint")
 """Keys in the manifest of the files that contain the whole model: its graph and its parameters."""
 # A checkpoint is a FlatBuffer:
 # https://github.com/microsoft/onnxruntime/blob/v1.19.2/onnxruntime/core/flatbuffers/schema.
-# The vtable offset of a field is 4 + 2 * its position in the schema.
+# Its root table refers to the module's state, which has two vectors of tensors. A field of a table is addressed by its
+# offset in the vtable, which is 4 + 2 * its position in the schema.
 _IDENTIFIER = b"ODTC"
+# The field of the root table.
 _MODULE_STATE = 6
+# The fields of the module's state.
 _TRAINABLE_TENSORS = 4
 _FROZEN_TENSORS = 6
+# The fields of a tensor.
 _NAME = 4
 _DIMS = 8
 _DATA_TYPE = 10
 _RAW_DATA = 12
 _FLOAT = 1
+"""The value of the field `_DATA_TYPE` for float32."""
 
 
 def read_checkpoint(path: Path) -> dict[str, NDArray[np.float32]]:
@@ -39,6 +44,7 @@ def read_checkpoint(path: Path) -> dict[str, NDArray[np.float32]]:
 
     try:
         content = path.read_bytes()
+        # A FlatBuffer begins with four bytes for the position of its root table, and four for its identifier.
         if content[4:8] != _IDENTIFIER:
             raise ValueError("the file identifier is missing")
         root = Table(content, int.from_bytes(content[:4], "little"))
@@ -51,6 +57,7 @@ def read_checkpoint(path: Path) -> dict[str, NDArray[np.float32]]:
 
 
 def _field_offset(table: Any, field: int) -> int:
+    """Return the position of a required field within its table. Raise ValueError if it is absent."""
     offset: int = table.Offset(field)
     if not offset:
         raise ValueError(f"a table has no field {field}")
@@ -72,6 +79,7 @@ def _tables(table: Any, field: int) -> Iterator[Any]:
 
 
 def _tensor(table: Any) -> tuple[str, NDArray[np.float32]]:
+    """Return the name and the values of a tensor. One without dimensions is a scalar."""
     from flatbuffers.number_types import Int32Flags, Int64Flags, Uint8Flags
 
     name = table.String(table.Pos + _field_offset(table, _NAME)).decode()

@@ -22,8 +22,10 @@ _FUNCTIONS_IR_VERSION = 8
 _ACCUMULATOR_INPUTS = ("lazy_reset_grad", ".accumulation.buffer")
 _HEADER = f'<domain: "{_DOMAIN}", opset_import: ["": 15]>'
 _LAST_AXIS = "last = Constant <value = int64[1] {-1}> ()"
+"""Defines `last` as [-1]. That names the last axis, or within a shape for Reshape, the length that is inferred."""
 # Functions that replace the training operators of the same names. Most compute the gradients of an operator's inputs
 # from the gradient `dy` of its result. Softmax and layer norm must run along the last axis (`_standard_nodes`).
+# They are written in ONNX's text format, with `x` for the operator's input and `y` for its result.
 _FUNCTIONS = (
     # Gelu is x * cdf(x) with the normal distribution's cdf, so its derivative is cdf(x) + x * density(x).
     """GeluGrad (dy, x) => (dx) {
@@ -43,6 +45,7 @@ _FUNCTIONS = (
         slope = Add (cdf, weighted)
         dx = Mul (dy, slope)
     }""",
+    # dx = y * (dy - sum(dy * y))
     f"""SoftmaxGrad_13 (dy, y) => (dx) {{
         {_LAST_AXIS}
         product = Mul (dy, y)
@@ -50,6 +53,7 @@ _FUNCTIONS = (
         centred = Sub (dy, sum)
         dx = Mul (y, centred)
     }}""",
+    # dx = dy - exp(y) * sum(dy)
     f"""LogSoftmaxGrad_13 (dy, y) => (dx) {{
         {_LAST_AXIS}
         sum = ReduceSum (dy, last)
@@ -57,7 +61,7 @@ _FUNCTIONS = (
         share = Mul (softmax, sum)
         dx = Sub (dy, share)
     }}""",
-    # The loss is the batch mean of -log p(label).
+    # The loss is the batch mean of -log p(label), so dx = (p - onehot(label)) * dy / examples.
     """SoftmaxCrossEntropyLossGrad (dy, log_probabilities, labels) => (dx) {
         count = Shape <start = 0, end = 1> (log_probabilities)
         classes = Shape <start = 1, end = 2> (log_probabilities)
@@ -69,6 +73,7 @@ _FUNCTIONS = (
         share = Div (dy, examples)
         dx = Mul (difference, share)
     }""",
+    # With scaled = dy * scale, dx = (scaled - mean(scaled) - normal * mean(scaled * normal)) / deviation.
     f"""LayerNormalizationGrad (dy, x, scale, mean, inverse_deviation) => (dx, dscale, dbias) {{
         {_LAST_AXIS}
         first = Constant <value = int64[1] {{0}}> ()
@@ -137,8 +142,8 @@ def replace_training_operators(model: Any) -> dict[str, str]:
     """Replace a model's training operators by standard ones. Return the names of the gradients by parameter.
 
     The loss remains the first output. The gradients follow in the order of the returned names. Raises EngineError for
-    operators that it cannot replace, such as a softmax along another axis than the last. The artifacts of early
-    versions contain none of them.
+    operators that it cannot replace, such as a softmax along another axis than the last. The Vision Transformers that
+    early versions of fedbus built contain no such operator.
     """
     parsed = [parser.parse_function(_HEADER + text) for text in _FUNCTIONS]
     functions = {function.name: function for function in parsed}
@@ -172,7 +177,9 @@ def _standard_nodes(node: Any, functions: dict[str, Any]) -> Iterator[Any]:
     elif node.op_type in functions:
         outputs = list(node.output)
         if node.op_type == "ConvGrad":
-            _check_patches(attributes, outputs.pop(0))
+            # ConvGrad's first output is the gradient of the images, which the replacement does not compute.
+            image_gradient = outputs.pop(0)
+            _check_patches(attributes, image_gradient)
         elif node.op_type != "GatherGrad" and attributes.get("axis", -1) != -1:
             raise EngineError(f"the training model has a {node.op_type} along axis {attributes['axis']}")
         kept = {name: attributes[name] for name in functions[node.op_type].attribute}
@@ -193,7 +200,10 @@ def _concat(node: Any, axis: int) -> Iterator[Any]:
 
 
 def _check_patches(attributes: dict[str, Any], image_gradient: str) -> None:
-    """Raise EngineError unless a convolution splits images into patches and its input needs no gradient."""
+    """Raise EngineError unless a convolution splits images into patches and its input needs no gradient.
+
+    `image_gradient` is the name of that gradient in the graph. ONNX gives an unused output an empty name.
+    """
     plain = attributes["kernel_shape"] == attributes["strides"] and not any(attributes["pads"])
     if image_gradient or not plain or attributes.get("group", 1) != 1:
         raise EngineError("the training model has a convolution that does not split images into patches")

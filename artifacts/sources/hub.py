@@ -50,7 +50,8 @@ def check_exists(source: str) -> None:
 def loading(source: str, stage: Stage | None = None) -> Iterator[None]:
     """Turn any exception of the model libraries inside this block into an ExportError of one line.
 
-    With a `stage`, download the weights of a model on the hub first, and report the progress to it.
+    `stage` is a function that shows a line of progress. With it, the weights of a model on the hub are downloaded
+    before the block, so that the download's progress can be shown.
 
     Raises ExportError before the block runs when `source` is neither a folder nor a downloaded model, and
     the hub does not have it or cannot be reached.
@@ -64,7 +65,7 @@ def loading(source: str, stage: Stage | None = None) -> Iterator[None]:
     if stage:
         stage(f"loading {source}")
     verbosity = get_verbosity()
-    # transformers reports a missing head as a warning. `load_base` checks what is missing.
+    # Hide transformers' warning about missing weights, such as those of a head. The callers check what is missing.
     set_verbosity_error()
     try:
         yield
@@ -74,6 +75,7 @@ def loading(source: str, stage: Stage | None = None) -> Iterator[None]:
         # transformers wraps the models of timm, but does not install this library.
         if isinstance(error, ImportError) and _TIMM in str(error) and find_spec(_TIMM) is None:
             raise ExportError(f"{source!r} needs the package {_TIMM}", hint=timm_advice()) from None
+        # transformers wraps a failed lazy import in an error without a module's name. Its cause names the package.
         if isinstance(error, ModuleNotFoundError) and error.name is None and error.__cause__ is not None:
             raise missing_package_error(error) from error
         # The libraries raise many unrelated exception types for damaged weights and configurations.
@@ -112,6 +114,7 @@ def _is_cached(source: str, name: str) -> bool:
 
 
 def _ask_hub(source: str) -> None:
+    """Raise ExportError with the reason unless the hub confirms that it has the model."""
     try:
         HfApi().model_info(source, timeout=_TIMEOUT_S)
     except Exception as error:
@@ -133,7 +136,7 @@ def _download_weights(source: str, progress: StageReporter) -> None:
     """
 
     class Bar(tqdm):  # type: ignore[misc]
-        """Counts bytes, and prints nothing itself."""
+        """A progress bar for the hub's client that passes the downloaded bytes to `progress` instead of printing."""
 
         def __init__(self, *args: Any, **options: Any) -> None:
             options.pop("name", None)

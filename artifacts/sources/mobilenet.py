@@ -81,7 +81,7 @@ class _Block(nn.Sequential):
         for number, name in enumerate(names, 1):
             self.add_module(name, _convolution(weights, name, stride if name == "conv_dw" else 1))
             self.add_module(f"bn{number}", _norm(weights, f"bn{number}"))
-            # The projection at the end of a block is linear.
+            # The projection at the end of a block has no activation. A block of a single convolution does have one.
             if number == 1 or number < len(names):
                 self.add_module(f"act{number}", activation())
             if name == "conv_dw" and excitation:
@@ -119,6 +119,7 @@ class MobileNetV3(nn.Module):
         if classes is not None:
             self.norm = nn.LayerNorm(width)
             self.classifier = nn.Linear(width, classes, bias=False)
+            # A layer norm's result has the length sqrt(width). This gain changes it to FEATURE_LENGTH.
             nn.init.constant_(self.norm.weight, FEATURE_LENGTH * width**-0.5)
             nn.init.zeros_(self.classifier.weight)
 
@@ -132,10 +133,12 @@ class MobileNetV3(nn.Module):
 
 @dataclass(frozen=True)
 class _WithNewHead(Model):
+    """The model as a build takes it. The build copies `about` into the manifest of the artifacts."""
+
     @property
     def about(self) -> dict[str, Any]:
-        """Origin of the model, for the manifest."""
-        # Things often reach the edge of a photo, so the model gets the largest square in it.
+        """Origin of the model, whose head is untrained, and the way in which photos are resized for it."""
+        # Objects often reach the edge of a photo, so crop the largest square, without the usual margin.
         resizing = describe_resizing(Resizing(shortest_edge=IMAGE_SIDE))
         return {**super().about, "source": FEW_PHOTOS_MODEL, "fresh_head": True, RESIZING_KEY: resizing}
 
@@ -158,6 +161,7 @@ def load_mobilenet(classes: Sequence[str] | None, *, stage: Stage = lambda _: No
             hint="put the photos into a folder for each class, or name the classes with --labels",
         )
     weights = load_weights(stage)
+    # timm keeps the pixels' mean and deviation in config.json, so there are no settings of an image processor to pass.
     steps, _ = image_steps({}, fetch_json(FEW_PHOTOS_MODEL, "config.json"), 3)
     return _WithNewHead(
         MobileNetV3(weights, len(classes)).eval(),

@@ -30,7 +30,7 @@ _FILE_ADVICE = {
     (".h5", ".hdf5", ".keras"): ("a model of Keras, and fedbus trains PyTorch modules", _LAYERS_HINT),
     (".pkl", ".pickle", ".joblib"): ("a pickled object, and fedbus trains PyTorch modules", _LAYERS_HINT),
 }
-"""What a file is and how to go on, by the endings of its name."""
+"""A description and a hint for files that cannot be loaded, by their endings. `_file_error` fills in `{file!r}`."""
 
 
 def prepare_model_folder(source: str, cache: Path, *, report: Callable[[str], None] = lambda _: None) -> str:
@@ -44,6 +44,7 @@ def prepare_model_folder(source: str, cache: Path, *, report: Callable[[str], No
     """
     path = Path(source)
     if path.is_file():
+        # A file that save_pretrained wrote stands for its folder. No other file can be loaded.
         if not (_has_model(path.parent) and path.stem in ("config", "model", "pytorch_model", "adapter_model")):
             raise _file_error(path)
         path = path.parent
@@ -67,16 +68,19 @@ def _file_error(file: Path) -> ExportError:
 
 
 def _checkpoint(folder: Path, report: Callable[[str], None]) -> Path:
-    """Return the best or the last checkpoint in a Trainer's folder."""
-    inner = sorted(path for path in folder.iterdir() if _has_model(path))
-    steps = {}
-    for path in inner:
+    """Return the best or the last checkpoint in a Trainer's folder.
+
+    Raises ExportError if there is none, with advice on the models or files that the folder has instead.
+    """
+    model_folders = sorted(path for path in folder.iterdir() if _has_model(path))
+    by_step = {}
+    for path in model_folders:
         if match := CHECKPOINT.fullmatch(path.name):
-            steps[int(match[1])] = path
-    if not steps:
-        if inner:
+            by_step[int(match[1])] = path
+    if not by_step:
+        if model_folders:
             raise ExportError(
-                f"{folder} has no {CONFIG}", hint=f"name one of its models: {some_of([*map(str, inner)])}"
+                f"{folder} has no {CONFIG}", hint=f"name one of its models: {some_of([*map(str, model_folders)])}"
             )
         model_endings = {ending for endings in _FILE_ADVICE for ending in endings}
         files = sorted(path for path in folder.iterdir() if path.suffix.lower() in model_endings)
@@ -84,10 +88,11 @@ def _checkpoint(folder: Path, report: Callable[[str], None]) -> Path:
             error = _file_error(files[0])
             raise ExportError(f"{folder} has no {CONFIG}, and {error.message}", hint=error.hint)
         raise ExportError(f"{folder} has no {CONFIG}", hint="name a folder that save_pretrained wrote")
-    last = steps[max(steps)]
-    # The Trainer records a path from its own working directory.
+    last = by_step[max(by_step)]
+    # The recorded path starts at the Trainer's working directory, so only its last name is used. If nothing was
+    # recorded, or that checkpoint is gone, `best` is not among the folders.
     recorded = fetch_json(str(last), "trainer_state.json").get("best_model_checkpoint")
     best = folder / Path(str(recorded)).name
-    chosen, why = (best, "best") if best in inner else (last, "last")
+    chosen, why = (best, "best") if best in model_folders else (last, "last")
     report(f"using {chosen}, the {why} checkpoint in {folder}")
     return chosen

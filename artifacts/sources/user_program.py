@@ -53,6 +53,7 @@ class _StandardModules(MetaPathFinder):
     def find_spec(
         self, fullname: str, path: Sequence[str] | None, target: ModuleType | None = None
     ) -> ModuleSpec | None:
+        """Find a top-level standard module outside the program's folders. Python calls this for each new import."""
         if path is not None or fullname not in sys.stdlib_module_names:
             return None
         return PathFinder.find_spec(fullname, [folder for folder in sys.path if folder not in _latest.folders])
@@ -64,11 +65,12 @@ _standard_modules = _StandardModules()
 
 @contextmanager
 def run_program(path: Path) -> Iterator[ModuleType]:
-    """Run a file, and forget the modules that an earlier program imported from its own folders.
+    """Run a file and yield its module, after forgetting the modules that an earlier program imported from its folders.
 
     The file can import modules beside it, the packages around it, and modules in the current folder. Its name is not
-    ``__main__``, but inside the block, its module also stands for the main program. So ``torch.load`` finds the classes
-    of a module that the file has saved as a program. Inside the block, the command line has no arguments.
+    ``__main__``, so its main block does not run. But a model that the file once saved as a script refers to classes in
+    ``__main__``. To let ``torch.load`` find them, the module is also registered under that name inside the block.
+    There, the command line has no arguments.
     """
     _forget_latest()
     path = path.absolute()
@@ -159,6 +161,7 @@ def program_error(source: str, file: Path, error: BaseException) -> FedbusError:
 
 
 def _hint(message: str, file: Path, error: BaseException) -> str:
+    """Return advice on an exception of the program, or an empty text if its cause is not a known one."""
     if isinstance(error, ImportError) and error.name:
         name = error.name.partition(".")[0]
         hidden = file.parent / f"{name}.py"

@@ -59,6 +59,7 @@ class TorchEngine:
             "step": [names.LOSS, names.NEW_PARAMETERS],
         }
         if self._spec.state:
+            # The optimizer keeps this many vectors between steps, such as AdamW's two moments.
             outputs["step"].append(names.NEW_STATE)
         with beside_weights(files) as paths, computing(device):
             weights = DeviceWeights(device, str(Path(paths["step"]).parent))
@@ -72,10 +73,11 @@ class TorchEngine:
         self._most = {"prefix": examples, "predict": examples, "step": MOST_USERS}
         """The most examples or users in a call of each graph. They are halved when the memory runs out."""
         self._shared: dict[str, Tensor] = {}
-        """The inputs of the step that are the same for all users."""
+        """The step's inputs that all users share: the learning rate, and their initial parameters, called anchor."""
         self._per_user: dict[str, Tensor] = {}
         """The parameters and the optimizer's state of all users, each [users, ...]."""
         self._steps = np.zeros(0, np.float32)
+        """The number of steps that each user has taken."""
 
     def most_users(self, batch: int) -> int:
         """Return how many users fit into the device's memory, with batches of this size. At least 1."""
@@ -112,21 +114,23 @@ class TorchEngine:
     ) -> Floats:
         """Take an optimizer step for k different users, and return the losses before it, float32 [k].
 
-        Users whose batches have the same size share a call. Padding would change the statistics of batch norms.
+        `users` are their numbers from 0, and `features` and `labels` have a batch for each of them. Only batches of
+        equal size share a call, because padding would change the statistics of batch norms.
         """
-        alike: dict[int, list[int]] = defaultdict(list)
-        for place, (batch, batch_labels) in enumerate(zip(features, labels, strict=True)):
+        positions_by_size: dict[int, list[int]] = defaultdict(list)
+        for position, (batch, batch_labels) in enumerate(zip(features, labels, strict=True)):
             check_batch(batch, self._spec.features)
             expected = (len(batch), *self._spec.outputs[:-1])
             if batch_labels.dtype != np.int64 or batch_labels.shape != expected:
                 raise EngineError(f"labels are {batch_labels.dtype} {batch_labels.shape}, expected int64 {expected}")
-            alike[len(batch)].append(place)
+            positions_by_size[len(batch)].append(position)
         losses = []
-        for places in alike.values():
-            arrays = (np.stack([values[place] for place in places]) for values in (users, features, labels))
+        for positions in positions_by_size.values():
+            arrays = (np.stack([values[position] for position in positions]) for values in (users, features, labels))
             losses += self._in_parts("step", self._advance, *arrays)
+        # The losses are grouped by batch size. Put them back into the order of `users`.
         ordered = np.zeros(len(users), np.float32)
-        ordered[np.concatenate([*alike.values()])] = _copy_to_host(torch.cat(losses))
+        ordered[np.concatenate([*positions_by_size.values()])] = _copy_to_host(torch.cat(losses))
         return ordered
 
     def parameters(self) -> Floats:
@@ -157,10 +161,12 @@ class TorchEngine:
             inputs[name] = values if rows is None else values.index_select(0, rows)
         step_of_all = torch.func.vmap(lambda of_user: self._graphs["step"](of_user | self._shared))
         results: list[Tensor] = step_of_all(inputs)
-        for name, new in zip(self._per_user, results[1:], strict=True):
+        # The new parameters and state follow the losses, in the order of `_per_user`.
+        losses, *new_values = results
+        for name, new in zip(self._per_user, new_values, strict=True):
             self._per_user[name] = new if rows is None else self._per_user[name].index_copy_(0, rows, new)
         self._steps[users] += 1
-        return results[0]
+        return losses
 
     def _forward(self, role: str, name: str, examples: Floats, others: Mapping[str, Tensor]) -> Floats:
         """Run a graph without training. It takes the examples as its input `name`, and the `others` as they are."""
@@ -171,7 +177,10 @@ class TorchEngine:
         return np.concatenate(self._in_parts(role, run, examples))
 
     def _in_parts(self, role: str, run: Callable[..., T], *arrays: NDArray[Any]) -> list[T]:
-        """Call a function with as many rows of the arrays at a time as fit into the memory, and return the results."""
+        """Call a function with as many rows of the arrays at a time as fit into the memory, and return the results.
+
+        `computing` raises DeviceError if the memory runs out. The limit for this `role` is then halved for good.
+        """
         results = []
         start = 0
         while count := min(self._most[role], len(arrays[0]) - start):
@@ -192,7 +201,7 @@ class TorchEngine:
 
 
 def _tensor(values: NDArray[Any]) -> Tensor:
-    # torch warns of arrays that cannot be written, such as remembered features.
+    # Copy an array unless it is contiguous and writable. torch warns of read-only arrays, such as cached features.
     return torch.from_numpy(np.require(values, requirements=("C", "W")))
 
 

@@ -25,17 +25,18 @@ class AuditTrail:
     def __init__(self, connection: BrokerConnection) -> None:
         self._connection = connection
         self._denied_at: int | None = None
-        """The connection's count of losses when the broker last denied an entry."""
+        """The value of ``connection.losses``, which counts disconnections, when the broker last denied an entry."""
 
     async def add(self, entry: AuditEntry) -> None:
         """Store an entry. Only warn if the broker is still set up for an earlier version, so that runs go on."""
         connection = self._connection
-        # A denial takes seconds. New permissions come with a restart of the broker, which ends the connection.
+        # Waiting for a denial takes seconds, so drop further entries until the connection has been lost. Only a restart
+        # of the broker can bring new permissions, and it ends the connection.
         if self._denied_at == connection.losses:
             return
         body = entry.model_dump_json(exclude_defaults=True).encode()
         try:
-            # Publishing to a missing stream would wait for ever.
+            # `persist` repeats a request until it gets a reply, which a missing stream never sends. So check first.
             await connection.stream_info(AUDIT_STREAM)
             await connection.persist(lambda: connection.js.publish(entry.subject, body, stream=AUDIT_STREAM))
         except NotFoundError:
@@ -45,7 +46,11 @@ class AuditTrail:
             log.warning("the audit trail gets no entries: %s (%s)", error.message, error.hint)
 
     async def entries(self, action: Action | None = None) -> list[AuditEntry]:
-        """Return all entries, or those of one action. Skip forged ones, which carry ``REPLY_HEADER``."""
+        """Return all entries, or those of one action. An entry that a retry has stored twice is returned once.
+
+        A client without permission could forge an entry, by naming its subject for the broker's reply to a request.
+        Such messages carry ``REPLY_HEADER`` and are skipped, as are entries that are invalid or on another subject.
+        """
         subject = audit_filter(action) if action else ALL_AUDIT_ENTRIES
         entries: dict[str, AuditEntry] = {}
         async for message in read_at_leader(self._connection, AUDIT_STREAM, subject, start=1):

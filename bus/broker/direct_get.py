@@ -90,22 +90,27 @@ async def read_stored(
             if not connection.is_up:
                 await connection.connected()
                 deadline = time.monotonic() + stall_s
+            # 1. Request a batch. If the count of lost connections changes, its reply will not arrive.
             losses = connection.losses
             request = {"seq": start, "next_by_subj": subject, "batch": batch}
             with contextlib.suppress(nats.errors.OutboundBufferLimitError):
                 await connection.nc.publish(request_subject, json.dumps(request).encode(), inbox.new_request())
+            # 2. Yield messages until the status that ends the batch, which has no sequence. If `end` stays None, the
+            # outer loop repeats the request.
             end: Msg | None = None
             while end is None and connection.losses == losses:
                 try:
                     message = await inbox.next(deadline - stall_s / 2)
                 except TimeoutError:
-                    # The replica that should answer may have died. Repeat the request once, for another replica.
+                    # Half of the time has passed, so the replica that should answer may have died. Repeat the request
+                    # once, for another replica, and then wait until the deadline.
                     if asked_again:
                         message = await inbox.next(deadline)
                     else:
                         asked_again = True
                         break
                 if message is None:
+                    # The connection has changed. The loop's condition checks whether it was lost.
                     continue
                 asked_again = False
                 headers = message.headers or {}
@@ -116,15 +121,16 @@ async def read_stored(
                 yield _stored(message, headers)
                 # The caller's own time does not count.
                 deadline = time.monotonic() + stall_s
+            # 3. If the replica has no more messages, ask the leader whether that is really the end.
             end_headers = end.headers if end and end.headers else {}
             status = end_headers.get("Status")
             was_last_batch = status == _END_OF_BATCH and end_headers["Nats-Num-Pending"] == "0"
             if was_last_batch or status == _NO_MESSAGE:
-                ahead = await _read_next_at_leader(connection, stream, subject, start)
-                if ahead is None:
+                from_leader = await _read_next_at_leader(connection, stream, subject, start)
+                if from_leader is None:
                     return
-                start = ahead.sequence + 1
-                yield ahead
+                start = from_leader.sequence + 1
+                yield from_leader
                 deadline = time.monotonic() + stall_s
             elif end is not None and status != _END_OF_BATCH:
                 # The broker may have just started, and not have loaded its streams yet.
@@ -150,6 +156,7 @@ async def read_last(
                 while (message := await inbox.next(time.monotonic() + stall_s)) is not None:
                     headers = message.headers or {}
                     if "Nats-Sequence" not in headers:
+                        # This is the status that ends the reply.
                         break
                     newest[headers["Nats-Subject"]] = _stored(message, headers)
     return newest

@@ -1,6 +1,7 @@
 """Receive NATS replies that consist of several messages, such as those to a batched direct get.
 
-A request of nats-py returns only the first message.
+A request of nats-py returns only the first message. Here, replies arrive on ``<prefix>.<inbox>.<request>``, where the
+two numbers identify the caller and its request.
 """
 
 from __future__ import annotations
@@ -41,7 +42,7 @@ class Inbox:
             self._arrived.set()
 
     async def next(self, deadline: float) -> Msg | None:
-        """Return the next message, or ``None`` if the connection changed.
+        """Return the next message, or ``None`` if the connection was lost, restored or closed meanwhile.
 
         Raises:
             TimeoutError: no message arrived before ``deadline``, which is a time of ``time.monotonic``.
@@ -66,6 +67,7 @@ class Inboxes:
     def __init__(self, nc: Client) -> None:
         self._nc = nc
         self._prefix = ""
+        """The beginning of all reply subjects. It is empty until the first ``open`` has subscribed."""
         self._inboxes: dict[str, Inbox] = {}
         self._numbers = itertools.count()
         self._subscribing = asyncio.Lock()
@@ -96,5 +98,6 @@ class Inboxes:
                 self._prefix = prefix
 
     async def _receive(self, message: Msg) -> None:
-        if (inbox := self._inboxes.get(message.subject.rsplit(".", 2)[1])) is not None:
+        _prefix, number, _request = message.subject.rsplit(".", 2)
+        if (inbox := self._inboxes.get(number)) is not None:
             inbox.add(message)

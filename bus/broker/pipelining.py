@@ -54,7 +54,9 @@ class Pipeline:
         self._prefix = connection.nc.new_inbox() + "."
         self._numbers = itertools.count()
         self._waiting: dict[str, tuple[str, asyncio.Future[PublishAck]]] = {}
+        """The subject and the future of each unacknowledged message, by the last token of its reply subject."""
         self._losses = 0
+        """How often the connection had been lost when ``wake`` last checked."""
         self._open = contextlib.ExitStack()
         self._subscribing = asyncio.Lock()
         self._subscribed = False
@@ -74,13 +76,13 @@ class Pipeline:
         future: asyncio.Future[PublishAck] = asyncio.get_running_loop().create_future()
         self._waiting[token] = subject, future
         task = asyncio.current_task()
-        cancels = task.cancelling() if task else 0
+        earlier_cancels = task.cancelling() if task else 0
         try:
             await self._connection.nc.publish(subject, body, self._prefix + token, headers)
         except nats.errors.Error as error:
             del self._waiting[token]
             future.set_exception(error)
-        if task and task.cancelling() > cancels:
+        if task and task.cancelling() > earlier_cancels:
             # nats-py 2.16 ignores a cancellation while it flushes a full buffer. Wait for the acknowledgement before
             # raising it, so that the broker has usually stored or refused the message by then.
             await asyncio.wait([future], timeout=_CANCELLED_ACK_S)
@@ -95,6 +97,7 @@ class Pipeline:
         the last message. A batch has at most ``MAX_BATCH`` messages, and the broker discards it if it is not complete
         within ten seconds.
         """
+        # The random end of the inbox's name makes the batch's id unique among all clients.
         name = self._prefix[-24:] + str(next(self._numbers))
         *before, last = messages
         for number, message in enumerate(before, 1):
@@ -114,13 +117,19 @@ class Pipeline:
         self._drop_completed()
 
     def wake(self) -> None:
-        """Fail all futures after a lost connection, because their acknowledgements cannot arrive."""
+        """Fail all futures if the connection was lost, because their acknowledgements cannot arrive.
+
+        The connection calls this whenever it is lost, restored or closed.
+        """
         if self._losses != self._connection.losses:
             self._losses = self._connection.losses
             self._fail_all(nats.errors.StaleConnectionError())
 
     def _denied(self, denied: str) -> None:
-        """Fail the futures of messages on this subject, which is in lower case."""
+        """Fail the futures of messages on a subject that this login may not publish on.
+
+        The connection calls this with the subject from the broker's error, in lower case.
+        """
         for subject, future in self._waiting.values():
             if not future.done() and subject.lower() == denied:
                 future.set_exception(self._connection.denial(subject))
@@ -133,19 +142,22 @@ class Pipeline:
         self._drop_completed()
 
     def _drop_completed(self) -> None:
-        self._waiting = {token: waiting for token, waiting in self._waiting.items() if not waiting[1].done()}
+        self._waiting = {
+            token: (subject, future) for token, (subject, future) in self._waiting.items() if not future.done()
+        }
 
     async def _subscribe(self) -> None:
         async with self._subscribing:
             if not self._subscribed:
                 await self._connection.nc.subscribe(f"{self._prefix}*", cb=self._receive)
-                # Never exited: the subscription lasts as long as the connection.
+                # This registers ``wake``. The context is never exited, because connection and pipeline end together.
                 self._open.enter_context(self._connection.notifying(self))
                 self._connection.on_denied = self._denied
                 self._losses = self._connection.losses
                 self._subscribed = True
 
     async def _receive(self, message: Msg) -> None:
+        """Complete the future that a reply of the broker belongs to, unless it was forgotten or has failed."""
         _, future = self._waiting.pop(message.subject[len(self._prefix) :], ("", None))
         if future is None or future.done():
             return

@@ -1,6 +1,8 @@
 """Allow deletions in the event stream of an earlier version, while its broker is stopped.
 
-No request takes back ``deny_delete``, so this changes the stream's settings on disk. The events are not touched.
+Earlier versions of fedbus created the stream with ``deny_delete``, which prevents erasing events. NATS has no request
+that turns this setting off again. So this module edits nats-server's own files: ``meta.inf`` has the stream's settings
+as JSON, and ``meta.sum`` their checksum. The events are not touched.
 """
 
 from __future__ import annotations
@@ -24,14 +26,17 @@ def allow_deletions(store: Path) -> None:
         settings = checksum.with_name("meta.inf")
         before = settings.read_bytes() if settings.exists() else b""
         after = before.replace(_DENIED, _ALLOWED)
-        # Another checksum means damage or an unknown format. Then the files stay as they are.
+        # The checksum is replaced first, so after a crash it may match the new settings already. Any other checksum
+        # means damage or an unknown format. Then the files stay as they are.
         is_understood = checksum.read_bytes() in (_checksum(before), _checksum(after))
+        # Another application may have a stream of the same name, which must not be changed.
         if after != before and is_understood and is_ours_on_disk(json.loads(before)):
             _replace(checksum, _checksum(after))
             _replace(settings, after)
 
 
 def _checksum(settings: bytes) -> bytes:
+    """Return the content of ``meta.sum`` as nats-server computes it, with a key from the stream's name."""
     key = hashlib.sha256(EVENT_STREAM.encode()).digest()
     return highway_hash(key, settings).hex().encode()
 

@@ -20,12 +20,15 @@ from fedbus.bus.schemas.subjects import event_subject
 
 @dataclass(slots=True)
 class _BareEvent:
-    """The part of an event that rules read. Its envelope takes ten times as long to build."""
+    """Stands in for an ``Event`` until ``with_envelope`` builds the real one, which takes ten times as long.
+
+    The code that advances a run or computes its view reads only these fields.
+    """
 
     data: Payload
     time: datetime
     cause: int | str
-    """Sequence or id of the event that this one reacts to, or 0."""
+    """The event that this one reacts to: its sequence in this log as an int, its id as a str, or 0 for none."""
 
 
 @dataclass
@@ -51,6 +54,8 @@ class EventLog:
     def append(self, data: Payload, *, cause: Stored | Event | None = None) -> Stored:
         """Append an event, or return the equal one that the log has on the same subject.
 
+        The result has only the data and time of an event. Pass it to ``with_envelope`` for the other fields.
+
         Raises:
             ConflictingEventError: the subject has an event with other data.
         """
@@ -63,12 +68,12 @@ class EventLog:
             raise conflict_error(subject, first.sequence)
         self.last_sequence += 1
         now = self.clock()
-        reason: int | str = 0
+        cause_reference: int | str = 0
         if isinstance(cause, Stored):
-            reason = cause.sequence
+            cause_reference = cause.sequence
         elif cause:
-            reason = cause.id
-        stored = Stored(self.last_sequence, now, cast(Event, _BareEvent(data, now, reason)))
+            cause_reference = cause.id
+        stored = Stored(self.last_sequence, now, cast(Event, _BareEvent(data, now, cause_reference)))
         if kept:
             self._events[subject] = stored
             self.subjects.append(subject)
@@ -97,7 +102,7 @@ class EventLog:
         return bisect_right(self.subjects, sequence, key=lambda subject: self._events[subject].sequence)
 
     def without_envelopes(self) -> list[Stored]:
-        """Return the kept events as ``append`` returned them. Rules and views need only their data, which is faster."""
+        """Return the kept events as ``append`` returned them, which is faster for readers that need only their data."""
         return list(self._events.values())
 
     def __iter__(self) -> Iterator[Stored]:

@@ -4,7 +4,7 @@ Every text in an event that looks like a SHA-256 counts as a reference, even if 
 JSON documents that events refer to are searched in the same way. For example, a dataset refers to its examples.
 
 Publishers store objects before they publish the event that refers to them, so an object without an event may still get
-one. Three rules protect it:
+one. Three precautions protect it:
 
 - Only old objects are deleted.
 - An object that is put again counts as new.
@@ -35,13 +35,17 @@ log = logging.getLogger(__name__)
 
 
 class Rule(Protocol):
-    """Decides how long some events keep their objects. The documents of these events are not searched."""
+    """A retention policy, under which some events keep their objects only for a while, as old rounds of a run do.
+
+    The collector offers each event to ``take``. The rule alone then decides on the objects of the events that it has
+    taken, and the collector does not search their JSON documents for further references.
+    """
 
     released: set[str]
     """Digests that a taken event no longer needs. The collector removes those that are gone or still needed."""
 
     def take(self, data: Payload, digests: list[str]) -> bool:
-        """Apply the next event with the digests that it names. Return False if it keeps them forever."""
+        """Read the next event and the digests that it names. Return True to take it, or False to keep them forever."""
 
     def kept(self) -> set[str]:
         """Return the digests that the taken events still need."""
@@ -61,12 +65,15 @@ class GarbageCollector:
         self._is_json: dict[str, bool] = {}
         """Whether an object is a JSON document, by digest."""
         self._needed = MarkedObjects(objects, self._is_json)
+        """The objects that are needed forever, because an event that the rule has not taken refers to them."""
         self._may_erase = True
+        """False once the broker has denied an erasure, because it has the permissions of an earlier version."""
 
     async def expired(self, older_than_s: float, *, only_released: bool = False) -> list[ObjectEntry]:
         """Return the objects that no event needs and that were last put at least ``older_than_s`` seconds ago.
 
-        Objects whose names fedbus did not choose are kept. With ``only_released``, so are those without any event.
+        Objects whose names fedbus did not choose are never returned. With ``only_released``, the result has only the
+        objects that the rule has released, and not those that no event refers to.
 
         Raises:
             ObjectCorruptError, ObjectTimeoutError: a needed document cannot be read, so its references are unknown.
@@ -84,18 +91,21 @@ class GarbageCollector:
                 old.append(entry)
         await self._mark_new_references()
         if self._rule is not None:
-            self._rule.released &= self._is_json.keys() - self._needed.digests.keys() - self._kept
+            stored_digests = self._is_json.keys()
+            self._rule.released &= stored_digests - self._needed.digests.keys() - self._kept
         if only_released:
             return [entry for entry in old if self._is_released(entry)]
         return [entry for entry in old if not self._is_needed(entry)]
 
     async def delete(self, entry: ObjectEntry) -> bool:
-        """Delete an expired object, unless a new event refers to it or it was put again meanwhile."""
+        """Delete an expired object. Return False instead if a new event refers to it, or it was put again meanwhile."""
         await self._mark_new_references()
         reason = _RELEASED if self._is_released(entry) else _UNUSED
         if self._is_needed(entry):
             return False
-        # A document without an event can be the summary of a site. After a purge, no withdrawal could reach its bytes.
+        # An ordinary deletion leaves the bytes in the broker's files, where nothing can address them any more. But a
+        # document without an event may summarise the data of a site, such as a hospital, which may later withdraw
+        # them. So erase its bytes now.
         if self._may_erase and reason == _UNUSED and ref_of(entry.meta).media_type == JSON_TYPE:
             try:
                 return await self._objects.bucket.delete(entry, reason, erase=True)

@@ -13,9 +13,10 @@ from typing import TextIO
 
 CONTEXT = ("run", "round", "user", "trace")
 """Attributes of log records that are added to the line if they are set."""
-_ESCAPES = {code: f"\\x{code:02x}" for code in [*range(0x20), *range(0x7F, 0xA0)]}
 _LOGIN = re.compile(r"//[^/\s]*@")
 _TOKEN = re.compile(r"(token=)[^&#/\s]+")
+# The control characters of ASCII and Latin-1.
+_ESCAPES = {code: f"\\x{code:02x}" for code in [*range(0x20), *range(0x7F, 0xA0)]}
 _ESCAPES |= {ord("\n"): "\\n", ord("\r"): "\\r", ord("\t"): "\\t"}
 # Line separators, and characters that change the direction of the text after them.
 _ESCAPES |= {code: f"\\u{code:04x}" for code in (0x200E, 0x200F, *range(0x2028, 0x202F), *range(0x2066, 0x206A))}
@@ -25,7 +26,7 @@ REMIND_S = 10.0
 
 
 def configure(role: str, json: bool = False, level: int = logging.INFO) -> None:
-    """Log to stderr as ``role``, in place of all handlers that were configured before."""
+    """Log to stderr, in place of all earlier handlers. Each line names the process's ``role``, such as "gateway"."""
     handler = _Stderr()
     handler.setFormatter(JsonFormatter(role) if json else LineFormatter(role))
     root = logging.getLogger()
@@ -103,8 +104,8 @@ def _context(record: logging.LogRecord) -> dict[str, object]:
 class ThrottledLog:
     """Pass a line to ``write`` if it is new, or if no line was written for ``REMIND_S`` seconds.
 
-    Several reasons may alternate, for instance those of several brokers. A line is new if it was not written since the
-    last call of ``over``.
+    A process calls ``waits`` with its reason on each retry, and ``over`` when the wait has ended. Reasons may
+    alternate, such as those of several brokers. So a line is new only if it was not written since the last ``over``.
     """
 
     def __init__(self, write: Callable[[str], object], clock: Callable[[], float] = time.monotonic) -> None:

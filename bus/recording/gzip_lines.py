@@ -1,7 +1,10 @@
 """Write the lines of a recording with gzip, without searching for repetitions where there are hardly any.
 
-Weights do not shrink. Their base64 text loses a quarter by Huffman coding alone, which is several times as fast. The
-file is a single gzip member, because browsers read only one.
+A recording is a file with the events and objects of a run. Its longest lines are model weights in base64, which have no
+repetitions. Huffman coding alone shrinks them by a quarter, and is several times as fast as full compression.
+
+Python's zlib cannot change the strategy of a compressor, and browsers read only one gzip member. So this module joins
+the raw deflate output of several compressors, and writes gzip's header and trailer itself.
 """
 
 from __future__ import annotations
@@ -11,9 +14,9 @@ import zlib
 from typing import IO
 
 _HEADER = bytes.fromhex("1f8b 08 00 00000000 00 ff")
-"""Deflate, without a name, a time or an operating system."""
+"""The header of a gzip file that uses deflate, and has no name, time or operating system."""
 _LONG_LINE = 1 << 16
-"""Bytes from which on a line is sampled."""
+"""Length in bytes from which a line is tested for repetitions. Shorter lines always get full compression."""
 _SAMPLES = 8
 _SAMPLE_BYTES = 1024
 _MAX_PACKED_SHARE = 0.5
@@ -46,6 +49,7 @@ class GzipLines:
         self._file.write(self._compressor.flush() + struct.pack("<II", self._checksum, self._size % 2**32))
 
     def _begin(self, strategy: int) -> None:
+        """Start a new compressor. With negative ``wbits``, it writes no header or trailer of its own."""
         self._strategy = strategy
         self._compressor = zlib.compressobj(wbits=-zlib.MAX_WBITS, strategy=strategy)
 

@@ -112,7 +112,7 @@ def parse_event(body: bytes) -> Event:
 
     Raises:
         MalformedEventError: the body is not JSON, or see ``event_of``.
-        NoWordsError: this process has not declared any events.
+        NoWordsError: this process has not imported any classes of payloads, so it knows no type of event.
     """
     try:
         return event_of(from_json(body))
@@ -125,7 +125,7 @@ def event_of(fields: object) -> Event:
 
     Raises:
         MalformedEventError: it is not a CloudEvent, has an unknown type, or its payload breaks the schema.
-        NoWordsError: this process has not declared any events.
+        NoWordsError: this process has not imported any classes of payloads, so it knows no type of event.
     """
     type_ = fields.get("type") if isinstance(fields, dict) else None
     if not isinstance(fields, dict) or not isinstance(type_, str) or not isinstance(fields.get("data"), dict):
@@ -149,5 +149,5 @@ def span_id(subject: str) -> str:
 
 
 def traceparent(data: Payload) -> str:
-    """Return the ``traceparent`` of an event."""
+    """Return the ``traceparent`` of an event: version 00, trace id, span id, and the flag 01 for "sampled"."""
     return f"00-{trace_id(data.trace)}-{span_id(event_subject(data))}-01"

@@ -1,8 +1,10 @@
 """Build and parse the NATS subjects of events, live messages, dead letters, join tokens and deletions.
 
+A subject consists of tokens between dots. These are unrelated to join tokens, which admit clients to the gateway.
+
 - ``ev.<run>.<noun>.<verb>[.<token>…]``: durable events, with the tokens that their class declares
   (``fedbus.bus.schemas.payload``).
-- ``<type>.<token>…``: live messages.
+- ``<type>.<token>…``: live messages, which are not stored.
 - ``dlq.<stream sequence>``: dead letters that are not valid events.
 - ``dlq.<given_up|retry|handled>.<consumer>.<stream sequence>``: events that a consumer could not handle, and what
   happened to them since.
@@ -29,8 +31,9 @@ EVENT_STREAM = "EVENTS"
 LINK_SUBJECT = "ev.site"
 """A subject that edge sites are both allowed and denied to publish on, so that it stays unused.
 
-Without it, an edge's broker would not send events to the hub. The hub's nats-server (2.15) announces that it receives
-``EVENTS`` only if one of the subjects that the edge may publish on has a literal second token."""
+An edge site has its own broker, which is a leaf node of the central one, the hub. It forwards events only if the hub
+announces that it receives ``EVENTS``. nats-server 2.15 does so only if one of the subjects that the edge may publish on
+has a literal second token. Real permissions have a wildcard for the run there, so this subject is added to them."""
 DEAD_LETTERS = "dlq.>"
 ALL_TOKENS = "token.*"
 ALL_DELETIONS = "deleted.*"
@@ -60,6 +63,7 @@ def filter_of(message: type[BusMessage], **tokens: str) -> str:
     """Return the filter for all messages of a class, or only for those with these token values."""
     values = {name: valid_token(token) for name, token in tokens.items()}
     parts = address(message).format_map({name: values.get(name, "*") for name in message.TOKENS}).split(".")
+    # Replace the wildcards at the end by one ">", which matches all remaining tokens.
     fixed = len(parts)
     while parts[fixed - 1] == "*":
         fixed -= 1
@@ -159,11 +163,13 @@ def sender_of(subject: str) -> str:
     parts = subject.split(".")
     if parts[0] != "ev" or len(parts) < _MIN_TOKENS:
         return UNKNOWN_SENDER
+    noun, verb = parts[2:4]
     try:
-        payload_of(f"{parts[2]}.{parts[3]}")
+        payload_of(f"{noun}.{verb}")
     except MalformedEventError:
+        # No event of this type is declared.
         return UNKNOWN_SENDER
-    return f"{parts[2]}-{parts[3]}"
+    return f"{noun}-{verb}"
 
 
 def matches(filter_: str, subject: str) -> bool:
@@ -193,7 +199,8 @@ def deletion_subject(upload: str) -> str:
 def upload_name(role: str | None, unique: str) -> str:
     """Return the name of an upload to the object store, which is part of its chunks' subject.
 
-    It begins with the role, because a role may write chunks only on subjects with its own name.
+    It begins with the role of the uploader's login, such as "gateway", because a role may write chunks only on subjects
+    with its own name.
     """
     return f"{valid_token(role)}.{unique}" if role else unique
 

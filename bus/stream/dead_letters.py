@@ -7,6 +7,9 @@ The broker does not record who published a message, so all messages of one event
 size of the DLQ is limited in total and per sender, so that a flood of malformed messages cannot displace other dead
 letters. The first ``MAX_OWN_SUBJECTS`` malformed messages of a sender get dead letters on their own subjects. Further
 ones count as a flood: their dead letters share a subject, which keeps only the newest ones and the number of all.
+
+A client can name a subject of the DLQ for the reply to a request, and so make the broker write a message there.
+``is_broker_reply`` recognises these forgeries, which never count as dead letters.
 """
 
 from __future__ import annotations
@@ -31,7 +34,7 @@ SEQUENCE = "Fedbus-Sequence"
 COUNT = "Fedbus-Count"
 """Headers of dead letters from a flood: the event's sequence, and how many their shared subject has had so far."""
 MAX_OWN_SUBJECTS = 32
-"""Malformed messages of one sender whose dead letters each connection writes to their own subjects."""
+"""Most malformed messages of one sender whose dead letters get subjects of their own. Each connection counts anew."""
 MAX_BODY_BYTES = 4_096
 """Bytes of a message that are copied to its dead letter. The whole message is in the event stream."""
 _separate: WeakKeyDictionary[BrokerConnection, dict[str, set[int]]] = WeakKeyDictionary()
@@ -94,7 +97,7 @@ async def send_to_dlq(
 
 
 async def _gets_own_subject(connection: BrokerConnection, sender: str, sequence: int) -> bool:
-    """Return whether the dead letter of a malformed message gets its own subject, as one of the sender's first."""
+    """Return whether a malformed message is among the sender's first, which get their own subjects. If so, count it."""
     separate = _separate.setdefault(connection, {})
     if sender not in separate:
         last = await connection.last_message(DLQ_STREAM, flood_subject(sender))
@@ -110,7 +113,8 @@ async def _gets_own_subject(connection: BrokerConnection, sender: str, sequence:
 async def _put_in_flood(
     connection: BrokerConnection, sender: str, sequence: int, body: bytes, headers: dict[str, str]
 ) -> bool:
-    """Write the dead letter to the sender's flood subject, unless that has it or a newer one already."""
+    """Write the dead letter to the sender's flood subject. Return False if that has it or a newer one already."""
+    # The write fails if another process has written there since the read. Then read the count again.
     while True:
         last = await connection.last_message(DLQ_STREAM, flood_subject(sender))
         previous = dict(last.headers) if last and last.headers else {}
@@ -152,7 +156,10 @@ async def put_if_last(
     *,
     replaces: int,
 ) -> bool:
-    """Write a message to the DLQ. Return False if ``replaces`` is not the sequence of the last one on its subject."""
+    """Write a message to the DLQ if ``replaces`` is the sequence of the last one on its subject, or 0 if it has none.
+
+    Return whether the message was written.
+    """
     return (
         await connection.publish_if_last(str(subject), body, replaces, headers=headers, stream=DLQ_STREAM) is not None
     )
@@ -171,7 +178,7 @@ async def newest_on_dlq(connection: BrokerConnection, subject: DlqSubject) -> tu
 
 
 async def erase_dead_letters(connection: BrokerConnection) -> None:
-    """Erase the dead letters of all erased events."""
+    """Erase the dead letters of events that were erased from the event stream, because they contain copies of them."""
     events = await erased_sequences(connection)
     letters = [
         letter.sequence async for letter in read_stored(connection, DLQ_STREAM, ">") if _event_of(letter) in events

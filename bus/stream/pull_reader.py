@@ -17,9 +17,12 @@ from fedbus.bus.broker.connection import BrokerConnection
 from fedbus.bus.broker.nats_client import best_effort
 
 EXPIRES_S = 10.0
-"""Seconds after which the broker ends a pull request. If it does not, the consumer has probably been deleted."""
+"""Seconds after which the broker ends a pull request with a status. Without one, the consumer is probably gone."""
 _GRACE_S = 3.0
 """Seconds beyond the end of a request to wait for the broker's reply."""
+_END_OF_REQUEST = ("404", "408", "409")
+"""Statuses with which the broker ends a request early: it has no messages, has expired, or has met a conflict."""
+_HEARTBEAT = "100"
 _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 
 
@@ -70,9 +73,13 @@ class PullReader:
         self._messages: deque[Msg] = deque()
         self._arrived = asyncio.Event()
         self._outstanding = 0
+        """Number of messages that were requested and have not arrived."""
         self._reply_due = 0.0
+        """The monotonic time by which the broker must have ended the latest request."""
         self._losses = connection.losses
+        """How often the connection had been lost before the current requests. A further loss voids them."""
         self._gone: str | None = None
+        """The broker's reason why the consumer is gone, or None."""
 
     @contextlib.asynccontextmanager
     async def subscribed(self) -> AsyncIterator[PullReader]:
@@ -96,6 +103,7 @@ class PullReader:
         """
         self._check()
         lacking = batch - len(self._messages) - self._outstanding
+        # Wait until more than half of a batch is lacking, so that requests are few and large.
         if lacking <= batch // 2:
             return
         self._outstanding += lacking
@@ -136,7 +144,7 @@ class PullReader:
         return left
 
     def wake(self) -> None:
-        """Make a waiting ``take`` return."""
+        """Make a waiting ``take`` return. The connection calls this when it is lost, restored or closed."""
         self._arrived.set()
 
     def _check(self) -> None:
@@ -158,12 +166,13 @@ class PullReader:
     def _count(self, message: Msg, status: str | None) -> None:
         """Update the number of outstanding messages, or record that the consumer is gone.
 
-        A status with ``Nats-Pending-Messages`` ends a request that got fewer messages. Status 100 is a heartbeat.
+        ``status`` is None for a delivered message. ``Nats-Pending-Messages`` is the number of messages that an ended
+        request did not get.
         """
         headers = message.headers or {}
         if status is None:
             self._outstanding = max(0, self._outstanding - 1)
-        elif status in ("404", "408", "409") and "Nats-Pending-Messages" in headers:
+        elif status in _END_OF_REQUEST and "Nats-Pending-Messages" in headers:
             self._outstanding = max(0, self._outstanding - int(headers["Nats-Pending-Messages"]))
-        elif status != "100":
+        elif status != _HEARTBEAT:
             self._gone = headers.get("Description") or f"status {status}"

@@ -56,11 +56,15 @@ async def work(
         await delivery.terminate(reason)
 
     async def handle(delivery: EventDelivery) -> None:
-        # Retries have the same ``ack_wait_s`` and ``max_deliver`` as the consumer.
+        """Run the handler on one delivery, and then acknowledge it, ask for another attempt, or give it up."""
+        # The settings of ``consumer`` also apply to events that an operator brought back from the DLQ.
         heartbeat = asyncio.create_task(_keep_alive(consumer, delivery))
-        last = attempts or consumer.max_deliver
+        max_attempts = attempts or consumer.max_deliver
+        # A ``max_deliver`` of -1 means no limit.
+        is_limited = max_attempts > 0
         try:
-            if 0 < last < delivery.attempt:
+            # A failed last attempt goes to the DLQ below. So a further delivery means that its worker ended first.
+            if is_limited and delivery.attempt > max_attempts:
                 await give_up(delivery, f"its worker ended {delivery.attempt - 1} times while handling it")
                 return
             async with slots:
@@ -71,7 +75,7 @@ async def work(
             raise
         except (FedbusError, OSError, TimeoutError) + permanent as error:  # noqa: RUF005 - what mypy can follow
             reason = f"{type(error).__name__}: {error}"
-            if isinstance(error, permanent) or 0 < last <= delivery.attempt:
+            if isinstance(error, permanent) or (is_limited and delivery.attempt >= max_attempts):
                 await give_up(delivery, reason)
             else:
                 log.warning("attempt %d failed: %s", delivery.attempt, reason, extra=_log_context(delivery))
@@ -83,6 +87,7 @@ async def work(
             await asyncio.gather(heartbeat, return_exceptions=True)
 
     async def take(source: PullConsumer, at_once: int) -> None:
+        """Fetch events without end, and handle up to ``at_once`` of them as tasks of the ``group`` below."""
         running: set[asyncio.Task[None]] = set()
         while True:
             if len(running) >= at_once:
@@ -102,6 +107,7 @@ async def work(
 
 
 async def _keep_alive(consumer: PullConsumer, delivery: EventDelivery) -> None:
+    """Keep reporting that an event is in progress, so that the broker does not deliver it to another worker."""
     while True:
         await asyncio.sleep(consumer.ack_wait_s / 3)
         await delivery.in_progress()

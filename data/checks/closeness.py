@@ -1,9 +1,11 @@
 """Find held-out examples that are so close in time to training examples that these give their label away.
 
-After a random split of a series, a model can interpolate, which no forecast can. The rules pair each held-out example
-with the training example that follows it. Such pairs *explain* 1 of the label if their labels always agree, and 0 if
-they agree by chance. Their *distance* is how much an input differs within them, where 1 is as much as within other
-pairs.
+After a random split of a series, a model can interpolate, which no forecast can. The checks pair each held-out example
+with the training example that follows it, its *neighbour*. Such pairs *explain* a share of the label: 1 if their labels
+always agree, and 0 if they agree only by chance. `Column.explained` is that share for pairs with similar values in the
+column. An input's *distance* is how much it differs between neighbours, where 1 is as much as within unrelated pairs.
+
+A `Survey` has the training and held-out examples, and their source's columns. A finding is a warning with advice.
 """
 
 from __future__ import annotations
@@ -27,7 +29,7 @@ from fedbus.data.splits import ROW
 _MAX_TIME_COLUMNS = 4
 """Most columns of times that are tried. Each needs a sort of all examples."""
 _MIN_TIMES = 10
-"""Fewest distinct times in a series. A few years or waves are more like categories."""
+"""Fewest distinct times in a series. A few years or waves of a survey are more like categories."""
 _MIN_SERIES_LENGTH = 10
 """Fewest examples, on average, for each shop or sensor that may have a series of its own."""
 _NOTICEABLE = 0.1
@@ -35,7 +37,7 @@ _NOTICEABLE = 0.1
 _MUCH = 0.5
 """Share of the label that adjacent rows must explain if no input tells the time."""
 _ALWAYS_FLATTERING = 0.75
-"""Share of the label from which neighbours count even if an honest input explains more."""
+"""Neighbours that explain more than this share of the label are reported even if an ordinary input explains more."""
 _MAX_REMAINING = 0.6
 """Neighbours must leave less than this share of what was unexplained without them. A slight trend does not count."""
 _STANDARD_ERRORS = 1.5
@@ -45,7 +47,8 @@ _ALIKE = 0.5
 _NEARLY_EQUAL = 0.1
 """Distance below which a column changes so slowly that it tells the time."""
 _MAX_STEPS_BACK = 0.12
-"""Steps back for each step forward in a sorted column. This allows series of ten times that follow each other."""
+"""Most steps back for each step forward in a sorted column. If a file has several series of ten times one after the
+other, it steps back once for nine steps forward."""
 _CYCLE_ENDS = (11, 12, 23, 24, 31, 52, 53, 59, 365, 366)
 """Largest values of months, hours, days, weeks and minutes. Such a column gives the order only if it never restarts."""
 _MIN_INTERLEAVED = 0.3
@@ -55,7 +58,9 @@ _MIN_INTERLEAVED = 0.3
 def find_neighbours(survey: Survey, persons: Column | None) -> Iterator[Finding]:
     """Yield at most one finding on neighbours. `persons` is the column that names persons, if there is one."""
     if survey.options.latest:
+        # `--latest` holds out the last examples already.
         return
+    # These are the indices of all examples, in the order of the source.
     rows = np.argsort(survey.positions)
     times = [column for column in survey.columns if _orders_examples(column, rows)]
     found = _neighbours_in_time(survey, times, persons)
@@ -108,14 +113,17 @@ def _orders_in_time(survey: Survey, time: Column, series: Column | None) -> Iter
 
 
 def _pairs_in_time(survey: Survey, time: Column, order: Indices) -> Indices:
+    """Return the pairs of neighbours in this order, among the examples that have a time."""
     pairs = _pairs_across_split(survey, order[np.isfinite(time.values[order])])
     if not survey.is_quantity:
+        # The labels are classes, so drop pairs with equal times.
         # Examples that were collected on one day may share a class without forming a series.
         pairs = pairs[np.diff(time.values[pairs]).ravel() != 0]
     return pairs
 
 
 def _clearly_exceeds(explained: float, baseline: float, pairs: int) -> bool:
+    """Return whether so many pairs leave much less of the label unexplained than the `baseline` does, beyond chance."""
     unexplained = 1 - baseline
     margin = _STANDARD_ERRORS * unexplained / np.sqrt(pairs + 1)
     return bool(1 - explained < _MAX_REMAINING * unexplained - margin)
@@ -150,15 +158,19 @@ def _neighbours_in_file(survey: Survey, times: list[Column], rows: Indices) -> F
 
 
 def _inputs_tell_time(survey: Survey, neighbours: Indices, others: Indices) -> bool:
-    """Return whether several inputs hardly change between neighbours, as rates of interest do."""
-    # A file can be sorted by several columns at once if most of their cells are equal, so these do not count.
+    """Return whether several inputs hardly change between neighbours, as interest rates do from day to day."""
+    # One such input may just be the column that the file is sorted by. So may several columns in which most cells have
+    # one value, so these do not count.
     sparse = [column for column in survey.inputs if column.has_usual_value]
     distances = survey.distances(neighbours, others, without=sparse)
     return bool(np.count_nonzero(distances < _NEARLY_EQUAL) > 1)
 
 
 def _order_to_advise(times: list[Column], neighbours: Indices, others: Indices) -> str:
-    """Return the value for `--latest`. Prefer dates, because a file's last rows may be the series of one place."""
+    """Return the value for `--latest`: a column of dates in which neighbours are close, or `ROW` for the file's order.
+
+    Dates are preferred, because a file's last rows may be the whole series of one shop, and not the latest times.
+    """
     for column in times:
         if column.is_date and np.isfinite(column.values).all():
             near = np.median(np.abs(np.diff(column.values[neighbours])))
@@ -179,8 +191,10 @@ def _orders_examples(column: Column, rows: Indices) -> bool:
     values = column.values[rows]
     rising = np.count_nonzero(values[1:] > values[:-1])
     falling = np.count_nonzero(values[1:] < values[:-1])
+    # The file may be sorted in either direction.
     steps_back = min(rising, falling)
-    if column.tally.values[-1] in _CYCLE_ENDS:
+    largest = column.tally.values[-1]
+    if largest in _CYCLE_ENDS:
         return bool(steps_back == 0)
     return bool(steps_back <= _MAX_STEPS_BACK * max(rising, falling))
 

@@ -1,8 +1,11 @@
 """Find tables whose useful content does not reach the model, so that it has little to learn from.
 
-The preparation leaves out free text, ids and mostly empty columns, and turns a date into one number. These rules notice
-when that was the wrong guess. A column *explains* 1 of the label if it decides the label alone, and 0 if it is
-unrelated.
+The preparation leaves out free text, ids and mostly empty columns, and turns a date into one number. These checks
+notice when that was the wrong guess, and yield a finding, which is a warning with advice. A column *explains* a share
+of the label: 1 if it decides the label alone, and 0 if it is unrelated.
+
+A `Survey` has the prepared examples and all columns of their table. Its `inputs` are the columns that the model gets.
+For any other column, `left_out` is the reason. In advice, `OTHER_DATA` is a page of the manual.
 """
 
 from __future__ import annotations
@@ -43,7 +46,7 @@ _PHRASE_BLANKS = 2
 _PHRASE_CELLS = 100
 """Distinct cells that are enough to estimate that mean."""
 _MAX_VOTES = 20
-"""Most distinct values of an input that may be another label of a text, or a count of votes on it."""
+"""Most distinct values of an input that may be another label of a text, or the number of annotators who chose one."""
 _LEAD = 2
 """What the model lacks must explain this many times as much as its best input, or adding it would gain little."""
 _STRONG_HOUR = 0.3
@@ -58,7 +61,12 @@ _MIN_NEIGHBOURS = 50
 
 
 class _Measured(NamedTuple):
-    """The inputs that are neither ids nor dates, the most that one explains, and a clause that tells the user so."""
+    """The inputs that are real measurements, as opposed to ids and dates.
+
+    Attributes:
+        best: the largest share of the label that one of them explains.
+        weakness: a clause for messages that states how little they explain.
+    """
 
     columns: list[Column]
     best: float
@@ -71,6 +79,7 @@ def find_poor_inputs(survey: Survey, persons: Column | None) -> Iterator[Finding
     texts = [column for column in unused if has_sentences(column.content.cells)]
     if pairs := _pairs_of_sentences(survey, texts):
         yield pairs
+    # Texts and images have no input columns. With `--column`, the user has chosen the inputs, so nothing was guessed.
     if not survey.inputs or survey.options.column:
         return
     measured = _measured_inputs(survey, persons)
@@ -85,6 +94,7 @@ def find_poor_inputs(survey: Survey, persons: Column | None) -> Iterator[Finding
 
 
 def _is_left_out_by_guess(survey: Survey, column: Column) -> bool:
+    """Return whether fedbus has left a column out by itself, and not because of `--column` or `--without`."""
     return column.left_out not in ("", NOT_CHOSEN, NOT_WANTED) and column.name not in survey.options.without
 
 
@@ -106,7 +116,9 @@ def _pairs_of_sentences(survey: Survey, texts: Sequence[Column]) -> Finding | No
     Evidence: the column of texts was guessed, and another column has sentences too.
     Limits: it misses a short second text, and is wrong if the second one is only a remark.
     """
-    is_text_guessed = survey.parts[0].vocabulary and not survey.options.text
+    # Only texts to classify have a vocabulary. `origin` is their table, and its `subject` is their column.
+    training = survey.parts[0]
+    is_text_guessed = training.vocabulary and not survey.options.text
     if not (texts and survey.origin and is_text_guessed):
         return None
     evidence = (
@@ -162,6 +174,7 @@ def _daily_rhythm(survey: Survey, measured: _Measured) -> Finding | None:
     for column in survey.inputs:
         if column.content.kind != "date" or not column.distinct or np.ptp(column.tally.values) <= _MIN_DAYS:
             continue
+        # Dates are counted in days, with infinity for a missing one. The copy of the column computes its own share.
         fraction_of_day = np.nan_to_num(column.values, posinf=0) % 1
         hour = replace(column, values=np.rint(fraction_of_day * 24))
         if hour.explained > max(_STRONG_HOUR, _LEAD * measured.best):
@@ -176,7 +189,7 @@ def _daily_rhythm(survey: Survey, measured: _Measured) -> Finding | None:
 def _better_column(
     survey: Survey, measured: _Measured, unused: Sequence[Column], persons: Column | None
 ) -> Finding | None:
-    """Find a useful column that was left out, for example for its many gaps.
+    """Find a useful column that was left out, for example because many of its cells are empty.
 
     Evidence: in the rows that have it, it explains far more than any measured input.
     Limits: the column may be a leak, and inputs that are useful only together seem weaker than they are.
@@ -196,6 +209,7 @@ def _better_column(
 
 
 def _could_be_input(column: Column, persons: Column | None) -> bool:
+    """Return whether a left-out column has enough filled rows, and has categories or measured numbers."""
     if column is persons or column.is_time or len(column.neighbours.all) < _MIN_NEIGHBOURS:
         return False
     if column.distinct <= _MAX_CATEGORIES:

@@ -37,7 +37,7 @@ _MIN_SPREAD = 0.2
 _GAP_WITHOUT_NAMES = 0.5
 """Gap in flatness between masks and photos that is needed if the file names do not confirm the two kinds."""
 _MOST = 0.8
-"""Share of the masks for which a sign must hold. The rest allows for flat photos that were taken for masks."""
+"""Share of the masks for which a piece of evidence must hold. The rest allows for flat photos taken for masks."""
 _MAX_PATTERNS = 30
 """Most patterns of file names that are tried. They are ranked by frequency, so later ones match few masks."""
 _MIN_PRECISION = 0.85
@@ -56,6 +56,7 @@ def find_masks(survey: Survey) -> Iterator[Finding]:
     Limits: it misses rare masks, noisy ones, and images that a table lists. It is wrong if each class has both drawings
     and photos.
     """
+    # `origin` is set if a table lists the images. Patterns of file names cannot leave those out.
     if not survey.has_images or survey.origin:
         return
     probes = survey.sample[:_PROBES]
@@ -66,11 +67,13 @@ def find_masks(survey: Survey) -> Iterator[Finding]:
     paths = [survey.entries[index].source for index in probes]
     patterns, is_mask = _match_by_name(paths, is_flat=flatness > (low + high) / 2)
 
-    # Drawings can be a class of their own. Masks are in the classes of their photos, or are named after them.
+    # Drawings are flat too, but are usually a class of their own. Masks are in the classes of their photos, or are
+    # named after them.
     labels = survey.labels[probes]
     belong_to_photos = bool(np.isin(labels[is_mask], labels[~is_mask]).mean() > _MOST)
     if patterns and not belong_to_photos:
         belong_to_photos = low < _PHOTO_FLATNESS and _have_namesakes(survey, probes[is_mask])
+    # Even the less flat masks must be flatter than the flatter photos.
     gap = np.quantile(flatness[is_mask], _LOW_QUANTILE) - np.quantile(flatness[~is_mask], _HIGH_QUANTILE)
     needed_gap = 0 if patterns else _GAP_WITHOUT_NAMES
     if belong_to_photos and gap > needed_gap:
@@ -86,7 +89,11 @@ def _flatness(images: NDArray[np.uint8]) -> Numbers:
 
 
 def _match_by_name(paths: Sequence[str], is_flat: Mask) -> tuple[list[str], Mask]:
-    """Return patterns for most flat images, and the files that they match; or else no patterns, and `is_flat`."""
+    """Return patterns of file names that match the flat images, and which images count as masks.
+
+    If a few precise patterns cover most flat images, but not all files, the masks are the files that they match.
+    Otherwise, there are no patterns, and the masks are the flat images.
+    """
     patterns_by_file = [_patterns_of(path) for path in paths]
     counts = Counter(pattern for index in np.flatnonzero(is_flat) for pattern in patterns_by_file[index])
     # Among equally frequent patterns, the most specific one comes first.

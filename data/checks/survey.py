@@ -2,7 +2,8 @@
 
 Most checks choose pairs of examples, such as neighbours in time, and ask how alike they are. `Survey.explained`
 compares their labels, and `Survey.distances` their inputs. This needs no model, and works for classes and quantities
-alike. Pairs are arrays [n, 2] of the examples' indices.
+alike. A quantity is a numeric label, such as a price. Pairs are arrays [n, 2] of the examples' indices. The *source* is
+the file or folder that the examples were read from, and a *gap* is a missing cell in it.
 """
 
 from __future__ import annotations
@@ -81,7 +82,10 @@ def chance_margin(pairs: int) -> float:
 
 
 def typical_distance(distances: Numbers) -> float:
-    """Return the median of `Survey.distances`. A single input gives 1, because the file may be sorted by it."""
+    """Return the median of the sorted `Survey.distances`.
+
+    A single input gives 1, which means "not alike". Its small distance may only show that the file is sorted by it.
+    """
     return float(distances[len(distances) // 2]) if len(distances) > 1 else 1
 
 
@@ -117,7 +121,7 @@ class Column:
 
     Attributes:
         content: the whole column as it was read, with the kind of its cells.
-        values: the number of each example, or the index of its word, with infinity for a gap.
+        values: each example's numeric value, or the index of its word, with infinity for a gap.
         left_out: why the model does not get this column, or an empty text for an input.
     """
 
@@ -132,7 +136,7 @@ class Column:
         """The neighbours in the sample. Words have no order, so `all` has only their equal pairs."""
         sample = self.survey.sample
         order = sample[np.argsort(self.values[sample], kind="stable")]
-        # A model can learn from the gaps of an input, so only other columns lose theirs.
+        # A model can learn from the gaps of an input, so they count as a value. In a left-out column, they are skipped.
         if self.left_out:
             order = order[np.isfinite(self.values[order])]
         pairs = adjacent(order)
@@ -170,6 +174,7 @@ class Column:
     @cached_property
     def explained(self) -> float:
         """Share of the label's variation that this column explains alone."""
+        # Different categories are not alike just because they are adjacent, so only equal ones are paired.
         if self.distinct <= _MAX_CATEGORY_VALUES:
             return self.survey.explained(self.neighbours.equal)
         return self.survey.explained(self.neighbours.all)
@@ -191,12 +196,15 @@ class Survey:
     """The training examples followed by the held-out ones, indexed as one sequence.
 
     Attributes:
+        parts: the training examples, and then the held-out ones if there are any.
         origin: the table that the training examples were read from, if any. It may list texts or images.
         schema: the encoding of that table's columns, if these are the model's inputs.
         entries: the source, label and user of each example.
         is_held_out: whether each example is held out.
-        new_split: options that advice on the split must add, if the parts come from separate sources.
-        has_amounts: whether the classes seem to be amounts. They are then checked as a quantity.
+        new_split: the option that merges the parts and splits them anew. Advice on another way to split needs it. It is
+            empty if the user has passed a fraction to `--held-out` already.
+        has_amounts: whether labels that were taken for classes seem to be amounts, such as ages. They are then checked
+            as a quantity.
         labels: the quantity of each example, or the index of its class in `classes`.
         label: name of the label for messages.
         shuffled: the indices of all examples, in a random order that is the same each time.
@@ -216,6 +224,7 @@ class Survey:
 
         class_ids, self.classes = numbered([entry.label or "" for entry in self.entries])
         label_type = self.schema.label.type if self.schema else None
+        # With `--predict`, the user has chosen between classes and a quantity.
         classes_are_guessed = label_type == "classes" and not options.predict
         self.has_amounts = classes_are_guessed and are_amounts(self.classes, np.bincount(class_ids))
         self.is_quantity = label_type == "quantity" or self.has_amounts
@@ -240,6 +249,7 @@ class Survey:
         training = self.parts[0].values
         held_out = self.parts[-1].values
         is_held_out = self.is_held_out[indices]
+        # The first training example is a placeholder for the held-out ones, which the next line fills in.
         values = training[np.where(is_held_out, 0, indices)]
         values[is_held_out] = held_out[indices[is_held_out] - len(training)]
         return values
@@ -259,9 +269,11 @@ class Survey:
         if self.is_quantity:
             labels = labels.clip(*self._usual_range)
             differing = np.square(labels[:, 0] - labels[:, 1]).mean()
+            # Two independent labels have this mean squared difference.
             chance = 2 * labels.var()
         else:
             differing = np.count_nonzero(labels[:, 0] != labels[:, 1]) / len(pairs)
+            # Two independent labels differ with this probability.
             chance = 1 - np.square(np.bincount(labels.ravel()) / labels.size).sum()
             if chance * len(pairs) < _MIN_EXPECTED_DIFFERENCES:
                 return 0.0
@@ -290,6 +302,7 @@ class Survey:
 
     def _mean_differences(self, pairs: Indices, columns: Sequence[Column]) -> Numbers:
         """Return the mean absolute difference within pairs for each column, or without columns, for some pixels."""
+        # After `ravel`, the two examples of each pair are at an even index and the odd one after it.
         chosen = pairs[:: len(pairs) // _PROBES + 1].ravel()
         if columns:
             values = np.array([column.values[chosen] for column in columns]).T
@@ -303,6 +316,7 @@ class Survey:
         """The place of each example in its source: its row, or the rank of its file's name."""
         origins = [part.origin for part in self.parts if part.origin]
         if len(origins) < len(self.parts):
+            # Without a table, sort the examples by their files. `argsort` turns that order into ranks.
             sources = [entry.source for entry in self.entries]
             return np.argsort(sorted(range(len(sources)), key=sources.__getitem__))
         first = origins[0].contents.table
@@ -310,7 +324,8 @@ class Survey:
         for origin in origins:
             table = origin.contents.table
             if table.source == first.source and not table.files:
-                # A site divides the rows of one file into two tables, which keep the file's row numbers.
+                # The part comes from the same single file as the first one. It may still have its own table, as at a
+                # site, which splits its file first. So use the row numbers of the file.
                 places.append(table.row_numbers[origin.rows])
             elif table is first:
                 places.append(origin.rows)
@@ -325,7 +340,7 @@ class Survey:
 
     @cached_property
     def columns(self) -> list[Column]:
-        """The columns of the source, except the label and its event, the users, and the texts or images."""
+        """The columns of the source's table that are checked. Those with a special role, such as the label, are not."""
         if self.origin is None:
             return []
         contents = self.origin.contents
@@ -340,7 +355,10 @@ class Survey:
         return columns
 
     def _reasons_to_leave_out(self, origin: Origin) -> dict[str, str]:
-        """Return `Column.left_out` for each column that has no special role."""
+        """Return `Column.left_out` for each column that has no special role.
+
+        Special are the label, the texts or images (`subject`), the users, and the event of a survival analysis.
+        """
         table = origin.contents.table
         event = self.schema.event if self.schema else None
         with_role = (origin.label, origin.subject, self.options.user or table.user, event)
@@ -363,6 +381,7 @@ class Survey:
             else:
                 numbers.append(_Place(column.name))
         places = {place.name: place for place in numbers}
+        # A series is a group of inputs with numbered names, such as pixels.
         series = {name for group in series_of(places).values() for name in group}
         names = list(places)
         if series or len(names) > _MAX_COLUMNS:
@@ -387,7 +406,7 @@ class Survey:
             origin = part.origin
             if origin is None or place.column not in origin.contents.table.columns:
                 return np.empty(0)
-            # Parts that come from one table share its numbers.
+            # If this part comes from the same table as the one before, `numbers` is still valid.
             if origin.contents is not contents:
                 contents = origin.contents
                 content = contents[place.column]

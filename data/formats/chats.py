@@ -20,7 +20,7 @@ _DATE = r"\d{1,4}[./-]\d{1,2}[./-]\d{1,4}\.?"
 _TIME = rf"\d{{1,2}}[:.]\d\d(?:[:.]\d\d)?(?:{_BLANK}?[AaPp]\.?{_BLANK}?[Mm]\.?)?"
 _STAMP = rf"{_DATE},?{_BLANK}(?:(?:à|às|at|um){_BLANK})?{_TIME}"
 _WHATSAPP = re.compile(
-    # Phones of Apple write brackets, and others a dash. Some lines begin with an invisible mark.
+    # iPhones put the date in brackets, and other phones a dash after it. Some lines begin with an invisible mark.
     rf"\u200e?(?:\[{_STAMP}\]|{_STAMP}{_BLANK}[-–]){_BLANK}(?:(?P<name>[^:]{{1,60}}):(?:{_BLANK}|$))?(?P<text>.*)"
 )
 _IRC = re.compile(rf"(?:\[?(?:{_DATE}[ T])?{_TIME}\]?\s+)?<[ @+%&~]?(?P<name>[^\s<>/]{{1,60}})>\s+(?P<text>.*)")
@@ -42,21 +42,22 @@ def chat_speeches(text: str) -> list[tuple[str, str]]:
     if pattern is None:
         return []
     messages: list[tuple[str, list[str]]] = []
+    # These are the lines of the latest message. `messages` holds the same list, so appending to it extends the message.
     lines: list[str] = []
     for line in text.splitlines():
         if match := pattern.match(line):
             lines = [] if _MEDIA_MARK.fullmatch(match["text"]) else [match["text"]]
-            # Notes of the program have no name.
+            # Notices of WhatsApp itself, such as that somebody has joined, have no name.
             if match["name"]:
                 messages.append((match["name"].strip(), lines))
         elif pattern is _WHATSAPP:
-            # This continues the last message. In IRC, such lines say who comes and goes.
+            # A line without a date continues the last message. In IRC, unmatched lines only report who comes and goes.
             lines.append(line)
     return [(name, "\n".join(lines)) for name, lines in messages if any(lines)]
 
 
 def _pattern(text: str) -> re.Pattern[str] | None:
-    """Return the pattern of a message if most messages at the beginning of a text have it, or else None."""
+    """Return the pattern of WhatsApp or IRC if the text begins as such a chat of at least two persons, or else None."""
     filled_lines = filter(str.strip, text[:_PEEKED_LENGTH].splitlines())
     lines = list(islice(filled_lines, _PEEKED_LINES))
     for pattern in (_WHATSAPP, _IRC):

@@ -72,13 +72,14 @@ def _score(text: str, dialect: Dialect) -> float:
     others = _SEPARATORS.replace(dialect.separator, "")
     regular = [row for row in rows if len(row) == width]
     cells = [cell for row in regular for cell in row]
-    words = [cell for cell in cells if not is_value(cell)]
-    clean = len(cells) - sum(any(sign in cell for sign in others) for cell in words)
+    other_cells = [cell for cell in cells if not is_value(cell)]
+    clean = len(cells) - sum(any(sign in cell for sign in others) for cell in other_cells)
     return count / len(rows) * clean / len(cells)
 
 
 def _blanks_make_columns(text: str) -> bool:
-    # R writes no name above the names of the rows, so its header has one cell less.
+    """Return whether splitting at blanks gives nearly all rows one width, and cells that do not look like prose."""
+    # Skip the header. R writes no name above the names of the rows, so its header has one cell less.
     below_header = text.lstrip().partition("\n")[2]
     rows = filled_rows(below_header, Dialect(BLANKS))
     width, count = usual_width(rows)
@@ -102,9 +103,9 @@ def rows_in(text: str, dialect: Dialect, *, strict: bool = False) -> Reader:
 
 
 def first_rows(text: str, dialect: Dialect) -> list[list[str]]:
-    """Return the first rows. Empty lines above them do not count."""
-    empty = next((index for index, sign in enumerate(text) if sign != "\n"), 0)
-    return list(islice(rows_in(text, dialect), empty + SAMPLE_ROWS))
+    """Return the empty lines at the top of a text, followed by up to `SAMPLE_ROWS` rows."""
+    empty_lines = next((index for index, sign in enumerate(text) if sign != "\n"), 0)
+    return list(islice(rows_in(text, dialect), empty_lines + SAMPLE_ROWS))
 
 
 def filled_rows(text: str, dialect: Dialect) -> list[list[str]]:
@@ -136,6 +137,7 @@ def has_columns(rows: list[list[str]]) -> bool:
 
 
 def _are_values_or_categories(cells: list[str]) -> bool:
+    """Return whether a column's filled cells are all numbers or dates, or are short names that recur."""
     if cells and all(map(is_value, cells)):
         return True
     recur = len(set(cells)) < _DISTINCT_SHARE * len(cells)

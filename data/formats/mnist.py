@@ -53,7 +53,7 @@ def is_mnist_images(path: Path) -> bool:
 
 
 def read_mnist_folder(folder: Path) -> dict[str, Examples]:
-    """Return the training and the test images of a folder, by part. A file may be there packed and unpacked.
+    """Return the images of a folder under the keys `TRAIN` and `TEST`. A file and its .gz copy count as one.
 
     Raises IdxError if the folder has several datasets, as that of EMNIST does, and the errors of `read_mnist`.
     """
@@ -75,6 +75,7 @@ def read_mnist(images: Path) -> Examples:
     """
     name = _IMAGES.fullmatch(images.name)
     assert name is not None
+    # The labels of train-images-idx3-ubyte are in train-labels-idx1-ubyte.
     labels = images.with_name(f"{name['start']}labels{name['rank']}1{name['end']}")
     if not labels.is_file():
         raise IdxError(f"{labels.name}, the labels of {images.name}, is not in {images.parent}")

@@ -19,7 +19,11 @@ class ForeignObjectError(pickle.UnpicklingError):
 
 
 class PickledArray:
-    """A numpy array as a pickle describes it."""
+    """A numpy array as a pickle describes it.
+
+    Protocol 5 passes everything to the constructor, where `axes` is the order into which the axes are transposed.
+    Earlier protocols create an empty array, and then call `__setstate__`.
+    """
 
     def __init__(
         self, shape: Any = (), dtype: Any = None, fortran: Any = False, content: Any = b"", axes: Any = None
@@ -28,7 +32,7 @@ class PickledArray:
         self._axes = axes
 
     def __setstate__(self, state: tuple[Any, ...]) -> None:
-        # The number of a version may precede the four items.
+        # The state ends with shape, dtype, fortran and content. The number of a version may precede them.
         self._state = state[-4:]
 
     def restore(self) -> NDArray[Any] | list[Any]:
@@ -55,6 +59,7 @@ class _PickledType:
         self._byte_order = "="
 
     def __setstate__(self, state: tuple[Any, ...]) -> None:
+        # numpy's state of a type begins with a version and the byte order. The rest is not trusted.
         self._byte_order = state[1]
 
     def restore(self) -> np.dtype[Any]:
@@ -70,7 +75,8 @@ class ArrayUnpickler(pickle.Unpickler):
 
     def find_class(self, module: str, name: str) -> Any:
         """Return the replacement of something that the pickle imports, or raise ForeignObjectError."""
-        # A pickle can set attributes of what this returns, so each call creates another function.
+        # A pickle can set attributes of what this returns, and so could change a shared class or function for later
+        # loads. Each call therefore creates a new function. numpy 2 has renamed `core` to `_core`.
         match module.replace("numpy._core", "numpy.core"), name:
             case ("numpy.core.multiarray", "_reconstruct") | ("numpy", "ndarray"):
                 return lambda *_: PickledArray()

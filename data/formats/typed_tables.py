@@ -70,7 +70,7 @@ def _load_spreadsheet(path: Path, sheet: str | None) -> Table:
             )
         candidates = visible or book.sheet_names
         names = candidates if sheet is None else [sheet]
-        # A sheet may begin below its first row, which would change the numbers of the rows.
+        # Keep empty rows at the top of a sheet, so that row numbers in messages are those of the spreadsheet.
         sheets = {name: book.get_sheet_by_name(name).to_python(skip_empty_area=False) for name in names}
     chosen = max(sheets, key=lambda name: len(sheets[name]))
     table = _sheet_table(str(path), sheets[chosen])
@@ -83,6 +83,7 @@ def _load_spreadsheet(path: Path, sheet: str | None) -> Table:
 
 
 def _sheet_table(source: str, rows: list[list[Any]]) -> Table:
+    """Return the table in a sheet's cells. Its layout gives the names of the columns and the first row of data."""
     layout = layout_of_cells(rows)
     if layout is None:
         raise incomplete_table_error(source)
@@ -136,20 +137,22 @@ def is_saved(folder: Path) -> bool:
 
 
 def read_saved(folder: Path) -> dict[str, Table]:
-    """Return the columns of a saved dataset, by part. Images are Python dictionaries with `bytes` or `path`.
+    """Return the tables of a saved dataset by part, such as train and test, or under `WHOLE` if it is undivided.
+
+    Images are Python dictionaries with `bytes` or `path`.
 
     Raises TableError if the folder cannot be read, or if its splits are not one each for training and evaluation.
     Raises SourceMissingError without nanoarrow.
     """
     if not (folder / _SPLITS).is_file():
         return {WHOLE: _read_split(folder)}
-    # A name with a path would lead out of the folder.
     declared = _read_json(folder / _SPLITS).get("splits", [])
+    # Each split is a subfolder. Ignore names with a path, which could lead out of the folder.
     splits = [name for name in declared if _is_plain_name(name)]
     if len(splits) == 1:
         return {WHOLE: _read_split(folder / splits[0])}
     groups = group_by_part(splits)
-    # Further splits, such as "unsupervised", are not used.
+    # Here, `WHOLE` lists the splits that belong to no part, such as "unsupervised". They are not used.
     groups.pop(WHOLE, None)
     if not groups or any(len(names) > 1 for names in groups.values()):
         raise TableError(
@@ -164,6 +167,7 @@ def _is_plain_name(name: str) -> bool:
 
 
 def _read_split(folder: Path) -> Table:
+    """Return the rows of all Arrow files of one split as a table."""
     features = _read_json(folder / _FEATURES).get("features") or {}
     files = [folder / file["filename"] for file in _read_json(folder / _STATE).get("_data_files", [])]
     with importing("nanoarrow", "reading a folder saved by the library datasets", "arrow"):
@@ -198,6 +202,7 @@ def _joined(batches: Sequence[Mapping[str, Any]]) -> dict[str, Any]:
 
 
 def _arrow_column(column: Any) -> Any:
+    """Return a column as a typed array if it has numbers or equally long lists, and else as Python objects."""
     # `datasets` saves arrays of two and more axes as extension types, which nanoarrow reads as lists.
     values = column.to_pylist()
     if values and isinstance(values[0], int | float | list):

@@ -39,28 +39,32 @@ def oblong_format(sources: Sequence[ImageSource]) -> ImageFormat | None:
     their size, or only their proportions if they are larger than `LONG_SIDE`.
     """
     channels = _channels(list(_shapes(sources)))
-    common = None
+    common_size = None
     for source in _sample(sources):
         with suppress(ImageFileError):
             _, (width, height) = open_upright(source.open())
-            # The first photo ends the search, because decoding large photos takes long.
-            if common not in (None, (height, width)) or _is_photo(height, width, channels):
+            # Stop at the first image that has another size or is a photo, because decoding large photos takes long.
+            if common_size not in (None, (height, width)) or _is_photo(height, width, channels):
                 return None
-            common = height, width
-    if common is None:
+            common_size = height, width
+    if common_size is None:
         return None
-    scale = min(1, LONG_SIDE / max(common))
-    height, width = (max(1, round(side * scale)) for side in common)
+    scale = min(1, LONG_SIDE / max(common_size))
+    height, width = (max(1, round(side * scale)) for side in common_size)
     return ImageFormat(size=as_size(height, width), channels=channels)
 
 
 def is_larger(image: ImageFormat, than: ImageFormat) -> bool:
     """Return whether images of one format have colours or pixels that those of the other format lack."""
+    # An image takes one byte for each pixel and channel, so the quotients are numbers of pixels.
     return image.channels > than.channels or image.bytes // image.channels > than.bytes // than.channels
 
 
 def _is_photo(height: int, width: int, channels: int) -> bool:
-    """Return whether an image has the shape of a photo. Small grey images are photos only if they are square."""
+    """Return whether an image has the shape of a photo.
+
+    A small grey image may well be a spectrogram, so it counts as a photo only if it is exactly square.
+    """
     long = max(height, width)
     short = min(height, width)
     if channels == 1 and long <= LONG_SIDE:
@@ -80,4 +84,5 @@ def _shapes(sources: Sequence[ImageSource]) -> Iterator[tuple[int, int]]:
 
 
 def _channels(shapes: Sequence[tuple[int, int]]) -> Literal[1, 3]:
+    """Return 1 if all of the `_shapes` are those of grey images, and else 3."""
     return 1 if {channels for _, channels in shapes} == {1} else 3

@@ -1,6 +1,10 @@
 """Decode image files into a dataset folder.
 
-The folder is written in steps, so that an interrupted preparation can be continued.
+The pixels are written into several files, the *parts*, and a manifest lists them at the end. Until then, a provisional
+manifest called the *journal* lists the images so far, so that an interrupted preparation can be continued.
+
+Images with more than 8 bits per pixel, such as medical scans, are scaled to 8 bits. They share one *grey range*, the
+values that become black and white, so that equal values give equal pixels.
 """
 
 from __future__ import annotations
@@ -49,8 +53,8 @@ of the time for 100,000 images. A crash loses a twentieth of the images, or `FLU
 class ImageSource:
     """An image to prepare: its unique name, and its class and user if known.
 
-    `open` returns its file or its bytes, or raises ImageFileError. If a table has named it, `row` is its index in
-    `origin`.
+    `open` returns its file or its bytes, or raises ImageFileError. If a table lists the image, `origin` is that table,
+    and `row` is the image's index there.
     """
 
     name: str
@@ -62,7 +66,10 @@ class ImageSource:
 
 
 def origin_of(sources: Sequence[ImageSource], written: DatasetManifest | None = None) -> Origin | None:
-    """Return the rows of images, or of those among them that were written, if a table has named them."""
+    """Return the table that lists these images, with their rows in it, or None if no table does.
+
+    With `written`, the rows are those of the images in that dataset, which lacks the unreadable ones.
+    """
     if written is not None:
         by_name = {source.name: source for source in sources}
         sources = [by_name[entry.source] for entry in written.images]
@@ -115,19 +122,19 @@ def prepare(
         _check_replaceable(directory, manifest, target, by_name)
     start = _manifest_to_continue(earlier, target, by_name)
     old_files = {part.path for manifest in earlier.values() for part in manifest.parts}
-    preparation = _DatasetWriter(directory, target, sources, progress, used_files=set(old_files))
+    writer = _DatasetWriter(directory, target, sources, progress, used_files=set(old_files))
     if start is not None:
-        preparation.continue_from(start, by_name)
+        writer.continue_from(start, by_name)
     try:
         for done, source in enumerate(sources, 1):
-            preparation.add(source)
-            preparation.report(done)
+            writer.add(source)
+            writer.report(done)
     except BaseException:
         # Keep the images that were decoded before an interruption.
-        preparation.flush(last=True)
+        writer.flush(last=True)
         raise
-    preparation.flush()
-    manifest = preparation.manifest()
+    writer.flush()
+    manifest = writer.manifest()
     if not manifest.images:
         raise _no_images_error(len(sources), manifest.skipped)
     write_manifest(directory / MANIFEST_NAME, manifest)
@@ -203,6 +210,7 @@ def _check_replaceable(
     directory: Path, earlier: DatasetManifest, target: Target, sources: Mapping[str, ImageSource]
 ) -> None:
     """Raise PreparationError if the folder has a different dataset that cannot be prepared again from these sources."""
+    # The same name and a common image show that the user prepares the same data again, perhaps in another format.
     if earlier.name == target.name and any(entry.source in sources for entry in earlier.images):
         return
     if differences := _describe_differences(earlier, target):
@@ -215,7 +223,8 @@ def _manifest_to_continue(
     earlier: Mapping[str, DatasetManifest], target: Target, sources: Mapping[str, ImageSource]
 ) -> DatasetManifest | None:
     """Return the first of the earlier manifests whose images can be kept, if any."""
-    # Every table has a "row 1", so such a name does not show that a complete dataset has the same image.
+    # Images from the cells of a table are named after their rows. Every table has a "row 1", so such a name does not
+    # show that a complete dataset has the same image. An interrupted preparation is taken to be of the same table.
     are_cells = all(re.search(r"\brow \d+$", name) for name in sources)
     for file_name, manifest in earlier.items():
         names_identify_images = file_name == JOURNAL_NAME or not are_cells
@@ -232,7 +241,8 @@ def _can_continue(earlier: DatasetManifest, target: Target, sources: Mapping[str
         return False
     if earlier.grey_range is not None or not earlier.images:
         return target.grey_range in (None, earlier.grey_range)
-    # Without a range, images with more than 8 bits per pixel have been scaled one by one. One file shows what they are.
+    # The earlier dataset has no grey range. Either its images have 8 bits, or each was scaled by its own range, which
+    # must not be mixed with a common one. Test the first image: `read_levels` returns None for 8 bits.
     with suppress(ImageFileError):
         return read_levels(sources[earlier.images[0].source].open()) is None
     return True
@@ -265,7 +275,15 @@ def _describe_differences(existing: DatasetManifest, target: Target) -> list[str
 
 @dataclass
 class _DatasetWriter:
-    """A preparation in progress: the entries and files so far, and the decoded images for the next file."""
+    """A preparation in progress.
+
+    Attributes:
+        used_files: names of parts that must not be overwritten, including those of an earlier dataset.
+        entries: the manifest's entries for all images so far, including the pending ones.
+        names: the names of their sources.
+        pending: the decoded images for the next part.
+        listed: the number of entries when the journal was last written.
+    """
 
     directory: Path
     target: Target
@@ -318,7 +336,10 @@ class _DatasetWriter:
             self.flush()
 
     def common_range(self) -> GreyRange:
-        """Return the range of all images with more than 8 bits per pixel. The first call reads them."""
+        """Return the grey range of all images with more than 8 bits per pixel.
+
+        `read_image` calls this only when it meets such an image. Unless the range is known, all sources are read then.
+        """
         if self.grey_range is None:
             common: Levels | None = None
             for done, source in enumerate(self.sources, 1):

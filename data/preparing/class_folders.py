@@ -42,7 +42,9 @@ def read_image_parts(
 ) -> dict[str, list[ImageSource]]:
     """Return the images below a folder by part, such as train and test. Files below `leave_out` are skipped.
 
-    If the folders give no classes, this looks for the reason: `files` may have bounding boxes, or a table the labels.
+    Images that belong to no part are listed under `WHOLE`. `files` are all files below the folder. They are used only
+    to explain folders that give no classes: the dataset may have bounding boxes instead. A table with the labels is
+    another such reason, which is reported to `note`.
 
     Raises PreparationError for a dataset for object detection, and the errors of `folder_sources`.
     """
@@ -54,12 +56,13 @@ def read_image_parts(
             folder, leave_out=leave_out, classes_from=options.classes_from, without=options.without, note=note
         )
     except QuestionError:
+        # It is unclear which folders are classes. If there are bounding boxes, refuse the dataset instead of asking.
         check_boxes(folder, boxes, (), note)
         raise
 
     labels = {image.label for image in images} - {None}
     has_classes = len(labels) >= 2
-    # In VOC, the folders have the photos and their masks.
+    # The folders of Pascal VOC look like classes, but separate the photos (JPEGImages) from their masks.
     is_voc = "JPEGImages" in labels and options.classes_from is None
     if not has_classes or is_voc:
         check_boxes(folder, boxes, images, note)
@@ -135,7 +138,7 @@ def _without(folder: Path, files: Sequence[_File], name: str) -> list[_File]:
 
 
 def _prepare_command(labels: Path, out: Path | None) -> str:
-    """Return the command that prepares images with the labels of a table that names them."""
+    """Return the command that prepares the table at `labels`, with a guess of its label column, into `out`."""
     table = read_table(labels)
     columns = [name for name in table.columns if name != file_column(table, labels.parent)]
     label = find_use(table, SourceOptions(), labels.parent, note=lambda sentence: None).label

@@ -2,6 +2,10 @@
 
 `read_folder` tries the kinds from the most specific to the most general. A reader returns the content by part, such as
 train and test, with `WHOLE` as the only part of an undivided dataset. An empty result means "not of my kind".
+
+`options` are those of `fedbus data prepare`. Their `speaker` is `--user-pattern`, which finds the users in a running
+text. `wants_windows` is true if they ask for a language model, which learns from windows of such a text.
+`reject_except` raises an error for options that do not apply to the detected kind. `note` reports a guess to the user.
 """
 
 from __future__ import annotations
@@ -104,6 +108,7 @@ def read_folder(folder: Path, options: SourceOptions, *, leave_out: Path | None,
 
 
 def _is_image(path: Path) -> bool:
+    """Return whether a file is an image by its ending, unless it is a file of arrays, such as HDF5."""
     return path.suffix.lower() in image_suffixes() and not array_format(path)
 
 
@@ -113,6 +118,7 @@ def _without_descriptions(files: Iterable[Path]) -> Iterator[Path]:
 
 def _read_published(folder: Path, files: Sequence[Path], options: SourceOptions) -> Mapping[str, Part]:
     """Return the parts of CIFAR, MNIST or a dataset like it, in the folder or below it, as torchvision stores them."""
+    # A "batch" is a file of CIFAR.
     published = filter(lambda path: is_mnist_images(path) or is_batch(path), files)
     parents = {path.parent for path in published}
     outermost = {parent for parent in parents if parents.isdisjoint(parent.parents)}
@@ -133,7 +139,11 @@ def _read_published(folder: Path, files: Sequence[Path], options: SourceOptions)
 def _read_tabular(
     folder: Path, files: _ListFiles, first_files: Sequence[Path], options: SourceOptions, note: Note
 ) -> Mapping[str, Part]:
-    """Read files that belong together row by row, NPY files of classes, or tables with the same columns."""
+    """Read a folder of tables or arrays, or return {} for another folder.
+
+    Three forms are tried: files whose rows belong together, such as X.csv and y.csv; NPY files that are sorted into
+    classes; and tables with the same columns, which are stacked.
+    """
     data_files = list(_without_descriptions(first_files))
     is_fully_listed = len(first_files) < _LISTED_FILES
     if data_files and is_fully_listed and not options.wants_windows:
@@ -150,7 +160,10 @@ def _read_tabular(
 
 
 def _tables_in(files: Iterable[Path], options: SourceOptions, note: Note) -> list[Path]:
-    """Return the tables of a folder, unless it has many other files, or these are texts and larger than the tables."""
+    """Return the files that are tables, or [] if the folder is not mainly one of tables.
+
+    A few other files are skipped, unless an option for texts is set, or their texts are as large as the tables.
+    """
     tables: list[Path] = []
     others: list[Path] = []
     expects_texts = options.tokens or options.tokenizer or options.classes_from
@@ -197,7 +210,7 @@ def _read_prose(
         note(f"a model learns to continue these texts; if each file has the lines of one class, see {OTHER_DATA}")
 
     groups = group_by_part(name for name in texts if not _DESCRIPTION_NAME.fullmatch(name))
-    # Among other texts, "train" and "test" are words of a title.
+    # If some files name no part, "train" and "test" in the other names are probably just words of their titles.
     if not groups or WHOLE in groups:
         groups = {WHOLE: list(texts)}
     return {part: {name: texts[name] for name in names} for part, names in groups.items()}

@@ -3,6 +3,9 @@
 The readers return such a file as a `Table` whose "columns" are its arrays, whatever their lengths and shapes. The names
 show what the arrays are: ``y_train`` has the labels of the training part, ``classes`` the class names, and ``subject``
 the user to whom each row belongs. The options `--label`, `--column` and `--without` override these guesses.
+
+`part_name` splits a name into its `part` and the `rest`, such as train and "y". The part is `WHOLE` if the name
+mentions none. Its `words` are the set of meaningful words in the rest.
 """
 
 from __future__ import annotations
@@ -33,6 +36,7 @@ _SVHN_SHAPE = (32, 32, 3)
 def is_label_name(name: str) -> bool:
     """Return whether an array or a file has labels by its name, as ``y_train`` and ``fine_labels`` do."""
     words = part_name(name).words
+    # Files of MATLAB often call their labels "gnd", for ground truth.
     is_usual = len(words) == 1 and words <= {*LABEL_NAMES, "gnd"}
     mentions_labels = not words.isdisjoint({"label", "labels", "targets"})
     # `label_names` lists the classes.
@@ -51,8 +55,8 @@ def user_among(names: Iterable[str]) -> str | None:
 def array_parts(table: Table, options: SourceOptions) -> dict[str, Table]:
     """Return a table for each part of a file's arrays, such as ``x_train``, ``y_train``, ``x_test`` and ``y_test``.
 
-    The columns of the parts are then called x and y. If `options` choose an array with its part, there is only one
-    table.
+    The columns of the parts are then called x and y. The arrays stay in one table if the training part has no labels,
+    or if an option names an array of a certain part, as `--label y_test` does.
 
     Raises TableError if the arrays have no labels that fit their examples.
     """
@@ -70,6 +74,7 @@ def array_parts(table: Table, options: SourceOptions) -> dict[str, Table]:
     shared = {name: array for name, array in table.columns.items() if name not in in_parts}
     parts = {}
     for part, names in groups.items():
+        # An array that is only called "train" or "test" has the examples.
         columns = {part_name(name).rest or "x": table.columns[name] for name in names}
         parts[part] = replace(table.with_columns({**columns, **shared}), user=user_among(columns))
     return {part: arranged(arrays, options, needs_label=part == TRAIN) for part, arrays in parts.items()}
@@ -83,6 +88,7 @@ def arranged(table: Table, options: SourceOptions, *, needs_label: bool = True) 
     Raises TableError if the examples and the labels differ in number, or if an example has several labels. With
     `needs_label`, also raises it if there is only one array.
     """
+    # Spell the names as the options do, if they differ only in case or blanks.
     table = table.naming(options.column_names)
     columns = {name: _channels_last(array) for name, array in table.columns.items()}
     class_names = _pop_class_names(columns, options)
@@ -101,6 +107,7 @@ def arranged(table: Table, options: SourceOptions, *, needs_label: bool = True) 
     columns[label] = _one_label(table.source, label, columns[label], is_images=is_images)
     rows = len(columns[label])
     notes = []
+    # Files of MATLAB often have the examples on the last axis.
     has_examples_last = len(columns[main]) != rows and columns[main].shape[-1] == rows
     if has_examples_last and table.source.lower().endswith(".mat"):
         columns[main] = np.moveaxis(columns[main], -1, 0)
@@ -156,6 +163,7 @@ class _Roles(NamedTuple):
 
 
 def _find_roles(names: Collection[str], declared_label: str | None, options: SourceOptions) -> _Roles:
+    """Sort arrays into label and inputs. An option decides on the label first, then the file's format, then a name."""
     wanted = [name for name in names if name not in options.without]
     unchosen = [name for name in wanted if name not in options.column]
     label = options.label or declared_label or usual_label(unchosen) or _only_label(unchosen, names)
@@ -170,7 +178,10 @@ def _find_roles(names: Collection[str], declared_label: str | None, options: Sou
 
 
 def _only_label(candidates: Iterable[str], all_names: Iterable[str]) -> str | None:
-    """Return the only candidate that is named like labels, if any. Beside x and z, the array y has coordinates."""
+    """Return the only candidate that is named like labels, if any.
+
+    Return None if the file also has arrays x and z, because y is then a coordinate and not a label.
+    """
     labels = list(filter(is_label_name, candidates))
     has_coordinates = {"x", "z"} <= {name.lower() for name in all_names}
     return labels[0] if len(labels) == 1 and not has_coordinates else None
@@ -178,6 +189,7 @@ def _only_label(candidates: Iterable[str], all_names: Iterable[str]) -> str | No
 
 def _check_labels_possible(source: str, columns: Mapping[str, NDArray[Any]], roles: _Roles) -> None:
     """Raise TableError for a single array of numbers, and for arrays that all look like images or masks."""
+    # A single array of Python objects is not refused here, but left to the later steps.
     has_objects = any(columns[name].dtype == object for name in roles.wanted)
     if len(roles.wanted) < 2 and not has_objects:
         raise TableError(

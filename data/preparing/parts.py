@@ -27,7 +27,8 @@ from fedbus.data.tables.table import Table
 from fedbus.data.wording import Note
 
 Part = list[ImageSource] | Table | Texts | LabelledTexts | Examples
-"""Images to prepare, a table, texts to continue or to classify, or the images of an IDX file."""
+"""The content of one part. Its type shows the kind of data: a list has image files, `Texts` maps users to running texts
+for a language model, `LabelledTexts` are texts to classify, and `Examples` are decoded images, such as MNIST's."""
 
 
 def choose_parts(source: Path, parts: Mapping[str, Part], options: SourceOptions, note: Note) -> list[Part]:
@@ -45,6 +46,7 @@ def choose_parts(source: Path, parts: Mapping[str, Part], options: SourceOptions
         f"{source} has its own parts: its training part is for the users, and its {held_out} part is held out{unused}; "
         "--held-out FRACTION merges the parts and divides them anew"
     )
+    # Images outside the folders of all parts are listed under `WHOLE`.
     others = parts.get(WHOLE)
     if isinstance(others, list):
         note(f"files outside these parts are not used: {len(others)}, such as {others[0].name}")
@@ -84,13 +86,19 @@ def merge_parts(
 
 
 def _listing_order(name: str) -> tuple[list[str], str]:
-    """Return the key that sorts images as `files_below` does, so that a seed chooses the same ones with any parts."""
+    """Return the key that sorts images as a listing of the whole folder does.
+
+    A seed then holds out the same images, whether or not the folder was read in parts first.
+    """
     *folders, file = name.split("/")
     return folders, file
 
 
 def _evaluable(source: Path, parts: Mapping[str, Part], options: SourceOptions, note: Note) -> list[str]:
-    """Return the parts with which a model can be evaluated. Competitions publish their test part without labels."""
+    """Return the names of the parts that can evaluate a model, test before validation, and report the others.
+
+    Competitions, for example, publish their test part without labels.
+    """
     lacks = {name: _describe_lack(parts[TRAIN], parts[name], options) for name in (TEST, VALIDATION) if name in parts}
     for name, lack in lacks.items():
         if lack:
@@ -105,11 +113,13 @@ def _describe_lack(training: Part, other: Part, options: SourceOptions) -> str:
         if classes and classes.isdisjoint(_classes_of(other)):
             return "folders for the classes"
     if isinstance(training, Table) and isinstance(other, Table):
+        # Give the columns one spelling, if their names differ only in case or blanks.
         training = training.naming(options.column_names)
         other = other.naming(training.columns)
         label = options.label or training.label or usual_label(training.columns) or ""
         if label in other.columns and other.columns[label].ndim == 1 and _hides_labels(other, training, label):
             return "labels"
+        # If the label is not known yet, any column of the training part may be it.
         needed = [label] if label in training.columns else list(training.columns)
         missing = [name for name in needed if name not in (*other.columns, training.user, *options.without)]
         return f"column {missing[0]}" if missing else ""

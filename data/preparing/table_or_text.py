@@ -26,12 +26,14 @@ def is_read_as_table(path: Path, options: SourceOptions) -> bool:
 
     Raises QuestionError if the file may be a table or prose, and no option decides.
     """
+    # `speaker` is the option --user-pattern, which finds the users in prose.
     if options.read_as or options.speaker is not None:
         return options.read_as == "table"
     if has_table(path):
         return True
     if verdict_on(path) == "text" or _has_text_options(options):
         return False
+    # The content is unclear. An option that names a column, such as --label, implies a table.
     if options.column_names:
         return True
     raise _question(
@@ -62,4 +64,5 @@ def _has_text_options(options: SourceOptions) -> bool:
 
 
 def _question(message: str, hint: str) -> QuestionError:
+    """Return the error that asks the user to choose a value of `--read-as`."""
     return QuestionError(message, hint=hint, option="read_as", choices=("table", "text"))

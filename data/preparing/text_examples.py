@@ -30,7 +30,8 @@ from fedbus.data.wording import Note, count_of
 class LabelledTexts:
     """Texts to classify, with the class and the user of each, and the name of its row.
 
-    `classes` are the class names in their order, if the source has one.
+    `rows` name where each text comes from, such as "train.csv row 7". `classes` are the class names in their order, if
+    the source has one. `origin` is the table that the texts were read from, if any, for the checks of the data.
     """
 
     texts: Sequence[str]
@@ -128,7 +129,11 @@ def texts_of(
 
 
 def split_windows(texts: Sequence[Texts], options: SourceOptions, splitter: Splitter) -> list[Examples]:
-    """Return the windows for training, followed by held-out ones: of a second text, or of the splitter's share."""
+    """Return the windows for training, followed by the held-out windows if there are any.
+
+    `texts` has the texts for training, and may have separate ones for evaluation. If `splitter.share` is set, that
+    fraction of the training texts is held out instead.
+    """
     tokenizer = open_tokenizer(options.tokenizer)
     tokens = options.tokens or DEFAULT_TOKENS
     stride = options.stride or max(1, tokens // 8)
@@ -138,14 +143,16 @@ def split_windows(texts: Sequence[Texts], options: SourceOptions, splitter: Spli
 
 
 def _hold_out(texts: Texts, share: float, splitter: Splitter, tokenizer: Tokenizer, tokens: int) -> tuple[Texts, Texts]:
-    """Return texts for training and held-out ones: whole users if the splitter chooses some, or else all ends."""
+    """Return texts for training and held-out ones: those of whole users if possible, or else the end of each text."""
     sizes = {}
+    # A user's size is the number of positions at which a window can begin.
     # A single text has no users to choose from, and need not be encoded for it.
     if len(texts) > 1:
         sizes = {user: len(tokenizer.encode(text)) - tokens for user, text in texts.items()}
     if splitter.latest not in (None, ROW):
         raise TextError("running text has no column of times", hint=f"--latest {ROW} holds out the end of each text")
     if splitter.latest:
+        # `--latest row` asks for the ends of the texts, so the splitter gets no users to choose from.
         sizes = {}
     # The splitter counts each user's examples by class. Here, all have the class None.
     held_users = splitter.held_out_users({user: Counter({None: size}) for user, size in sizes.items() if size > 0})
@@ -157,20 +164,20 @@ def _hold_out(texts: Texts, share: float, splitter: Splitter, tokenizer: Tokeniz
 
 
 def without_labels(texts: LabelledTexts) -> Texts:
-    """Return the texts by user, or else by the file that the name of their row mentions."""
+    """Join texts into running texts for a language model: one for each user, or without users, for each file."""
     files = [re.sub(r" ?\brow \d+$", "", row) for row in texts.rows]
     return join_texts(texts.texts, [user or file for user, file in zip(texts.users, files, strict=True)])
 
 
 def classified_parts(sources: Sequence[LabelledTexts], options: SourceOptions, note: Note) -> list[Examples]:
-    """Return texts to classify. By default, they are as long as most texts of the first source."""
+    """Return the tokens of each source's texts. The default length is enough for most texts of the first source."""
     if not sources:
         return []
     tokenizer = open_tokenizer(options.tokenizer)
     tokens = options.tokens or usual_length(sources[0].texts, tokenizer)
     parts = [texts_to_classify(source, tokenizer, tokens=tokens) for source in sources]
-    full = sum(int((part.values[:, -1] != PADDING).sum()) for part in parts)
-    if full:
+    unpadded = sum(int((part.values[:, -1] != PADDING).sum()) for part in parts)
+    if unpadded:
         remedy = f"to keep more, add --tokens with a number above {tokens}"
-        note(f"a text has at most {tokens} tokens; {count_of(full, 'text')} may be cut; {remedy}")
+        note(f"a text has at most {tokens} tokens; {count_of(unpadded, 'text')} may be cut; {remedy}")
     return parts

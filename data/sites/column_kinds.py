@@ -1,7 +1,8 @@
 """Recognise the columns of a site's table that can identify a person: ids and free text.
 
-A site keeps their values out of its summary, and out of training unless it allows them. These rules are therefore
-stricter than those of `fedbus data prepare`, which only leave out useless columns.
+A site, such as a hospital, shares a statistical summary of its table. It keeps the values of these columns out of that
+summary, and out of training unless it allows them. The checks here are therefore stricter than those of
+`fedbus data prepare`, which only leave out useless columns. A `Content` has the parsed cells of one column.
 """
 
 from __future__ import annotations
@@ -26,9 +27,10 @@ _NUMBERED_WORD = re.compile(r"[^\d\s]{0,20}(\d{1,15})")
 _MOSTLY_DISTINCT = 0.9
 """Share of distinct values in a column of ids. The rest allows for a few rows that were entered twice."""
 _MANY_NEIGHBOURS = 20
-"""Measurements with this many pairs of neighbouring values have about ten repeats, and none once in 20,000 columns."""
+"""Pairs of neighbouring values, such as 7 and 8, that show a counter. Measurements with this many pairs would have
+about ten repeated values. Only one such column in 20,000 would have none, and be mistaken for a counter."""
 ANY_WORD = Content("words", np.empty(0), Cells(["word"], np.zeros(1, np.int64)))
-"""Stands for a column of words whose cells are gone, or must not count. Only its name can then show that it has ids."""
+"""A dummy column of words, for judging a column by its name alone."""
 
 
 def is_free_text(name: str, content: Content) -> bool:
@@ -38,6 +40,7 @@ def is_free_text(name: str, content: Content) -> bool:
 
 def is_id_column(name: str, contents: Contents) -> bool:
     """Return whether a column of a table names persons or things, or numbers its rows."""
+    # A column without a header is usually an exported index.
     return name in contents.table.nameless or has_ids(name, contents[name])
 
 
@@ -49,6 +52,7 @@ def has_id_name(name: str) -> bool:
 def has_ids(name: str, content: Content) -> bool:
     """Return whether the name or the values of a column show that it has ids."""
     if PERSON_COLUMN.fullmatch(name) or _PERSONAL_NAME.fullmatch(name):
+        # The name suggests persons. With sentences in its cells, the column counts as free text instead.
         return not is_free_text(name, content)
     if is_id(name, content) or may_be_id(name, content) or is_row_number(content):
         return True
@@ -56,7 +60,7 @@ def has_ids(name: str, content: Content) -> bool:
 
 
 def whole_numbers(content: Content) -> NDArray[np.float64]:
-    """Return the whole number in each cell, also of words such as `P0012`. Return none if a cell has anything else."""
+    """Return the whole number in each cell, also of words such as `P0012`, or an empty array if a cell has none."""
     if content.kind == "number" and content.numbers.ndim == 1 and not content.has_fractions:
         return content.numbers.astype(np.float64)
     if content.kind != "words" or content.cells is None:
@@ -81,16 +85,22 @@ def is_counter(name: str, numbers: NDArray[np.float64]) -> bool:
     steps = np.diff(np.sort(numbers[~np.isnan(numbers)]))
     repeats = np.count_nonzero(steps == 0)
     if repeats == len(steps):
+        # All numbers are equal, or there are fewer than two.
         return False
     if _COUNTER_NAME.fullmatch(name):
         return bool(repeats <= (1 - _MOSTLY_DISTINCT) * len(steps))
+    # Neighbours are values that differ by the smallest step. In a short column, it is enough if most steps are such.
     neighbours = np.count_nonzero(steps == steps[steps > 0].min())
     is_dense = neighbours >= _MANY_NEIGHBOURS or neighbours > max(2, len(steps) / 2)
+    # A counter may have one repeat for every `_MANY_NEIGHBOURS` pairs, a tenth of what measurements would have.
     return bool(is_dense and repeats <= neighbours / _MANY_NEIGHBOURS)
 
 
 def is_own_text(name: str, label: str, contents: Contents) -> bool:
-    """Return whether a column has the texts that a table is about, as opposed to remarks beside measurements."""
+    """Return whether a column has the texts that a table is about, as opposed to remarks beside measurements.
+
+    It does if it has the usual name, or if its cells mostly differ and a model could learn from no other column.
+    """
     content = contents[name]
     if content.kind != "words" or is_id_column(name, contents):
         return False

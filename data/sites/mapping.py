@@ -3,6 +3,9 @@
 Each cell is mapped by itself, so the result for one row does not depend on the others.
 
 The rule ``Alter=age`` renames a column, and ``disease:1=yes`` replaces a value. The site's file stays unchanged.
+
+A `SiteSource` has the site's training data, and may have held-out data. Each is a `SitePart`, of which only a `Table`
+or a list of photos can be mapped. After mapping, the source keeps its original as `unmapped`.
 """
 
 from __future__ import annotations
@@ -25,7 +28,7 @@ _RULE = re.compile(r"(?P<old>.*?[^<>:])=(?P<new>.*)")
 """Divides a rule at its first equals sign, but not within a value such as ``<=50K``."""
 _FORMS = 'write --map "Alter=age" for a column, or --map "disease:1=yes" for a value'
 _PHOTO_LABEL = "label"
-"""Stands for the classes of photos, as in their summary."""
+"""The column name under which rules address the classes of photos, as in ``label:Katze=cat``."""
 
 
 @dataclass
@@ -36,6 +39,7 @@ class _Map:
     values: dict[str, dict[str, str]] = field(default_factory=dict)
 
     def apply(self, part: SitePart) -> SitePart:
+        """Return a copy of a table or of photos with the new names and values."""
         if isinstance(part, Table):
             return self._table(part.naming([*self.names, *self.values]))
         if isinstance(part, list):
@@ -46,9 +50,12 @@ class _Map:
         return replace(photo, label=self._cell(_PHOTO_LABEL, photo.label) or None)
 
     def _cell(self, column: str, cell: str | None) -> str:
+        """Return a cell's new value, or else the cell itself. The lookup ignores outer blanks, and takes 1.0 for 1."""
         return self.values.get(column, {}).get(plain_label(cell or ""), cell or "")
 
     def _table(self, table: Table) -> Table:
+        """Map a table, and rename the columns in its metadata too. Replaced values lose their declared class names."""
+
         def renamed(name: str) -> str:
             return self.names.get(name, name)
 
@@ -65,7 +72,10 @@ class _Map:
 
 
 def mapped(source: SiteSource, rules: Sequence[str], allowed: Collection[str]) -> SiteSource:
-    """Return a site's data with the rules applied. Raise PreparationError or TableError if a rule is wrong."""
+    """Return a site's data with the rules applied. Raise PreparationError or TableError if a rule is wrong.
+
+    `allowed` are the columns that the site lets a model read, even if they look like ids or free text.
+    """
     if not rules:
         return source
     changes = _read_rules(source, rules)
@@ -76,7 +86,10 @@ def mapped(source: SiteSource, rules: Sequence[str], allowed: Collection[str]) -
 
 
 def check_values(source: SiteSource, rules: Sequence[str]) -> None:
-    """Refuse a rule for a value that no row has. That depends on single rows, so do it before the site connects."""
+    """Raise PreparationError for a rule whose old value no row has.
+
+    Call this before the site connects. A single row can decide the result, so a later failure could reveal that row.
+    """
     original = source.unmapped or source
     tables = [_as_table(part) for part in (original.data, original.held_out) if part is not None]
     for column, values in _read_rules(original, rules).values.items():
@@ -126,9 +139,9 @@ def _as_table(part: SitePart) -> Table:
 
 def _read_rules(source: SiteSource, rules: Sequence[str]) -> _Map:
     """Parse the rules. One whose left side is a header renames that column, and any other replaces a value."""
-    shared = _as_table(source.data)
-    # The columns of --without count here, so that a rule for one of them gets a precise error below.
-    table = source.whole_table if source.whole_table and shared is source.data else shared
+    usable = _as_table(source.data)
+    # `whole_table` also has the columns that --without removed, so that a rule for one gets a precise error below.
+    table = source.whole_table if source.whole_table and usable is source.data else usable
     pairs = [_old_and_new(rule) for rule in rules]
     changes = _Map()
     for old, new in pairs:
@@ -147,7 +160,7 @@ def _read_rules(source: SiteSource, rules: Sequence[str]) -> _Map:
             old_value = plain_label(old.removeprefix(f"{name}:"))
             _add(changes.values.setdefault(headers[name], {}), old_value, new)
     for name in (*changes.names, *changes.values):
-        if name not in shared.columns:
+        if name not in usable.columns:
             raise PreparationError(f"--map names {name}, which the site leaves out", hint="drop --map or --without")
     return changes
 
@@ -158,6 +171,7 @@ def _add(changes: dict[str, str], old: str, new: str) -> None:
 
 
 def _check_names(table: Table, names: dict[str, str]) -> None:
+    """Refuse a new name that is empty, or that equals another column's name apart from case and blanks."""
     all_names = [folded(names.get(name, name)) for name in table.columns]
     for old, new in names.items():
         if not new:
@@ -167,7 +181,10 @@ def _check_names(table: Table, names: dict[str, str]) -> None:
 
 
 def _check_kinds(source: SiteSource, changes: _Map, allowed: Collection[str]) -> None:
-    """Refuse rules that would hide an id or free text, which the site recognises partly by the column's name."""
+    """Refuse rules that could disguise a column of ids or free text, unless the column is `allowed`.
+
+    The site withholds such columns, and recognises them partly by their names. A renamed one could slip through.
+    """
     for old in (*changes.names, *changes.values):
         new = changes.names.get(old, old)
         renames_text = old != new and TEXT_COLUMN in (old.casefold(), new.casefold())

@@ -2,6 +2,10 @@
 
 A site with a privacy budget sends only noisy counts: of words, or of numbers in a histogram with the bins `POINTS`. One
 site's counts are mostly noise, so all such sites get the same estimate, from the sum of their counts.
+
+A `ColumnSummary` describes one column at one site. `count` is its number of filled cells, `frequent` counts its
+categories, and `sums` give its mean and deviation. A noisy one has the histogram `magnitudes` instead of sums, and
+`noise` is the standard deviation of each count. The first `DIGITS` bins are for 0 to 9, and the others for powers of 4.
 """
 
 from __future__ import annotations
@@ -17,7 +21,7 @@ from fedbus.data.sites.summary import ColumnSummary, Sums
 from fedbus.data.sites.sums import ANSWERS, BySite
 
 _SMALLEST_SPREAD = 0.25
-"""The grid cannot show a smaller deviation than this share of the mean, or of 1 if the mean is 0."""
+"""Least estimated deviation, as a share of the mean, or of 1 if the mean is 0. The bins are too coarse to show less."""
 _OPPOSITES = (("0", "1"), ("no", "yes"), ("false", "true"), ("n", "y"))
 """If only one value of such a pair stands out from the noise, a column is taken to have the other one too."""
 
@@ -33,16 +37,21 @@ def with_estimates(columns: BySite) -> BySite:
         pooled = pool(list(alike.values()))
         changes: dict[str, object] = {"count": pooled.count, "frequent": pooled.frequent, "sums": pooled.sums}
         if has_exact_sums:
-            # A rough scale beside an exact one would look like another unit.
+            # Use only the exact sums. A rough mean beside an exact one could be reported as a difference in units.
             changes["sums"] = ()
         if kind == "yes-no":
+            # The column turns into one of words if the sites have other values than yes and no.
             changes["type"] = pooled.type
         estimated |= {site: column.model_copy(update=changes) for site, column in alike.items()}
     return estimated
 
 
 def _pooled_words(columns: Sequence[ColumnSummary]) -> ColumnSummary:
-    """Add up the counts of words. A column of yes and no gets the mean 0.5, with which its gaps are filled."""
+    """Add up the counts of words.
+
+    A column of yes and no keeps its type if all its words are among their spellings, `ANSWERS`. It gets the sums of
+    one yes and one no, so that missing cells are later filled with the mean 0.5.
+    """
     counts = sum((Counter(column.frequent or {}) for column in columns), Counter[str]())
     pooled = ColumnSummary(name="", type="words", count=counts.total(), frequent=dict(counts))
     if columns[0].type != "yes-no" or not {*map(str.lower, counts)} <= ANSWERS:
@@ -55,7 +64,9 @@ def _pooled_numbers(columns: Sequence[ColumnSummary]) -> ColumnSummary:
     """Estimate sums from the added histograms. If only the digits 0 to 9 occur, list them as possible classes."""
     valid = [column for column in columns if len(column.magnitudes) == len(POINTS)]
     total = sum((np.array(column.magnitudes) for column in valid), np.zeros(len(POINTS)))
-    counts = clear_counts(total, math.hypot(*(column.noise for column in valid)))
+    # The variances of the sites' noise add up. Bins that do not stand out from that noise are set to 0.
+    total_noise = math.hypot(*(column.noise for column in valid))
+    counts = clear_counts(total, total_noise)
     rows = int(counts.sum())
     if not rows:
         return ColumnSummary(name="", type="number")
@@ -69,6 +80,7 @@ def _pooled_numbers(columns: Sequence[ColumnSummary]) -> ColumnSummary:
 
 
 def _with_opposite(counts: dict[str, int]) -> dict[str, int]:
+    """Return the counts. If their only value is one of a pair in `_OPPOSITES`, add the other with the count 0."""
     words = {*map(str.lower, counts)}
     for pair in _OPPOSITES:
         if words and words < {*pair}:

@@ -35,8 +35,12 @@ from fedbus.data.wording import Note
 
 @contextmanager
 def open_source(data: Path, held_out: Path | None, without: Sequence[str], note: Note) -> Iterator[SiteSource]:
-    """Read what `fedbus data prepare` reads or writes, without some columns. Raise as `read_sources` does."""
+    """Yield a site's data without the columns in `without`. Unpacked archives exist until the end of the block.
+
+    `held_out` names separate data for evaluation. Raises the errors of `read_sources`.
+    """
     if (data / USERS / MANIFEST_NAME).is_file():
+        # This is a result of `fedbus data prepare`, with one dataset for training and one for evaluation.
         held_out = held_out or data / HELD_OUT
         data = data / USERS
     options = SourceOptions(without=without)
@@ -49,17 +53,21 @@ def open_source(data: Path, held_out: Path | None, without: Sequence[str], note:
                 options.reject_except((), "a prepared dataset")
                 parts.append(_prepared(path))
             else:
+                # `has_schema` keeps tables as rows, without guessing their use. With `own_parts`, a source's own test
+                # part becomes the held-out data.
                 parts += read_sources(path, None, options, has_schema=True, own_parts=held_out is None, note=note)
         source = _source_of(parts, without, note)
         if (data / MANIFEST_NAME).is_file():
+            # Keep the warnings about the data that their preparation has recorded.
             source = replace(source, findings=read_manifest(data / MANIFEST_NAME).findings)
         yield source
 
 
 def _source_of(parts: Sequence[Part], without: Sequence[str], note: Note) -> SiteSource:
+    """Return the source whose first part is for training, and whose second part, if any, is held out."""
     first, *others = (_without_unit_row(part, note) for part in parts)
     whole_table = first if isinstance(first, Table) else None
-    # A misspelt name must not leave its column in the summary.
+    # `column` raises an error for an unknown name. After a typo, the site would share a column that it meant to hide.
     if whole_table is not None:
         for name in without:
             whole_table.column(name, "--without")
@@ -74,16 +82,19 @@ def _source_of(parts: Sequence[Part], without: Sequence[str], note: Note) -> Sit
 def _without_unit_row(part: Part, note: Note) -> Part:
     """Remove a first row that has words where the others have numbers, such as `1,years,mg/dl,0/1`.
 
-    The readers skip such a row only if it has no number at all. `fedbus data prepare` skips it for its gaps, which a
-    site would fill.
+    The readers skip such a row of units only if it has no number at all. `fedbus data prepare` then drops it as a row
+    with missing values. A site fills in missing values instead, and so would train on it.
 
     Evidence: in at least two numeric columns, and at least half of them, only the first cell is unreadable.
     Limits: it misses the units of a single column, and of columns with further unreadable cells.
     """
+    # Tables of up to five rows stay as they are.
     if not isinstance(part, Table) or len(part) <= FIFTH:
         return part
+    # Count the numeric columns that have a word only in the first row, and those that have a number there.
     words = numbers = 0
     notation = Notation()
+    # If the notation of numbers or dates is ambiguous, the default will do here.
     with suppress(QuestionError):
         notation = find_notation(part, part.columns)
     contents = Contents(part, notation)
@@ -98,7 +109,7 @@ def _without_unit_row(part: Part, note: Note) -> Part:
             words += 1
         elif not np.isnan(content.numbers[0]).all():
             numbers += 1
-    # A running number and a label may be filled in any row.
+    # Some numbers are allowed, because even a row of units may have a running number and a label.
     if words < max(2, numbers):
         return part
     note(f"{part.row(0)} has the units of the columns and was skipped")
@@ -113,7 +124,11 @@ def _prepared(folder: Path) -> Examples:
 
 
 def _site_part(part: Part, without: Sequence[str], note: Note) -> SitePart:
-    """Return labelled texts as a table, and a table of images as its images."""
+    """Convert a part into one of the forms that a site works with.
+
+    Labelled texts become a table, and a table of images becomes its images. A table loses the columns in `without`,
+    and its column of users.
+    """
     if isinstance(part, LabelledTexts):
         return Table("the texts", {TEXT_COLUMN: object_column(part.texts), "label": object_column(part.labels)})
     if not isinstance(part, Table):
@@ -125,6 +140,7 @@ def _site_part(part: Part, without: Sequence[str], note: Note) -> SitePart:
     folder = path if path.is_dir() else path.parent
     with suppress(QuestionError):
         use = find_use(table, SourceOptions(), folder, note=lambda sentence: None)
+        # In these tables, each row has an image: as pixel values, as the bytes of a file, or as the name of a file.
         if use.kind in ("pixels", "encoded", "files"):
             return _site_part(read_sources(table, None, SourceOptions(), note=note)[0], (), note)
     return table

@@ -43,6 +43,7 @@ def sides_by_content(keys: Keys) -> tuple[Rows, Rows]:
 
 
 def _is_held_out(keys: Keys) -> NDArray[np.bool]:
+    """Return which examples are held out. Keys are uniformly distributed, so one in five is a multiple of five."""
     return np.asarray(keys % np.uint64(FIFTH) == 0)
 
 
@@ -55,14 +56,17 @@ def shuffled_positions(count: int) -> Rows:
 def sides_by_position(keys: Keys, first_keys: tuple[int, ...]) -> tuple[Rows, Rows]:
     """Return the indices for training and the held-out ones, as an earlier version chose them among ``first_keys``.
 
-    Those examples keep their sides wherever they are now. A new example gets the side of an equal one, or that of its
-    key.
+    ``first_keys`` are the keys in the order of the file when it was first read, and ``keys`` are those of today. The
+    first examples keep their sides wherever they are now. A new example gets the side of an equal one, or else the
+    side that its key gives it.
     """
     rows_by_key = defaultdict[int, deque[int]](deque)
     for row, key in enumerate(keys.tolist()):
         rows_by_key[key].append(row)
+    # Find today's row of each of the first examples, or None if it was deleted. Equal examples are matched in order.
     current_rows = [rows_by_key[key].popleft() if rows_by_key[key] else None for key in first_keys]
 
+    # Repeat the earlier split. A side is one of the two lists, so appending to it assigns a row.
     training_count = len(first_keys) - len(first_keys) // FIFTH
     training: list[int] = []
     held_out: list[int] = []
@@ -83,9 +87,10 @@ def sides_by_position(keys: Keys, first_keys: tuple[int, ...]) -> tuple[Rows, Ro
 
 
 def halves_by_content(keys: Keys, min_count: int) -> tuple[Rows, Rows]:
-    """Return the indices of the half that selects the best round, and of the half that measures it.
+    """Divide held-out examples into a half that selects the best round, and one that scores that round without bias.
 
-    If a half would have fewer than ``min_count`` examples, it takes the nearest ones from the other half.
+    Return the indices of both. Keys below the middle of their range form the first half. If a half would have fewer
+    than ``min_count`` examples, it takes those with the nearest keys from the other half.
     """
     fewest = min(min_count, len(keys) // 2)
     cut = int(np.clip(np.count_nonzero(keys < _MIDDLE_KEY), fewest, len(keys) - fewest))
@@ -94,7 +99,11 @@ def halves_by_content(keys: Keys, min_count: int) -> tuple[Rows, Rows]:
 
 
 def divide_texts(texts: Texts, split: Split) -> tuple[Texts, Texts]:
-    """Return running texts for training and held-out ones: whole paragraphs, or else lines, or else the last fifth."""
+    """Return running texts for training and held-out ones, each by user.
+
+    Paragraphs are held out by their keys, or lines if there are too few paragraphs. If lines are too few as well, or
+    if the split of an earlier version applies (``by_position``), the last fifth of each text is held out.
+    """
     if not split.by_position:
         for ends in _PASSAGE_ENDS:
             passages = {user: ends.split(text) for user, text in texts.items()}

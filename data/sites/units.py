@@ -1,7 +1,8 @@
 """Find sites whose numbers seem to have another unit, from means and deviations alone.
 
-The coordinator compares the sites' summaries of a column when it writes their common schema, and passes each doubt to
-`conflict` as a sentence. Later, each site compares its own numbers with that schema.
+Sites, such as hospitals, share only the sums and sums of squares of their columns. The coordinator compares them when
+it writes the schema, by which all sites scale their numbers. The callback `conflict` gets a sentence on each doubt.
+Later, each site compares its own numbers with that schema, with `has_other_scale`.
 """
 
 from __future__ import annotations
@@ -20,7 +21,7 @@ from fedbus.data.wording import Note, listed
 _UNIT_FACTOR = 2
 """Ratio of two means that suggests other units. A kilogram has 2.2 pounds."""
 _FAR_DEVIATIONS = 3
-"""Deviations between two means that other patients seldom explain."""
+"""Distance between two means, in standard deviations, that a different group of patients would seldom cause."""
 _FEWEST_FOR_SCALE = 10
 """Fewest numbers whose mean and deviation can show another unit."""
 _MAX_VARIATION = 2
@@ -50,7 +51,8 @@ def in_usual_unit(name: str, columns: BySite, conflict: Note) -> BySite:
     largest = scales[ranked[-1]]
     if not _are_far_apart(smallest.mean, largest.mean, smallest.deviation):
         return columns
-    # The site with the median mean has the usual unit. Of two such sites, the one with more cells has it.
+    # The site with the median mean has the usual unit. An even number of sites has two in the middle, of which the one
+    # with more filled cells counts.
     middle = len(ranked) // 2
     usual = max(ranked[-1 - middle], ranked[middle], key=lambda site: columns[site].count)
     odd = [site for site, scale in scales.items() if _is_multiple(scale, scales[usual])]
@@ -71,6 +73,7 @@ def _report_constants(name: str, columns: BySite, conflict: Note) -> None:
             continue
         mean, deviation = moments(column.sums)
         if not deviation and any(_is_unusual(mean, other) for other in columns.values()):
+            # The sums may cover fewer cells than the column has.
             rows = "nearly all rows" if column.sums[0].summed < column.count else "all rows"
             conflict(f"{name} is {mean:g} in {rows} of {site}")
 
@@ -87,21 +90,24 @@ def _scales_by_site(columns: BySite) -> dict[str, _Scale]:
 
 
 def _has_single_numbers(column: ColumnSummary) -> bool:
+    """Return whether a column has one number in each cell, and not an array, and whether any of them were summed."""
     return len(column.sums) == 1 and column.sums[0].summed > 0
 
 
 def has_other_scale(numbers: NDArray[np.floating], column: NumberColumn | QuantityLabel) -> bool:
-    """Return whether a site's numbers, which have no gaps, are those of the schema times a factor.
+    """Return whether a site's numbers seem to be those of the schema times a factor. None of them may be NaN.
 
     A unit changes mean and deviation alike. Other patients, such as children, seldom do that.
     """
     if len(numbers) < _FEWEST_FOR_SCALE:
         return False
+    # The schema's range reaches `SPREAD` deviations to each side of the mean, so both can be recovered from it.
     usual = _Scale((column.low + column.high) / 2, (column.high - column.low) / (2 * SPREAD))
     return _is_multiple(_Scale(float(numbers.mean()), float(numbers.std())), usual)
 
 
 def _are_far_apart(low: float, high: float, deviation: float) -> bool:
+    """Return whether two means differ both by a large factor and by several deviations."""
     return high > max(_UNIT_FACTOR * low, low + _FAR_DEVIATIONS * deviation)
 
 
@@ -117,7 +123,11 @@ def _is_multiple(scale: _Scale, usual: _Scale) -> bool:
 
 
 def _is_unusual(value: float, column: ColumnSummary) -> bool:
-    """Return whether a third or more of a site's rows must have other values, by Cantelli's inequality."""
+    """Return whether at least a third of a site's rows must differ from `value`.
+
+    By Cantelli's inequality, the share of rows at a distance d from the mean is at most variance / (variance + d²).
+    That is at most two thirds if 2 d² is at least the variance.
+    """
     mean, deviation = moments(column.sums)
     if not any(part.summed for part in column.sums) or math.isclose(mean, value):
         return False

@@ -2,6 +2,9 @@
 
 The result, a `Content`, has the parsed cells. The choice of inputs and label, the encoding and the data checks all work
 on it. A gap is a cell that is empty or has a mark such as NA.
+
+A column of text is held as `Cells`, so that each distinct cell is parsed only once. Its `values` are the distinct
+cells, its `codes` give each row's index among them, and `spread` turns one number per value into one per row.
 """
 
 from __future__ import annotations
@@ -24,9 +27,9 @@ _AMOUNT_KINDS: tuple[CellKind, ...] = ("number", "date")
 _PEEKED_CELLS = 1_000
 """Distinct cells that show whether a column has numbers, dates, or yes and no at all."""
 READABLE_SHARE = 0.8
-"""Smallest share of readable cells in a column of numbers or dates. The others are mistakes, or marks as in `<0.1`."""
+"""Share of readable cells that surely makes a column one of numbers or dates. The rest are typos, or like `<0.1`."""
 _MAX_MISTAKES = 10
-"""Most distinct words that are mistakes in a column with fewer numbers than that. More are ids, such as `PC 17599`."""
+"""Most distinct words that count as typos in a column below `READABLE_SHARE`. More suggest ids, such as `PC 17599`."""
 MANY_CLASSES = 20
 """Number of distinct values above which a column seldom has classes."""
 MIN_SERIES = 32
@@ -94,6 +97,7 @@ def read_as(kind: CellKind, column: NDArray[Any] | Cells, notation: Notation, *,
         return Content(kind, np.empty(0), cells if isinstance(cells, Cells) else distinct_cells(cells))
     if isinstance(cells, np.ndarray):
         return _read_array(kind, cells)
+    # Words such as "none" and "unknown" are gaps here, although they are ordinary values in a column of words.
     cells = cells.without(NONE)
     match kind:
         case "number":
@@ -126,6 +130,7 @@ def _read_array(kind: CellKind, column: NDArray[Any]) -> Content:
 
 def _typed(kind: CellKind, column: NDArray[Any]) -> NDArray[Any]:
     """Return a column of numbers, truth values or dates as numbers, with NaN for those of another kind."""
+    # "M" is numpy's code for dates.
     if column.dtype.kind == "M" and kind == "date":
         days: NDArray[np.float64] = (column - np.datetime64(0, "us")) / np.timedelta64(1, "D")
         return days
@@ -146,6 +151,7 @@ def _content_of(column: NDArray[Any] | Cells, notation: Notation) -> Content:
     if first_words <= YES | NO and len(first_words & YES) == len(first_words & NO) == 1:
         return read_as("yes-no", column, notation)
     words = read_as("words", column, notation)
+    # Codes are digits with a leading zero, such as the postcode 01234. They are names, and not amounts.
     has_codes = any(isinstance(value, str) and is_code(value) for value in values)
     if has_codes or not values:
         return words
@@ -158,12 +164,13 @@ def _as_numbers_or_dates(column: Cells, words: Content, notation: Notation) -> C
     first_values = amounts.values[:_PEEKED_CELLS]
     peeked = Cells(first_values, np.arange(len(first_values)))
     for kind in _AMOUNT_KINDS:
+        # Parse the whole column only if most of its first distinct cells are of this kind.
         if 2 * read_as(kind, peeked, notation, unit="").filled <= len(first_values):
             continue
         content = read_as(kind, amounts, notation, unit="")
         if content.filled >= READABLE_SHARE * words.filled:
             return content
-        # Many cells are unreadable. They are mistakes unless the column has categories or ids.
+        # Many cells are unreadable. They count as typos, unless the cells recur as categories do, or look like ids.
         has_categories = 2 * words.distinct <= words.filled
         has_ids = kind == "number" and sum(str(value)[:1].isalpha() for value in first_values) > _MAX_MISTAKES
         if not (has_categories or has_ids):
@@ -183,7 +190,8 @@ class Contents(Mapping[str, Content]):
         if name not in self._read:
             cells = self.table.cells(name)
             content = _content_of(cells, self.notation)
-            # The file declares these numbers to be categories. Two of them fit into one input as they are.
+            # A file can declare a column as nominal. Its numbers are then codes of categories, and are read as words.
+            # A column of only two codes stays numeric, because one input can represent it without one-hot encoding.
             is_coded = name in self.table.nominal and (content.distinct > 2 or content.unreadable > 0)
             self._read[name] = read_as("words", cells, self.notation) if is_coded else content
         return self._read[name]

@@ -19,9 +19,10 @@ from fedbus.data.wording import quoted, some_of, summarised
 
 LabelMarks = Literal["class", "gap"]
 _RECURRING_SHARE = 0.1
-"""Rows of a mark such as NA, as a share of those of the median class, from which it may be a class."""
+"""A mark such as NA may be a class if it has at least this share of the rows that the median class has."""
 _MANY_LETTERS = 10
-"""Number of single characters among which a blank is a character, too. Fewer may be grades or codes."""
+"""Fewest different one-character labels that suggest the letters of a text, where a blank is a class too. Fewer may be
+grades or codes, where a blank is a gap."""
 
 
 def merged_labels(
@@ -41,22 +42,24 @@ def merged_labels(
     Raises QuestionError if a mark may be a class or a gap.
     """
     counts = Counter(label for label in labels if label is not None)
-    kept = _labels_among(counts, frozenset(classes))
-    gaps = set(filter(is_gap, counts)) - kept.keys()
+    # 1. Set aside the labels that are known classes, and decide which others are gaps.
+    known = _labels_among(counts, frozenset(classes))
+    gaps = set(filter(is_gap, counts)) - known.keys()
     must_guess_marks = marks is None and not classes
     if marks == "class":
         gaps -= _visible_marks(gaps, counts)
     elif must_guess_marks:
         gaps -= _marks_that_are_classes(name, counts, gaps)
 
-    settled = gaps | kept.keys()
+    # 2. Give each remaining label the most frequent spelling of its class. Gaps get no entry, and so become None.
+    settled = gaps | known.keys()
     spelling_by_label = _tidied([label for label in counts if label not in settled])
     groups = _spellings_by_class(spelling_by_label, counts)
     usual_spelling: dict[str, str] = {}
     for group in groups:
         most_frequent = max(group, key=group.__getitem__)
         usual_spelling.update(dict.fromkeys(group, most_frequent))
-    class_by_label = kept | {label: usual_spelling[text] for label, text in spelling_by_label.items()}
+    class_by_label = known | {label: usual_spelling[text] for label, text in spelling_by_label.items()}
 
     notes = _notes_on_spellings(groups, rows=len(labels))
     if must_guess_marks:
@@ -88,6 +91,7 @@ def _spellings_by_class(spelling_by_label: Mapping[str, str], counts: Counter[st
     groups: defaultdict[str, Counter[str]] = defaultdict(Counter)
     for label, spelling in spelling_by_label.items():
         key = without_stop(spelling)
+        # Ignore case and blanks, except in single letters.
         if len(key) > 1:
             key = folded(key)
         groups[key][spelling] += counts[label]
@@ -106,7 +110,7 @@ def _notes_on_spellings(groups: Sequence[Counter[str]], rows: int) -> list[str]:
             singles += map(quoted, group)
     notes = summarised(notes, "classes are written in several ways")
     # Among many classes or few rows, a single row is nothing unusual.
-    if singles and len(groups) <= MANY_CLASSES <= rows:
+    if singles and len(groups) <= MANY_CLASSES and rows >= MANY_CLASSES:
         notes.append(f"only one row has the class {some_of(singles)}")
     return notes
 
@@ -138,6 +142,8 @@ def _marks_that_are_classes(name: str, counts: Counter[str], gaps: set[str]) -> 
     others = {plain(label): count for label, count in counts.items() if label not in gaps}
     marks = _visible_marks(gaps, counts)
     if _are_characters(counts):
+        # Punctuation suggests the characters of a text, among which ? and - are classes. A plus alone does not,
+        # because it may be the result of a test.
         punctuation = {label for label in others if not label.isalnum()} - {"+"}
         has_blank_among_letters = " " in marks and len(others) >= _MANY_LETTERS
         if punctuation or has_blank_among_letters:
@@ -145,6 +151,7 @@ def _marks_that_are_classes(name: str, counts: Counter[str], gaps: set[str]) -> 
     minus_signs: set[str] = set()
     if "+" in others:
         minus_signs = {mark for mark in marks if plain(mark) in ("-", "--")}
+    # If all other labels are numbers or dates, the remaining marks are gaps without asking.
     if not all(map(is_value, others)):
         _ask_about_frequent_marks(name, counts, marks - minus_signs, others)
     return minus_signs
@@ -154,6 +161,7 @@ def _ask_about_frequent_marks(name: str, counts: Counter[str], marks: set[str], 
     """Raise QuestionError if a mark is frequent enough to be a class. `others` counts the rows of the sure classes."""
     fewest_rows = max(2, _RECURRING_SHARE * median(others.values()))
     for mark in sorted(marks, key=lambda mark: (-counts[mark], mark)):
+        # Errors such as #N/A are never classes.
         is_spreadsheet_error = mark.strip().startswith("#")
         if counts[mark] >= fewest_rows and not is_spreadsheet_error:
             raise QuestionError(

@@ -24,18 +24,22 @@ def is_flag(content: Content) -> bool:
 
 
 def class_columns(contents: Mapping[str, Content], names: Sequence[str], member: str) -> list[str]:
-    """Return adjacent columns around `member` of which each row marks exactly one, or nothing if there are none."""
+    """Return the group of adjacent columns that includes `member` and has exactly one 1 in each row, or else [].
+
+    `names` are the table's columns in their order.
+    """
+    # Try each start from `member` leftwards. Extend the group to the right until a row would get a second 1.
     for first in range(names.index(member), -1, -1):
         if not is_flag(contents[names[first]]):
             break
-        marks = np.zeros(contents[member].rows)
+        ones_per_row = np.zeros(contents[member].rows)
         group = []
         for name in names[first:]:
-            if not is_flag(contents[name]) or (marks + contents[name].numbers).max() > 1:
+            if not is_flag(contents[name]) or (ones_per_row + contents[name].numbers).max() > 1:
                 break
-            marks += contents[name].numbers
+            ones_per_row += contents[name].numbers
             group.append(name)
-        if marks.all() and len(group) > 1 and member in group:
+        if ones_per_row.all() and len(group) > 1 and member in group:
             return group
     return []
 
@@ -50,6 +54,7 @@ def with_joined_label(table: Table, label: str | None) -> Table:
         return table
     contents = Contents(table, Notation())
     for name in names:
+        # This raises an error if there is no such column.
         table.column(name, "--label")
         if not is_flag(contents[name]):
             raise TableError(f"{table.source}: {name} has other values than 0 and 1", hint="correct --label")
@@ -59,6 +64,7 @@ def with_joined_label(table: Table, label: str | None) -> Table:
             f"{several:,} rows of {table.source} have several labels, but in fedbus an example has one",
             hint=f"train for one column at a time, or see {OTHER_DATA}",
         )
+    # A row without any 1 gets an empty label.
     labels = np.where(marks.any(axis=1), object_column(names)[marks.argmax(axis=1)], "")
     others = {name: cells for name, cells in table.columns.items() if name not in names}
     return table.with_columns({**others, label: labels})

@@ -9,8 +9,9 @@ from pathlib import Path
 from fedbus.data.errors import TableError
 
 HARMLESS_LENGTH = 1_000_000
+"""Number of rows, or of values in a row, that a file of any size may declare."""
 LENGTH_PER_BYTE = 10
-"""Rows, or values in a row, that any file may have, and further ones for each byte. Real data need a bit for each."""
+"""Further rows or values that each byte of the file allows. Even compressed, real data need about a bit for each."""
 MAX_SPARSE_COLUMNS = 100_000
 """Maximum number of columns of a sparse table. Each one is described in the schema."""
 MAX_SPARSE_CELLS = 200_000_000
@@ -23,7 +24,10 @@ def check_shape(path: Path, name: str, shape: Sequence[int]) -> None:
     Preparing takes time and memory for each of them, even if the array takes none, as with the shape [10**10, 0].
     """
     most = HARMLESS_LENGTH + LENGTH_PER_BYTE * path.stat().st_size
-    if max(*shape[:1], math.prod(filter(None, shape[1:])), 0) > most:
+    rows = shape[0] if len(shape) else 0
+    # Skip axes of length 0, which would hide a huge axis in the product.
+    values_per_row = math.prod(filter(None, shape[1:]))
+    if max(rows, values_per_row, 0) > most:
         raise TableError(
             f"{path}: {name} has the shape {list(shape)}, but a file of this size may have at most {most:,} rows, and "
             "as many values in a row",

@@ -1,5 +1,9 @@
 """Turn files as people have them, and the name of a pretrained model, into datasets and artifacts.
 
+Such files are called raw. They become two datasets: one on which the simulated users train, and one that is held out
+for evaluation. Artifacts are the files of a trainable model. A ``listener`` shows the progress to the operator.
+
+Labels come from the files themselves (the provider "truth"), or from a labeller, which is a larger model or an API.
 Labelling is a step of its own. The dashboard runs it in another process, so that no process has both the uploaded
 files and the key of an API.
 """
@@ -30,13 +34,15 @@ from fedbus.data.preparing.text_examples import LabelledTexts
 
 def is_raw(data: Path | None) -> bool:
     """Return whether a path exists, and is neither a dataset nor a folder with two that were prepared together."""
+    # A dataset has a manifest, or a journal if its preparation was interrupted.
     names = (MANIFEST_NAME, JOURNAL_NAME, f"{USERS}/{MANIFEST_NAME}")
     return data is not None and data.exists() and not any((data / name).is_file() for name in names)
 
 
 def photo_classes(source: Path, options: SourceOptions) -> tuple[str, ...] | None:
-    """Return the classes that a folder of photos names, or None for other data. A single class counts as none."""
+    """Return the classes that the subfolders of photos name, () if there are fewer than two, or None for other data."""
     photos = read_source(source, options) if source.is_dir() else None
+    # Only photos are read as a list.
     if not isinstance(photos, list):
         return None
     classes = labels_in(photos)
@@ -58,6 +64,8 @@ def prepare_raw(
         FedbusError: the source cannot be read, or does not fit the model.
     """
     artifacts = None if model is None else _build_for(preparation, model, listener, has_labels=has_labels)
+    # Without a pretrained model, one will be built to suit the data. `for_new_model` then keeps the photos' colours,
+    # instead of reducing them to the small grey images of the bundled model.
     preparation = replace(preparation, model=artifacts, default_share=HELD_OUT_SHARE, for_new_model=model is None)
     with listener.reading(preparation) as progress:
         data = prepare_data(preparation, progress=progress)
@@ -79,6 +87,7 @@ def _build_for(preparation: Preparation, model: str, listener: PreparationListen
         if source.is_dir() and not has_texts:
             hint = "leave out `sources.model` for other data"
             raise PreparationError(f"{source} has no photos, and no texts with labels", hint=hint)
+    # Without classes, the model keeps its own head.
     with listener.building() as stage:
         artifacts = build_pretrained(model, classes or None, report=listener.note, stage=stage, takes_texts=has_texts)
     check_input(model, artifacts, has_texts=has_texts)
@@ -86,7 +95,7 @@ def _build_for(preparation: Preparation, model: str, listener: PreparationListen
 
 
 def _refuse_misspelt_fit(model: str) -> None:
-    """Refuse a name such as "Linear", which would otherwise be looked up on the hub."""
+    """Refuse a near miss of a statistical model in ``FITS``, such as "Linear". It would be looked up on the hub."""
     if "/" in model or Path(model).exists():
         return
     if near := get_close_matches(model.lower(), FITS, n=1):
@@ -101,7 +110,7 @@ def _text_classes(source: Path, options: SourceOptions) -> tuple[str, ...] | Non
     """Return the classes of the users' texts, or None for other data."""
     with temporary_folder("unpacked") as folder:
         content = unpack(source, folder).content if is_archive(source) else source
-        # The preparation reads the source again, and tells then what it has guessed.
+        # Drop the notes on guesses. The preparation reads the source again, and reports them then.
         texts, *_ = read_sources(content, None, options, note=lambda sentence: None)
     if not isinstance(texts, LabelledTexts):
         return None
@@ -115,7 +124,9 @@ def check_labels(dataset: DatasetManifest, labelling: LabellingSpec) -> None:
     """Raise PreparationError if photos have no labels, and the run lacks a labeller or a model that names classes."""
     has_labeller = labelling.provider != "truth"
     if dataset.image is None:
+        # The examples are not photos.
         return
+    # A labeller chooses among the dataset's classes. Without one, the photos need labels of their own.
     classes = dataset.classes if has_labeller else labels_in(dataset.images)
     if not classes:
         raise PreparationError(

@@ -2,7 +2,11 @@
 
 *Raw* data are files as people have them, such as a folder of photos. They become two *datasets*, one for the users and
 one that is held out. *Artifacts* are the files of a trainable model. The *partition* divides the first dataset among
-the users. ``RunOnServer`` calls the steps in this order, and each passes a request that does not need it.
+the users. ``RunOnServer`` calls ``with_datasets``, ``with_artifacts_and_partition`` and ``label_once``, in this order.
+Each of them does nothing if the request does not need it.
+
+A request's ``draft`` has the settings as they were written, before validation. Its ``conventions`` are the small
+differences in how commands, run files and the dashboard read those settings.
 """
 
 from __future__ import annotations
@@ -88,10 +92,11 @@ class ServerData:
 
         request = request.without(fields.MODEL).changed(fields.DATA.to(converted.users))
         if held_out:
-            # Its dataset is now beside that of the users, which is the default.
+            # The held-out dataset is now beside that of the users, where a run looks for it by default.
             request = request.without(fields.HELD_OUT)
         if converted.artifacts:
             request = request.changed(fields.ARTIFACTS.to(converted.artifacts))
+        # For converted data, the next step must always adapt the partition to the number of examples.
         return replace(request, conventions=replace(request.conventions, prefers_default_partition=False))
 
     def with_artifacts_and_partition(self, request: RunRequest) -> RunRequest:
@@ -100,10 +105,13 @@ class ServerData:
         if data is None:
             return request
         draft = request.draft
+        # A fit is a statistical model, such as a linear one. Neither it nor a user's own code needs a network built.
         is_fit = fields.FIT in draft
         has_model = is_fit or fields.ARTIFACTS in draft or draft.get(fields.TASK_TYPE) == OWN_CODE
         is_dataset = (data / MANIFEST_NAME).is_file()
 
+        # Run files and the dashboard keep the default partition if they name a model, or if the dataset suits the
+        # bundled model and is large enough. All other requests get a partition that is adapted to the dataset.
         if request.conventions.prefers_default_partition and not is_fit and request.source(fields.CODE) is None:
             if has_model or not is_dataset:
                 return request
@@ -127,7 +135,9 @@ class ServerData:
             self._unlabelled.remove(held_out)
 
     def _convert_once(self, data: Path, held_out: Path | None, model: str | None, config: RunConfig) -> _Converted:
+        """Convert raw data, or reuse an equal conversion. Record held-out data that ``label_once`` must label."""
         labelling = config.labelling
+        # The provider "truth" stands for the labels in the files.
         has_labels = labelling.provider == "truth"
         conversion = _Conversion(
             data=data.resolve(),
@@ -140,6 +150,7 @@ class ServerData:
             check_provider(labelling.provider, LabellerSettings(), model=labelling.model)
             preparation = Preparation(data, self._workspace.new_folder(), held_out=held_out, seed=config.seed)
             prepared, artifacts = prepare_raw(preparation, model, self._listener, has_labels=has_labels)
+            # The first prepared dataset is that of the users, and the second one is held out.
             check_labels(prepared.manifests[0], labelling)
             self._converted[conversion] = _Converted(prepared.folders[0], artifacts)
             if not has_labels:
@@ -167,17 +178,20 @@ class ServerData:
         users = _count(draft, fields.USERS)
         examples = _count(draft, fields.EXAMPLES_PER_USER)
         if users != draft.written(fields.USERS) or examples != draft.written(fields.EXAMPLES_PER_USER):
-            # Only edge sites train, or a value is invalid and is refused later.
+            # A count is not a positive whole number. Either there are 0 users, because only edge sites (locations with
+            # their own broker) train, or the value is invalid and is refused later.
             return request
         written_scheme = draft.written(fields.PARTITION)
         scheme = None if written_scheme is None else str(written_scheme or "")
 
         dataset = manifest_in(data)
         chosen = partition_for(dataset, users=users, examples=examples, partition=scheme)
+        # In these schemes, each person in the data is a user. A number in a command's options may include the persons
+        # who were held out.
         if request.conventions.converts_counts and chosen.partition in (BY_USER, "by-folder"):
             chosen = self._without_held_out_users(chosen, data)
         if self._is_converted(data):
-            # Refuse an impossible partition before a model or labels cost time and money.
+            # This raises an error for an impossible partition, before a model or labels cost time and money.
             unused_in(data, chosen, draft.get(fields.SEED) or 0)
         expected = UserExamples(
             users=users or DEFAULT_USERS,
@@ -191,6 +205,7 @@ class ServerData:
         return request if scheme else request.changed(fields.PARTITION.to(chosen.partition))
 
     def _warn_of_common_users(self, data: Path, held_out: Path | None) -> None:
+        """Warn if the same persons have examples in both the training data and the held-out data."""
         dataset = manifest_in(data)
         if held_out is None:
             return
@@ -199,6 +214,7 @@ class ServerData:
             note_common_users(owners, evaluated, self._workspace.warn_once)
 
     def _without_held_out_users(self, asked: UserExamples, data: Path) -> UserExamples:
+        """Reduce the number of users, with a warning, if it counts persons whose examples are all held out."""
         users = without_held_out(asked.users, manifest_in(data), data)
         if users < asked.users:
             self._listener.warn(
@@ -209,7 +225,7 @@ class ServerData:
 
 
 def _trial_config(request: RunRequest) -> RunConfig:
-    """Find wrong settings before the slow work. The counts of users and updates must wait for the data."""
+    """Check the settings before the slow work, and return them without users and quorum, which depend on the data."""
     draft = request.draft.without(fields.USERS, fields.QUORUM)
     config = resolve(draft, request.folder, request.origin).config
     create_strategy(config.strategy, config.strategy_settings)
@@ -218,10 +234,10 @@ def _trial_config(request: RunRequest) -> RunConfig:
 
 
 def _check_protection_early(draft: Draft) -> None:
-    """Raise ProtectionConflictError if a protected run has a setting that needs single updates."""
+    """Raise ProtectionConflictError if a setting needs single updates, which secure aggregation hides in their sum."""
     draft = draft.without(fields.SOURCES, fields.USERS, fields.QUORUM)
     content = draft.with_defaults(fields.AUGMENTATION.to(default_augmentation())).as_tables()
-    # The settings of an experiment can also name the simulated devices.
+    # The settings of an experiment can also name the simulated devices, which are not a part of RunConfig.
     content.pop("devices", None)
     # Invalid values are refused later, with the other settings.
     with suppress(ValidationError):

@@ -1,8 +1,12 @@
 """Prepare a run with visitors: people who open a web page, and whose browsers train on their own examples.
 
-Such a run needs a model and its classes, but no data. The operator can add *held-out* examples, which measure the
-model. With the strategy of class sums, which solves a linear head from the visitors' answers, the operator can also add
-*trusted* examples. The head starts from these, and a gate leaves out answers that contradict them.
+Such a run needs a model and its classes, but no data. A visitor *answers* by confirming or correcting a prediction,
+which labels the example. ``places`` is the number of visitors in a round. The operator can add *held-out* examples,
+which measure the model.
+
+The strategy of *class sums* takes no gradient steps. It solves a linear head from the sums of each class's features.
+With it, the operator can also add *trusted* examples. The head starts from these, and a filter called the gate leaves
+out answers that contradict them. In messages, ``OPTION`` is the setting that chooses this strategy.
 """
 
 from __future__ import annotations
@@ -36,13 +40,16 @@ from fedbus.data.tables.schema import schema_file
 from fedbus.data.wording import count_of, some_of
 
 DEFAULTS = (fields.ROUNDS.to(NO_LAST_ROUND), fields.LEARNING_RATE_DECAY.to(1.0))
-"""A late visitor teaches as much as an early one."""
+"""The run has no end, and its learning rate does not decay, so that a late visitor counts as much as an early one."""
 CLIPPING = (fields.CLIP_TO_MEDIAN.to(1.0), fields.MAX_UPDATE_NORM.to(0.5), fields.NORM_ACTION.to("clip"))
-"""Defaults of a plain run. A visitor who only confirms sends zeros, so a hostile update can be the median of the rest.
-The fixed norm is therefore about that of one correction."""
+"""Defaults that limit hostile updates in a run without class sums or secure aggregation.
+
+Clipping to the median norm is not enough. Visitors who only confirm send zeros, which do not count, so a hostile update
+can itself be the median. A fixed limit therefore applies too. It is about the norm of one honest correction."""
 MAX_TRUSTED = 2_000
 """Most trusted examples. The command computes their features before the run starts."""
 _OTHER_SOURCES = (fields.CODE, fields.DATA, fields.INITIAL, fields.PARTITION, fields.PYTHON, fields.EDGES)
+"""Sources that only other kinds of runs can use."""
 
 
 class RunWithVisitors(RunKind):
@@ -63,6 +70,8 @@ class RunWithVisitors(RunKind):
         draft = request.draft.without(fields.SOURCES).changed(fields.ARTIFACTS.to(artifacts))
         run = resolve_and_check(draft, origin=request.origin)
 
+        # For a table, a schema tells browsers how to encode their rows. Photos and texts need only the classes.
+        # ``SiteSources`` serves all runs whose participants keep their data, and stores this format as ``fields``.
         schema = request.source(fields.SCHEMA)
         data_format = dataset_fields(schema) if schema else {"classes": manifest.model.classes}
         return replace(run, sources=self._with_examples(request, SiteSources(artifacts, manifest, data_format)))
@@ -75,9 +84,10 @@ class RunWithVisitors(RunKind):
             note(f"{OPTION} would learn new classes from far fewer answers")
 
     def _with_recommendations(self, request: RunRequest, artifacts: Path) -> RunRequest:
+        """Return the request with the training settings that are recommended for its model, and report each one."""
         for recommendation in recommended_settings(request.draft, DEFAULT_USERS_DATA, artifacts):
             if recommendation.path == fields.STRATEGY.path:
-                # With the few examples of a round, these strategies learn much less than FedAvg.
+                # Keep FedAvg. With the few examples of a round, the recommended strategies learn much less.
                 continue
             self._listener.note(recommendation.sentence("this model"))
             request = request.changed(recommendation.draft)
@@ -107,7 +117,7 @@ def _has_class_sums(request: RunRequest) -> bool:
 
 
 def _check_request(request: RunRequest) -> None:
-    """Refuse sources that visitors cannot use, and a request that lacks places, files or classes."""
+    """Refuse sources that visitors cannot use, and a request that lacks ``places``, a named file or its classes."""
     draft = request.draft
     for field in _OTHER_SOURCES:
         if field in draft:
@@ -131,8 +141,8 @@ def _check_request(request: RunRequest) -> None:
 
 
 def _with_defaults(request: RunRequest) -> RunRequest:
-    is_plain = not (_has_class_sums(request) or request.draft.is_on(PROTECTION))
-    if is_plain:
+    needs_clipping = not (_has_class_sums(request) or request.draft.is_on(PROTECTION))
+    if needs_clipping:
         request = request.with_defaults(*CLIPPING)
     has_held_out = request.source(fields.HELD_OUT) is not None
     return request.with_defaults(*DEFAULTS).changed(fields.HAS_HELD_OUT.to(has_held_out))
@@ -158,13 +168,18 @@ def _check_trusted(sources: SiteSources, path: Path, listener: PreparationListen
 
 
 def _labelled(path: Path, sources: SiteSources, folder: Path, listener: PreparationListener) -> Dataset:
-    """Return labelled examples, encoded as visitors encode theirs."""
+    """Return the operator's examples at ``path``, encoded as visitors encode theirs.
+
+    Files that are not a dataset yet are converted into ``folder``. Raises a FedbusError if labels are missing, or if
+    the examples do not have the model's input format and classes.
+    """
     table = sources.fields.get("table")
     scaling = sources.fields.get("scaling")
     manifest = load_manifest(sources.artifacts, verify=False)
     if is_raw(path):
         preparation = Preparation(path, folder, model=sources.artifacts)
         if table:
+            # The rows must get the visitors' columns and scaling, which the preparation reads from a schema file.
             like = folder.parent / SCHEMA_NAME
             like.write_bytes(schema_file(table, scaling).to_json())
             preparation = replace(preparation, model=None, like=like)

@@ -1,4 +1,7 @@
-"""Parse the value of ``--clients``, such as ``browser:2`` or ``browser:1,native:1``."""
+"""Parse the value of ``--clients``, such as ``browser:2`` or ``browser:1,native:1``.
+
+Clients do the training. A browser client is a tab of headless Chromium, and a native one is a Python process.
+"""
 
 from __future__ import annotations
 

@@ -30,7 +30,8 @@ def client_commands(
 ) -> list[Command]:
     """Return the commands of the clients of ``mix``, named ``browser-1``, ``native-1`` and so on.
 
-    Browser clients are tabs of one browser, so that each finds what the others have computed with frozen layers.
+    Up to ``MOST_TABS`` browser clients are tabs of one browser, and so have one command. They share the browser's
+    storage, where they cache the results of the model's frozen layers.
 
     Args:
         mix: how many browser and native clients to start.
@@ -48,6 +49,7 @@ def client_commands(
     """
     commands = []
     is_single = mix.browser + mix.native == 1
+    # None lets the tab measure the fastest number of threads.
     default_tab_threads = None if is_single else 1
     tabs = [f"{prefix}browser-{index}" for index in range(1, mix.browser + 1)]
     for first in range(0, len(tabs), MOST_TABS):
@@ -66,6 +68,7 @@ def client_commands(
     environment = connection.env() | cache_environment(store)
     for index in range(1, mix.native + 1):
         name = f"{prefix}native-{index}"
+        # ``OWN`` is this Python interpreter, with the options that run a module.
         argv = [*OWN, "fedbus.agents.client", "--gateway", connection.gateway_url, "--name", name]
         argv += ["--threads", str(threads or 1)]
         if synthetic:

@@ -60,5 +60,6 @@ class TraceSettings(BaseSettings):
     @property
     def url(self) -> str:
         """URL for traces. The path ``/v1/traces`` is appended only to a base URL."""
+        # This default is OpenTelemetry's own, for a collector on the same machine.
         base = self.exporter_otlp_endpoint or "http://localhost:4318"
         return self.exporter_otlp_traces_endpoint or f"{base.removesuffix('/')}/v1/traces"

@@ -3,14 +3,17 @@
 A cell computes one time step with the formulas of ``torch.nn.LSTM``, ``GRU`` or ``RNN``. All its values but the weights
 are float32 [n, width].
 
-A forward step takes the transposed recurrent weight, its bias, the states, and the input after its own weight and
-bias. It returns the new states, the hidden state before the step, and the values that the gradient needs.
+A forward step takes the transposed recurrent weight, its bias, the states, and `projected`, which is the layer's input
+after the input weight and bias. The states are `hidden` and, for an LSTM, its cell state `memory`. The step returns the
+new states, the hidden state before the step, and `saved`: the values that the gradient needs, side by side.
 
-A backward step takes the recurrent weight, the gradients of the new states and of the output, and those values. It
-returns the gradients of the earlier states, of the input, and of the product with the recurrent weight.
+A backward step takes the recurrent weight, the gradients of the new states and of the output, and `saved`. The hidden
+state is also the output, so its two gradients are added. The step returns the gradients of the earlier states, of
+`projected`, and of the product `hidden @ weight + bias`. The last two are equal, except in a GRU.
 
-In the code, that input is `projected`, and `of_x` is the gradient of x. The gates i, f, g and o of torch's LSTM are
-called write, keep, value and show. The steps may use only the operators that `loops.py` can translate to ONNX.
+In the code, `of_x` is the gradient of x. The gates i, f, g and o of torch's LSTM are called write, keep, value and
+show. The gates r, z and n of its GRU are called reset, keep and value. The steps may use only the operators that
+`loops.py` can translate to ONNX.
 """
 
 from __future__ import annotations
@@ -61,6 +64,7 @@ def _gru(weight: Tensor, bias: Tensor, hidden: Tensor, projected: Tensor) -> tup
     reset = (reset + recurrent_reset).sigmoid()
     keep = (keep + recurrent_keep).sigmoid()
     value = (value + reset * recurrent_value).tanh()
+    # The new state (1 - keep) * value + keep * hidden is rearranged, so that it needs no constant.
     distance = hidden - value
     return value + keep * distance, hidden, cat([reset, keep, value, recurrent_value, distance], 1)
 
@@ -77,6 +81,8 @@ def _gru_backward(weight: Tensor, of_hidden: Tensor, of_output: Tensor, saved: T
 
 
 def _plain_cell(activation: Callable[[Tensor], Tensor], through: Callable[[Tensor, Tensor], Tensor]) -> Cell:
+    """Return a cell of ``torch.nn.RNN``. `through` takes a gradient back through the activation, as `_through_tanh`."""
+
     def forward(weight: Tensor, bias: Tensor, hidden: Tensor, projected: Tensor) -> tuple[Tensor, ...]:
         new = activation(projected + hidden @ weight + bias)
         return new, hidden, new

@@ -6,7 +6,13 @@
 2. The gradient of `LOOP` is another `LOOP`, which takes the cell's `backward` step in the opposite direction.
 3. `write_scan` translates each `LOOP` into a Scan.
 
-`reverse` means that a loop goes from the last position to the first.
+`backward` means that a loop computes gradients. `reverse` means that it goes from the last position to the first, as
+one half of a bidirectional layer does. `of_x` is the gradient of x, and `projected` is a layer's input after its input
+weight and bias.
+
+A step returns its states, followed by two further results. In a forward step, these are the hidden state before the
+step, and the values that are saved for the gradient. In a backward step, they are the gradients of `projected` and of
+the product with the recurrent weight.
 """
 
 from __future__ import annotations
@@ -34,18 +40,26 @@ def _step(cell: str, backward: bool) -> CellStep:
     return CELLS[cell].backward if backward else CELLS[cell].forward
 
 
-def _stacked(results: Sequence[Any], states: int, backward: bool) -> list[Any]:
-    """Return the results of a step that the loop collects. A forward loop also collects its new hidden states."""
+def _stacked(results: Sequence[Any], state_count: int, backward: bool) -> list[Any]:
+    """Return the results of a step that the loop collects for all positions: those that follow the states.
+
+    A forward loop puts the new hidden state before them, because that is the layer's output.
+    """
     if backward:
-        return list(results[states:])
-    return [results[0], *results[states:]]
+        return list(results[state_count:])
+    new_hidden = results[0]
+    return [new_hidden, *results[state_count:]]
 
 
 @torch.library.custom_op("fedbus::loop", mutates_args=())
 def _loop(
     weights: list[Tensor], states: list[Tensor], sequences: list[Tensor], cell: str, backward: bool, reverse: bool
 ) -> list[Tensor]:
-    """Take a step for each position of the sequences [n, steps, width]. Return the last states and `_stacked`."""
+    """Take a step for each position of the sequences [n, steps, width].
+
+    Return the last states, followed by a sequence for each result that `_stacked` selects. `weights` are the transposed
+    recurrent weight and its bias, or in a backward loop, only the recurrent weight.
+    """
     collected = []
     direction = -1 if reverse else 1
     for position in range(sequences[0].shape[1])[::direction]:
@@ -67,21 +81,23 @@ def _shapes(
 
 
 def _remember(ctx: Any, inputs: Any, output: Any) -> None:
-    """Keep what `_gradients` needs of a forward loop."""
+    """Save the tensors that `_gradients` needs. torch's autograd calls this after a forward loop."""
     weights, _states, _sequences, ctx.cell, _backward, ctx.reverse = inputs
     *_, earlier_hidden, saved = output
     ctx.save_for_backward(weights[0], earlier_hidden, saved)
 
 
 def _gradients(ctx: Any, gradients: list[Tensor]) -> tuple[Any, ...]:
-    """Return the gradients of a forward loop's arguments. Those of the weights take one product for all steps."""
-    transposed, earlier, saved = ctx.saved_tensors
-    *of_states, of_outputs, _, _ = gradients
+    """Return the gradients of a forward loop's arguments, from those of its results. torch's autograd calls this."""
+    transposed, earlier_hidden, saved = ctx.saved_tensors
+    *of_states, of_outputs, _of_earlier_hidden, _of_saved = gradients
+    backward = True
     *of_states, of_projected, of_products = _loop(
-        [transposed.t()], of_states, [of_outputs, saved], ctx.cell, True, not ctx.reverse
+        [transposed.t()], of_states, [of_outputs, saved], ctx.cell, backward, not ctx.reverse
     )
+    # With a row for each example and position, one matrix product sums the weight's gradient over all steps.
     rows = of_products.flatten(0, 1)
-    of_weight = (rows.t() @ earlier.flatten(0, 1)).t()
+    of_weight = (rows.t() @ earlier_hidden.flatten(0, 1)).t()
     of_bias = rows.sum(0)
     return [of_weight, of_bias], of_states, [of_projected], None, None, None
 
@@ -94,12 +110,15 @@ class RecurrentLayersAsLoops(TorchFunctionMode):
     """Computes ``torch.nn.LSTM``, ``GRU`` and ``RNN`` with `LOOP`, unless they have projections or packed inputs."""
 
     def __torch_function__(self, func: Any, types: Any, args: Any = (), kwargs: Any = None) -> Any:
+        """Replace a call of a recurrent layer. While this mode is active, torch passes all its calls through here."""
         name = getattr(func, "__name__", "")
-        # For packed inputs, the fourth argument is the parameters instead of `has_biases`.
+        # The nine arguments are those of `_layers` after `cell`. For packed inputs, the fourth one is the parameters
+        # instead of `has_biases`.
         is_unpacked_layer = name in CELLS and len(args) == 9 and isinstance(args[3], bool)
         if is_unpacked_layer:
             values, state, *settings = args
             states = list(state) if name == "lstm" else [state]
+            # A projection makes an LSTM's hidden state narrower than its cell state.
             has_projection = states[0].shape[-1] != states[-1].shape[-1]
             if not has_projection:
                 return _layers(name, values, states, *settings)
@@ -113,6 +132,7 @@ def _layers(
     """Return the outputs and the last states, for the arguments of ``torch.lstm``. Dropout is off."""
     if not batch_first:
         values = values.transpose(0, 1)
+    # Each loop has an input weight and a recurrent weight, and may have a bias for each of them.
     per_loop = 4 if has_biases else 2
     directions = (False, True) if bidirectional else (False,)
     last_states: list[list[Tensor]] = []
@@ -148,6 +168,7 @@ def write_scan(
     copies = [ir.node("Identity", [result]) for result in (*results[: len(states)], *stacked)]
     outputs = [copy.outputs[0] for copy in copies]
     computed = [value for node in (*nodes, *copies) for value in node.outputs]
+    # Names must be unique in the whole model, so they begin with those of this loop's inputs.
     for number, value in enumerate([*inputs, *computed]):
         value.name = f"{sequences[0].name}.{states[0].name}.{number}"
     for value in (*inputs, *outputs):

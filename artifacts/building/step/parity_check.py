@@ -38,7 +38,8 @@ int8 causes 0.01 to 0.05."""
 _BATCH_SIZES = (3, 5, 3)
 _PERTURBATIONS = (2e-2, 2e-3, 2e-4, 2e-5)
 """Standard deviations of the noise on the parameters. The comparison uses the first one that does not ruin the model.
-The first one raises the loss of a pretrained MobileNet to 1e9, because its batch norms divide by tiny variances."""
+Smaller ones are needed for models such as a pretrained MobileNet, whose batch norms divide by tiny variances. The
+largest noise raises its loss to 1e9."""
 _MOST_GROWTH = 30.0
 """The noise ruins a model if its largest output exceeds this value, and is this many times as large as before."""
 _INPUT_JITTER = 1e-6
@@ -90,8 +91,9 @@ class TorchSteps:
         outputs: the outputs for `inputs` with these parameters.
         labels: the class indices of each step's examples. These are the first of `inputs`.
         losses: the loss before each step.
-        reference: has the parameters after the steps.
-        path: the parameters from which each step began, if they are those of an engine; see `along`.
+        reference: the trainer in torch that took the steps. Its `parameters` are those after the last step.
+        path: empty if each step continues from torch's previous one. In a result of `along`, it lists the engine's
+            parameters from which each step began instead.
     """
 
     def __init__(
@@ -116,6 +118,7 @@ class TorchSteps:
         smoothing = options.label_smoothing
         self._new_reference = partial(TorchReference, model, order, loss, options)
         examples = torch.from_numpy(inputs)
+        # Use the largest noise that keeps the outputs small, absolutely or compared with those of the unchanged model.
         for size in _PERTURBATIONS:
             self.start = self.initial + size * torch.from_numpy(noise)
             self.reference = self._new_reference(self.start)
@@ -151,11 +154,13 @@ class TorchSteps:
 
     def update_error(self, parameters: NDArray[np.float32]) -> float:
         """Return the difference between parameters after the same steps and torch's, relative to their change."""
+        # AdamW scales even a gradient that is mere rounding noise to a full step. Such parameters are not comparable.
         comparable = self.reference.comparable.numpy()
         learned = self.reference.layout.learned
         expected = np.where(comparable, (self.reference.parameters - self.start).numpy(), 0)
         error = np.where(comparable, parameters - self.start.numpy(), 0) - expected
-        # Running statistics of batch norms change more than weights, so compare them separately.
+        # The first `learned` values are weights, and the rest are running statistics of batch norms. The statistics
+        # change more and would hide an error in the weights, so compare the two parts separately.
         return largest(
             _relative_error(float(np.linalg.norm(error[part])), float(np.linalg.norm(expected[part])))
             for part in (slice(learned), slice(learned, None))
@@ -220,12 +225,13 @@ def check_parity(
     if largest(agreement) <= tolerance:
         return agreement
 
-    # The gradients of ReLU6 or max pooling jump, so a rounding error can change them by much more.
+    # The gradients of ReLU6 or max pooling jump, so a tiny rounding error can change an update by more than the
+    # tolerance. Accept the difference if rounding changes torch's own update about as much.
     only_update_differs = outputs <= tolerance and agreement.loss <= tolerance
     if only_update_differs and update <= _MAX_ROUNDING_ERROR and update <= _ROUNDING_FACTOR * expected.rounding_error:
         return agreement
     # In deep models with new batch norms, each step multiplies the rounding errors of the one before. Then torch
-    # cannot repeat its own three steps, and only steps from equal parameters can be compared.
+    # cannot repeat its own three steps. So compare once more, with torch starting each step where the engine does.
     if not expected.path and outputs <= tolerance and expected.rounding_error > tolerance:
         return check_parity(trainer, expected.along(trainer, features), features, tolerance=tolerance)
     raise SelfCheckError(
@@ -270,11 +276,12 @@ def compare_reduced(
 def check_first_step(trainer: StepEngine, expected: TorchSteps, features: NDArray[np.float32]) -> None:
     """Raise SelfCheckError with the cause unless a step from the model's own parameters is finite.
 
-    `check_parity` begins with other parameters than a run. `features` are the activations of the engine's frozen
-    backbone for the inputs of `expected`.
+    `check_parity` does not cover this, because it begins with perturbed parameters. `features` are the activations of
+    the engine's frozen backbone for the inputs of `expected`.
     """
     if _first_step_is_finite(trainer, expected, features[: len(expected.labels[0])]):
         return
+    # If torch fails too, its error names the cause. Otherwise, the fault is in the exported step.
     try:
         expected.take_first_step()
     except SelfCheckError as error:
@@ -308,6 +315,7 @@ def _first_step_is_finite(trainer: StepEngine, expected: TorchSteps, features: N
 
 
 def _describe_cause(expected: TorchSteps, inputs: NDArray[np.float32]) -> str:
+    """Repeat the first step in torch with these inputs, and return why its result is not finite."""
     # The user's module may raise any exception for such a batch.
     with suppress(Exception):
         try:

@@ -1,10 +1,12 @@
 """Simplify the torch graph of a model's forward pass, so that the training step derived from it is smaller and faster.
 
-``simplify_graph`` folds constants, replaces operators whose gradient cannot be exported, and skips positions that the
-result does not need. The "users" of a node are the nodes that read its result.
+``simplify_graph`` folds constants, and replaces operators whose gradient cannot be exported. With ``prune_positions``,
+it also skips tokens that the result does not need, such as all but the class token in a transformer's last layer. The
+"users" of a node are the nodes that read its result, and ``meta["val"]`` has the shape and type of that result.
 
-Native runtimes hide most unnecessary operators, but WebAssembly does not, and each runtime would remove other ones. The
-rules depend on operators and shapes, not on the model, so an unknown operator only costs speed.
+This work is not left to the runtimes. Unnecessary operators cost little in native ones but much in WebAssembly, and
+each runtime would remove different ones. The rules depend on operators and shapes, not on the model. An operator
+without a rule stays as it is, which only costs speed.
 """
 
 from __future__ import annotations
@@ -31,7 +33,8 @@ def simplify_graph(graph: GraphModule) -> None:
     _fold_constants(graph)
     for position, node in enumerate(list(graph.graph.nodes)):
         if node.target in _GLOBAL_POOLS and set(node.args[1]) == {1}:
-            # For channels-last tensors, torch implements this pooling with an in-place operator.
+            # For channels-last tensors, torch implements this pooling with an in-place operator. Avoid that by using
+            # mean(input, axes, keepdim=True).
             node.args = (node.args[0], _GLOBAL_POOLS[node.target], True)
             node.target = aten.mean.dim
         elif node.target in _RESIZES:
@@ -50,6 +53,7 @@ def simplify_graph(graph: GraphModule) -> None:
 def _pool_before_relu(pool: Any) -> None:
     """Exchange a ReLU with the max pooling after it, so that the ReLU and its gradient get fewer values."""
     relu = pool.args[0]
+    # The two operators commute, because a ReLU keeps the order of its values.
     if relu.target is aten.relu.default and len(relu.users) == len(relu.args[0].users) == 1:
         pool.replace_all_uses_with(relu)
         pool.replace_input_with(relu, relu.args[0])
@@ -59,7 +63,10 @@ def _pool_before_relu(pool: Any) -> None:
 
 
 def _resize_by_matmul(graph: GraphModule, node: Any, name: str) -> None:
-    """Resize one axis after the other with a matrix product. The matrix is the resized identity matrix."""
+    """Replace the resizing of images [n, channels, height, width] by a matrix product for each axis.
+
+    Resizing is linear, so its matrix is the resized identity matrix. The matrices are stored under the prefix `name`.
+    """
     before = node.args[0].meta["val"].shape[2:]
     after = node.meta["val"].shape[2:]
     result = node.args[0]
@@ -68,8 +75,8 @@ def _resize_by_matmul(graph: GraphModule, node: Any, name: str) -> None:
             if old == new:
                 continue
             # Take over the settings of the interpolation mode, but not the last argument, the scale factors.
-            single = torch.eye(old).reshape(1, old, old, 1)
-            matrix = node.target(single, [new, 1], *node.args[2:-1], None).reshape(old, new)
+            identity = torch.eye(old).reshape(1, old, old, 1)
+            matrix = node.target(identity, [new, 1], *node.args[2:-1], None).reshape(old, new)
             # The height (axis 0) is resized from the left, and the width from the right.
             graph.register_buffer(f"{name}_{axis}", matrix if axis else matrix.T.contiguous())
             factor = graph.graph.get_attr(f"{name}_{axis}")
@@ -96,6 +103,7 @@ def _fold_constants(graph: GraphModule) -> None:
         elif not has_constant_inputs and mutates(node) and node.args[0] in folded:
             # The model writes computed values into a constant tensor, so its value is not known here. Fold nothing.
             return
+    # Only the constants that a remaining node reads are stored in the graph.
     calls = [node for node in folded if node.op == "call_function"]
     for number, node in enumerate(calls):
         remaining = [user for user in node.users if user not in folded]

@@ -7,7 +7,8 @@ The file is safetensors. Its matrices are stored as the kernels read them, in *p
   [32 groups of inputs, 16 outputs, 4 inputs], and then a float32 scale for each output. A weight is an integer from
   -63 to 63, plus 64.
 
-Zeros fill the last block, and the outputs of ``up`` to whole blocks.
+Zeros fill the last block of inputs. The matrix ``up``, the first one of an MLP, also gets outputs of zeros up to whole
+blocks, because its outputs are the inputs of the matrix ``down``.
 """
 
 from __future__ import annotations
@@ -32,7 +33,10 @@ _ZERO_POINT = 64
 _MAX_ACTIVATION = 127
 _WEIGHT_LENGTH = 156
 _ACTIVATION_LENGTH = 200
-"""Largest Euclidean lengths of the 64 factors in a 16-bit sum, before rounding. See ``kernels/products.ts``."""
+"""Largest Euclidean lengths of 64 scaled weights and of 64 scaled activations, before rounding.
+
+The kernels add 64 products in 16 bits. Rounding adds at most 4 to each length, so by the Cauchy-Schwarz inequality, a
+sum is at most 160 * 204 = 32,640 and fits."""
 _MATRICES = {
     "qkv": ("attention.q_proj", "attention.k_proj", "attention.v_proj"),
     "out": ("attention.o_proj",),
@@ -45,7 +49,7 @@ _MATRICES = {
 def write_vit(folder: Path, config: Mapping[str, Any], inputs: Tensor, features: Tensor) -> None:
     """Write the file from the float32 weights in the folder, unless the kernels cannot compute the frozen layers.
 
-    Browsers use ``prefix.onnx`` if the file is missing.
+    The file is also left out if rounding changes the features too much. Browsers then use ``prefix.onnx`` instead.
 
     Args:
         config: the model's configuration in transformers.
@@ -67,10 +71,12 @@ def write_vit(folder: Path, config: Mapping[str, Any], inputs: Tensor, features:
 
 
 def _is_supported(config: Mapping[str, Any], features: Tensor) -> bool:
+    """Return whether the model is a ViT with GELU whose frozen layers end with one vector, that of the class token."""
     patch = config.get("patch_size")
     if config.get("model_type") != "vit" or config.get("hidden_act") != "gelu" or not isinstance(patch, int):
         return False
     width = config["hidden_size"]
+    # The outputs of each attention head must fill whole panels.
     has_whole_panels = width % (PANEL * config["num_attention_heads"]) == 0
     return features.shape[1:] == (width,) and has_whole_panels
 
@@ -111,9 +117,13 @@ def _filled(values: Tensor) -> Tensor:
 
 
 def _rounded(rows: Tensor, largest: int, length: int) -> tuple[Tensor, Tensor]:
-    """Return rows as integers [..., blocks, 128] and scales [..., blocks, 1], within these limits."""
+    """Return rows as integers [..., blocks, 128] and scales [..., blocks, 1].
+
+    Each block gets the smallest scale with which no value exceeds `largest`, and the 64 values of each 16-bit sum have
+    at most the Euclidean `length`.
+    """
     blocks = _filled(rows).unflatten(-1, (-1, BLOCK))
-    # Of every four inputs, the first two go into one sum, and the others into a second one.
+    # Of every four inputs, the kernels add the products of the first two to one sum, and the others to a second one.
     by_place_in_group = blocks.square().unflatten(-1, (-1, 4)).sum(-2)
     by_sum = by_place_in_group.unflatten(-1, (2, 2)).sum(-1)
     lengths = by_sum.amax(-1).sqrt()

@@ -20,8 +20,10 @@ export function ByClass({ names, runs, measure }: Compared & { measure: ClassMea
   // Preact needs the same number of hooks in each rendering, whatever the number of runs.
   const padded = Array.from({ length: MAX_RUNS }, (_, index) => runs[index] ?? runs[0]!);
   const loaded = padded.map((run) => useDetails(run)).slice(0, runs.length);
+  // Each run has measured its classes with the model that it started from, and with its latest one.
   const base = loaded.map((details) => classesIn(details, 'base'));
   const latest = loaded.map((details) => classesIn(details, 'updated'));
+  // The leading classes are the one by which a run selects its best model, if any, and the rarest ones.
   const leading = latest.flatMap((classes, index) => leadingClasses(classes, runs[index]!.playback.view));
   const classes = [...new Set([...leading, ...latest.flat()].map(({ name }) => name))];
   const [shown, more] = useFirstRows(classes, MAX_CLASSES, 'classes');
@@ -56,14 +58,18 @@ function changeCell(base: MeasuredClass, latest: MeasuredClass, measure: ClassMe
   const after = latest[measure ?? 'recall'];
   if (before === null || after === null) return NONE;
   const { examples } = latest;
+  // A percentage of a few examples would mislead, so count the right ones instead: "0 → 2 of 2".
   if (measure === null && examples < FEW_CLASS_EXAMPLES) return changeText(before, after, examples);
   const gained = after - before;
   const isPercentage = measure === null || MEASURES[measure].unit !== 'plain';
-  const plain = isPercentage ? null : metricBy(measure, DEFAULT_KIND);
+  // A measure that is a plain number brings its own formats for a value and for a change.
+  const plainMetric = isPercentage ? null : metricBy(measure, DEFAULT_KIND);
   return (
     <>
-      {plain ? plain.text(after) : percent(after)}{' '}
-      <small data-tone={toneOfGain(gained)}>{plain ? plain.change(gained) : formatPoints(100 * gained)}</small>
+      {plainMetric ? plainMetric.text(after) : percent(after)}{' '}
+      <small data-tone={toneOfGain(gained)}>
+        {plainMetric ? plainMetric.change(gained) : formatPoints(100 * gained)}
+      </small>
     </>
   );
 }

@@ -21,11 +21,14 @@ const DATA = 'data/';
 
 /**
  * The card at the top of the form. `like` is the name of the chosen run, and `data` the id of the chosen upload. If
- * both are empty, the sample data are chosen.
+ * both are empty, the sample data are chosen. Both come from the page's address, so a choice navigates to a new one.
  */
 export function ChooseData({ like, data }: { like: string; data: string }): JSX.Element {
+  // This model is the dashboard's state, and not a trained model.
   const model = useModel();
   const { dataUpload: upload } = model;
+  // The gateway's list of uploads, with its limits. It is null until loaded. Its `problem`, unless empty, is the reason
+  // why the gateway cannot store files.
   const [stored, setStored] = useState<DataList | null>(null);
   const runNames = new Set(model.runsForTabs.map(({ run }) => run));
   if (like !== '') runNames.add(like);
@@ -34,17 +37,18 @@ export function ChooseData({ like, data }: { like: string; data: string }): JSX.
   useEffect(() => {
     const { api } = model;
     if (api === null) return undefined;
-    // Only the list is missing if this fails. A problem of the gateway has a banner above every view.
+    // A failure needs no message here, because problems of the gateway have a banner above every view.
     return startLoading(
       () => api.get('data', dataList),
       ({ value }) => setStored(value),
     );
   }, [data, upload.isSending]);
-  const start = (chosen: ChosenFiles): void =>
+  const startUpload = (chosen: ChosenFiles): void =>
     void upload.start(chosen, (id) => model.go({ view: 'new', like: '', data: id }));
   const canUpload = stored !== null && stored.problem === '';
-  useDroppedFiles(canUpload ? (_, transfer) => void droppedIn(transfer).then(start) : null, canUpload);
-  const go = (value: string): void => {
+  // Files that are dropped anywhere on the page are uploaded. The second argument renews the handler when it changes.
+  useDroppedFiles(canUpload ? (_, transfer) => void droppedIn(transfer).then(startUpload) : null, canUpload);
+  const choose = (value: string): void => {
     const form = newRun('try');
     model.go(value.startsWith(DATA) ? { ...form, data: value.slice(DATA.length) } : { ...form, like: value });
   };
@@ -54,7 +58,7 @@ export function ChooseData({ like, data }: { like: string; data: string }): JSX.
         <select
           aria-label="Data and model"
           value={data === '' ? like : DATA + data}
-          onChange={(event) => go(event.currentTarget.value)}
+          onChange={(event) => choose(event.currentTarget.value)}
         >
           <option value="">Sample data: images of clothes</option>
           {data !== '' && !entries.some(({ id }) => id === data) && <option value={DATA + data}>Your files</option>}
@@ -80,8 +84,8 @@ export function ChooseData({ like, data }: { like: string; data: string }): JSX.
         </p>
       )}
       {canUpload && !upload.isSending && like === '' && (
-        <DropArea isSmall={data !== ''} limits={stored} onChoose={(files) => start(chosenIn(files))}>
-          {data !== '' && <DeleteData id={data} onDeleted={() => go('')} />}
+        <DropArea isSmall={data !== ''} limits={stored} onChoose={(files) => startUpload(chosenIn(files))}>
+          {data !== '' && <DeleteData id={data} onDeleted={() => choose('')} />}
         </DropArea>
       )}
     </Card>
@@ -158,6 +162,7 @@ function DeleteData({ id, onDeleted }: { id: string; onDeleted: () => void }): J
 export function Sources({ run }: { run: OpenRun }): JSX.Element | null {
   const { value: manifest } = useManifest(run);
   if (manifest === null) return null;
+  // The flags in `has` show the kind of run, and so whether to speak of users, sites or visitors.
   const { has, users } = run.playback.view;
   return (
     <p id="sources">
@@ -170,6 +175,7 @@ export function Sources({ run }: { run: OpenRun }): JSX.Element | null {
 function predictionText({ model }: Manifest): string {
   const count = counted(model.classes.length);
   const classes = shortList(model.classes.map(displayName));
+  // Only a text classifier has a `vocabulary`. Other models with `tokens` are language models.
   if ('vocabulary' in model) return `It sorts texts into ${count} classes: ${classes}.`;
   if ('tokens' in model) return `It predicts the next token of a text, out of ${count} tokens.`;
   return `Its classes are: ${classes}.`;
