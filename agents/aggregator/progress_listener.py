@@ -14,8 +14,8 @@ from fedbus.bus.client import Bus
 class ProgressListener:
     """Waits for the next progress of a run.
 
-    A hundred clients report their progress some hundred times a second. So the listener subscribes to the messages of
-    one run at a time, and only until the first one arrives.
+    A hundred clients report their progress some hundred times a second. So the listener subscribes only for the runs
+    that were passed to ``wait_for``, and ends each subscription as soon as its first message arrives.
 
     Args:
         on_progress: called with the name of a run after a client of the run has reported progress.
@@ -25,8 +25,10 @@ class ProgressListener:
         self._bus = bus
         self._on_progress = on_progress
         self._wanted: set[str] = set()
+        """The runs whose next progress is awaited."""
         self._changed = asyncio.Event()
         self._waiting: dict[str, asyncio.Task[None]] = {}
+        """The task that holds the subscription, for each wanted run that ``serve`` has seen."""
 
     def wait_for(self, run: str) -> None:
         """Call ``on_progress`` once, as soon as a client of the run reports progress."""
@@ -40,7 +42,7 @@ class ProgressListener:
             waiting.cancel()
 
     async def serve(self) -> None:
-        """Receive messages until cancelled."""
+        """Start a subscription for each wanted run, until cancelled. ``wait_for`` works only while this runs."""
         async with asyncio.TaskGroup() as group:
             while True:
                 await self._changed.wait()

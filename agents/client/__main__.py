@@ -1,4 +1,9 @@
-"""Run one native client with ``python -m fedbus.agents.client``, until SIGTERM or SIGINT."""
+"""Run one native client with ``python -m fedbus.agents.client``, until SIGTERM or SIGINT.
+
+A native client trains in this process, and not in a browser. Its *demands* are the privacy guarantees without which it
+refuses a run, such as masked updates or a minimum of noise. It can also *pin* a helper, which is a party of secure
+aggregation: it then trains only for runs that have this helper with the given public key.
+"""
 
 from __future__ import annotations
 
@@ -35,6 +40,7 @@ async def _run(arguments: argparse.Namespace) -> None:
     """
     stop = asyncio.Event()
     gateway = Address(arguments.gateway, arguments.token, arguments.ca)
+    # Each field of ``DemandSettings`` needs an option with the same destination in ``_parse_arguments``.
     demands = read_demands(**{name: getattr(arguments, name) for name in DemandSettings.model_fields})
     policy = ClientPolicy(
         demands.require_protection, demands.pins, demands.min_noise, demands.min_users, demands.max_epsilon
@@ -53,6 +59,7 @@ async def _run(arguments: argparse.Namespace) -> None:
         else:
             trainer = EngineTrainer(objects, engine=arguments.engine, threads=arguments.threads, policy=policy)
         log.info("engine: %s", trainer.engine)
+        # After a signal, the process exits within ``gone_s`` seconds even if a thread still trains.
         with set_by_signals(stop, gone_s=EXIT_TIMEOUT_S):
             await run_until(stop, work(trainer))
     finally:
@@ -89,6 +96,7 @@ def main() -> None:
     arguments = _parse_arguments()
     configure(arguments.name, json=ProcessSettings().log_json)
     try:
+        # Catch typos in the names of environment variables, and in the points at which tests let the process crash.
         warn_of_misspelled(log.warning)
         check_crash_points()
         keep_freed_memory()

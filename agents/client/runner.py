@@ -103,14 +103,17 @@ class Client:
 
     It holds some tasks in advance, and uploads updates while it trains the next task.
 
+    ``SiteClient``, the client of an institution with its own data, overrides private methods such as ``_connect``,
+    ``_report``, ``_log_refusal`` and ``_log_rejection``.
+
     Args:
         gateway: the gateway to join.
         name: unique name of the client.
         trainer: trains the tasks.
         speed: measured speed in GFLOP/s, which the gateway uses to distribute tasks.
         says_goodbye: whether to return the tasks to the gateway when the client stops.
-        needs_protection: whether the trainer refuses all plain runs. The client then joins no gateway of a version
-            without protected runs.
+        needs_protection: whether the trainer refuses all runs whose updates are not masked. The client then joins no
+            gateway that is too old to support masks.
     """
 
     def __init__(
@@ -149,6 +152,7 @@ class Client:
         self._uploading_at: asyncio.TimerHandle | None = None
         self._has_joined = False
         self._reminder = ThrottledLog(log.warning)
+        """Logs why the client cannot connect (``waits``), without repeating it often, until the outage is ``over``."""
         self.accepted = 0
         """Number of updates that the gateway has accepted."""
 
@@ -168,6 +172,7 @@ class Client:
                 work.revoked = True
 
     async def _stay_connected(self) -> None:
+        """Connect again and again, with a pause that grows while the attempts fail."""
         pause = FIRST_PAUSE_S
         while True:
             began = time.monotonic()
@@ -178,12 +183,14 @@ class Client:
                     f"no gateway at {without_login(self._url)}: {why_unreachable(error)}{TRYING_AGAIN}"
                 )
             except (ProtocolError, UpgradeRefusedError) as error:
-                # An address that has worked is right. Its operator will repair the proxy.
+                # A refused WebSocket upgrade is fatal at first, because the address may be wrong. If the client has
+                # joined there before, a proxy is broken, and the client waits for its repair.
                 if isinstance(error, UpgradeRefusedError) and not self._has_joined:
                     raise
                 url = without_login(self._url)
                 self._reminder.waits(f"cannot join the gateway at {url}: {error.message}{TRYING_AGAIN}")
             if time.monotonic() - began > LAST_PAUSE_S:
+                # The attempt lasted a while, so its end counts as a new outage.
                 pause = FIRST_PAUSE_S
             # A random part, so that many clients do not reconnect at the same moment.
             await asyncio.sleep(pause * random.uniform(0.5, 1.0))
@@ -231,6 +238,7 @@ class Client:
     async def _join_gateway(self, socket: Socket) -> Welcome:
         """Send ``hello``, and forget what belonged to the previous connection."""
         # ``several`` allows frames with several messages, and ``objects`` allows objects that were not requested.
+        # ``methods``, ``protection`` and ``class_sums`` announce the kinds of training that this client supports.
         hello = Hello(
             protocol=PROTOCOL_VERSION,
             token=self._gateway.token,
@@ -259,6 +267,7 @@ class Client:
         return welcome
 
     async def _read(self, socket: Socket, timeout_s: float) -> None:
+        """Handle the gateway's frames. Raise TimeoutError if the gateway is silent for ``timeout_s`` seconds."""
         while True:
             try:
                 async with asyncio.timeout(timeout_s):
@@ -266,6 +275,7 @@ class Client:
             except websockets.ConnectionClosedOK:
                 raise _ClosedByGateway from None
             if isinstance(frame, bytes):
+                # A binary frame is an object that the next tasks need. Caching it saves a download.
                 self._trainer.keep(frame)
                 continue
             for message in parse_server_messages(frame):
@@ -308,6 +318,7 @@ class Client:
             self._requested += missing
 
     def _drop(self, lease: str) -> None:
+        """Forget a task, stop any work on it, and request further tasks if necessary."""
         if (work := self._held.pop(lease, None)) is not None:
             work.revoked = True
         self._request_tasks()
@@ -326,7 +337,7 @@ class Client:
             except FedbusError as error:
                 self._return_task(work.assignment, error)
             work.trained = True
-            # Tasks below this duration would fill all slots anyway.
+            # The lower limit keeps the average above 0. With such short tasks, the client already wants ``MAX_SLOTS``.
             took_s = max(time.monotonic() - began, AHEAD_S / MAX_SLOTS)
             self._task_s += (took_s - self._task_s) * LATEST_TASK_WEIGHT
             self._upload_soon()
@@ -335,6 +346,7 @@ class Client:
     def _return_task(self, assignment: Assignment, error: FedbusError) -> None:
         """Return a task that was not trained. If the client refuses its run, ask for no more tasks of that run."""
         task = assignment.task
+        # These errors concern the whole run: it offers too little privacy, or a helper's signed promise is invalid.
         refuses_run = isinstance(error, ProtectionRefusedError | StatementError)
         if not refuses_run:
             log.warning("cannot train the task of %s: %s", task.user, error.message)
@@ -363,9 +375,11 @@ class Client:
         self._to_upload.set()
 
     async def _train_one(self, work: Work) -> None:
+        """Train a task, and store its update in ``work.finished``."""
         loop = asyncio.get_running_loop()
 
         def progress(report: TaskProgress) -> None:
+            """Report progress from the trainer's thread. Raising an error here is what stops a revoked task."""
             if work.revoked:
                 raise TaskGivenUpError("the task was revoked")
             self._latest = work, report, time.monotonic()
@@ -386,6 +400,7 @@ class Client:
         crash_point("client.trained")
 
     async def _prepare(self, works: Sequence[Work]) -> None:
+        """Download the objects that these tasks will need."""
         for work in works:
             if not work.revoked:
                 work.prepared = True
@@ -394,6 +409,7 @@ class Client:
                     await self._trainer.prepare(work.assignment.task)
 
     async def _repeat_reports(self) -> None:
+        """Repeat the latest progress while one step of the engine takes long, so that the client keeps its task."""
         while True:
             await asyncio.sleep(REPEAT_EVERY_S)
             if self._latest is not None:

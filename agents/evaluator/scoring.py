@@ -29,12 +29,14 @@ KEPT_BYTES = 1 << 26
 class HeldOutScorer:
     """Scores models on the same held-out examples with one engine. Only one coroutine may use it at a time.
 
+    Args:
+        backdoor: the target class of a simulated backdoor attack. The scores then also tell how often the model takes
+            images of other classes for this one once they carry the attack's trigger, a patch of pixels.
+        values: the most input values, such as pixels, in one batch.
+
     Attributes:
         labels: the true classes, int64 [n].
         classes: the names of all classes.
-
-    With ``backdoor``, the scores also tell how often images with the patch are taken for this class. A batch has at
-    most ``values`` values.
     """
 
     def __init__(
@@ -94,14 +96,17 @@ class HeldOutScorer:
 
     @property
     def _starts(self) -> range:
+        """The index of the first example of each batch."""
         return range(0, len(self._examples), self._batch)
 
     @cached_property
     def _batch(self) -> int:
+        """The number of examples in a batch, within the limits for its inputs and for its outputs (``at_once``)."""
         values: int = self._examples[0].size
         return max(1, min(self._batch_values // values, self._task_type.at_once))
 
     def _predict(self, start: int) -> NDArray[np.float32]:
+        """Return the outputs of the batch from ``start`` on. Cache its features while ``KEPT_BYTES`` has room."""
         features = self._features.get(start)
         if features is None:
             features = self._engine.features(self._task_type.inputs(self._examples[start : start + self._batch]))

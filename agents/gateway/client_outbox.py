@@ -13,7 +13,7 @@ from fedbus.bus.schemas.values import Frozen
 
 OUTBOX_CAPACITY = 256
 """Maximum number of messages that wait for one client: four for each of the 64 tasks that it may have. The four are the
-assignment and up to three objects."""
+assignment and up to three objects, which are small files that the task needs."""
 
 
 class Outbox:
@@ -25,7 +25,10 @@ class Outbox:
         self._changed = asyncio.Event()
 
     def send(self, message: Frozen | bytes) -> bool:
-        """Queue a message or an object; return False if the client is disconnected because it does not read."""
+        """Queue a message, or the bytes of an object.
+
+        Return False if the queue was full. The earlier messages are then dropped, and the connection is closed.
+        """
         is_full = len(self._waiting) >= OUTBOX_CAPACITY
         if is_full:
             self._waiting.clear()

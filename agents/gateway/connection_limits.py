@@ -20,7 +20,8 @@ log = logging.getLogger(__name__)
 NO_REQUEST = "no complete request arrived in time"
 NOT_READ = "the peer does not read the response"
 MAX_UNREAD_BYTES = 1 << 17
-"""Bytes of unread messages above which a WebSocket ping closes the connection instead of adding a pong."""
+"""Bytes of unread messages above which a WebSocket ping closes the connection. Each ping adds a pong to the write
+buffer, so a peer that pings without reading could otherwise fill the gateway's memory."""
 FRAMES_PER_S = 2_000.0
 """Frames per second of one WebSocket. An empty frame has six bytes, but takes time as well, so a limit for bytes is not
 enough."""
@@ -33,7 +34,8 @@ class ConnectionLimits:
     """Timeouts in seconds, and the number of sockets.
 
     Attributes:
-        request_s: for the head of a request, from the connection or from the first byte of a later request.
+        request_s: for the headers of a request to arrive. It counts from connecting, or for a later request on the
+            same connection from its first byte.
         stall_s: for a slow peer to read the waiting data, from when the write buffer is full until it has space again.
         connections: maximum number of open sockets. Above it, the gateway closes an older one or refuses the new one.
     """
@@ -81,6 +83,7 @@ class FrameLimit:
         """
         if frame.opcode in DATA_OPCODES:
             self._fragments = 0 if frame.fin else self._fragments + 1
+        # ``delay`` takes one token from the bucket, and returns how long the peer should have waited for it.
         is_too_fast = self._rate.delay(1, time.monotonic()) > 0
         if is_too_fast or self._fragments > MAX_FRAGMENTS:
             raise exceptions.ProtocolError("too many frames")

@@ -1,7 +1,8 @@
 """Drop the gateway's copies of whatever the operator has erased at the broker.
 
-Deleting a run, or withdrawing a site with all that it has sent, leaves a note at the broker. The gateway polls the
-number of these notes. Its copies are cached objects, the sites' summaries of their data, and unfinished uploads.
+The operator can delete a run, or withdraw a *site* (an institution that trains on its own data) with all that it has
+sent. Each such erasure leaves a note at the broker, and the gateway polls the number of these notes. The gateway's
+copies are cached objects, the sites' statistical summaries of their data, and unfinished uploads.
 """
 
 from __future__ import annotations
@@ -20,7 +21,7 @@ from fedbus.bus.interface import stored_events
 from fedbus.bus.schemas.subjects import filter_of
 
 POLL_S = 1.0
-"""Seconds between checks for an erasure. A site without runs is withdrawn without any event."""
+"""Seconds between checks. Following events would not do, because a site without runs is withdrawn without any event."""
 log = logging.getLogger(__name__)
 
 
@@ -40,7 +41,10 @@ async def follow_erasures(driver: CoreDriver, objects: ObjectPaths, presence: Si
 
 
 async def _forget_summaries(driver: CoreDriver, presence: SitePresence) -> None:
-    """Forget the statuses of revoked sites, and erased summaries. An invited site then sends its summary again."""
+    """Forget all that revoked sites have reported, and each summary that the object store no longer has.
+
+    A site whose token is still valid then sends its summary again.
+    """
     for state in presence.states():
         if state.state == "revoked":
             presence.statuses.pop(state.site, None)
@@ -55,6 +59,8 @@ async def _clean_runs(driver: CoreDriver) -> None:
     events = stored_events(driver.bus, [filter_of(SiteWithdrawn), filter_of(RunDeleted)])
     runs = {stored.event.data.run async for stored in events}
     driver.spool.delete_runs(runs)
+    # After its start, the gateway reads (recalls) the finished runs. Let that end before replacing their lines with
+    # what the remaining events say.
     await driver.wait_for_recall()
     for run in runs:
         events = stored_events(driver.bus, [filter_of(kind, run=run) for kind in RECALLED_EVENTS])

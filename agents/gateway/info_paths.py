@@ -1,4 +1,7 @@
-"""The small HTTP paths that return what the gateway knows as JSON. ``web`` puts the check of the token before each."""
+"""Serve the small HTTP paths that return the gateway's state as JSON.
+
+The routes in ``web.py`` check the token first, and put its rights (a ``Grant``) into ``request.scope[GRANT]``.
+"""
 
 from __future__ import annotations
 
@@ -13,7 +16,7 @@ from fedbus.agents.gateway.core_driver import CoreDriver
 
 
 class InfoPaths:
-    """The endpoints."""
+    """The handlers of ``/me``, ``/runs``, ``/clients``, and of a run's ``standardisation`` and ``schema``."""
 
     def __init__(self, driver: CoreDriver) -> None:
         self._driver = driver
@@ -33,6 +36,7 @@ class InfoPaths:
     async def runs(self, request: Request) -> Response:
         """Return the open and finished runs. A token for one run gets only that one."""
         try:
+            # After its start, the gateway needs a moment to read the finished runs from the event stream.
             await self._driver.wait_for_recall()
         except TimeoutError:
             return PlainTextResponse("the gateway is still reading the runs\n", 503, {"Retry-After": "1"})
@@ -42,7 +46,8 @@ class InfoPaths:
         """Return the connected clients."""
         return JSONResponse(self._driver.client_list())
 
-    # Clients that may see the examples may also see these two parts of the dataset. The rest is secret.
+    # The document that describes a run's dataset is secret. The next two paths serve only the parts of it that a client
+    # needs to encode examples.
 
     async def standardisation(self, request: Request) -> Response:
         """Return the means and deviations with which a run scales its vectors, or null."""

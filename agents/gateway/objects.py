@@ -1,4 +1,8 @@
-"""``GET /objects/<sha256>``: serve the immutable files of the broker's object store, with range requests."""
+"""``GET /objects/<sha256>``: serve the immutable files of the broker's object store, with range requests.
+
+A gateway can also run at an *edge*, a remote location that keeps its users' examples in local files. The references to
+those files have ``ref.edge`` set, and ``Location`` reads them instead of the store.
+"""
 
 from __future__ import annotations
 
@@ -82,6 +86,7 @@ class ObjectPaths:
         """Serve one GET or HEAD request."""
         sha256 = request.path_params["sha256"]
         if not self._driver.core.is_caught_up:
+            # Which objects are secret follows from the events, and the gateway has not read them all yet.
             return _not_ready()
         if not SHA256_PATTERN.fullmatch(sha256):
             return _missing()
@@ -95,6 +100,7 @@ class ObjectPaths:
             ref = await self._find(sha256)
             if ref is None:
                 return _missing()
+            # Models and examples are only for researchers and for tokens that may train, which "work" stands for.
             may_read = ref.media_type == DOCUMENT or grant.allows("work") or grant.researcher
             if not may_read:
                 message = f"this token has the role {grant.role}, but train is required"
@@ -115,13 +121,14 @@ class ObjectPaths:
         self._cache.clear()
 
     async def _record(self, grant: Grant, sha256: str) -> None:
-        """Write the download to the audit trail, if the object contains data of a site."""
+        """Write the download to the audit trail, if the object contains data of a site, such as a hospital."""
+        # A site's summary of its data belongs to no run, so it is looked up apart from the objects of runs.
         senders = [site for site, summary in self._presence.summaries.items() if summary.sha256 == sha256]
         await self._driver.access_log.read(grant, [SiteData(site, None, "summary") for site in senders])
         await self._driver.access_log.read_object(grant, sha256)
 
     async def _find(self, sha256: str) -> Ref | None:
-        # An edge keeps its users' examples in local files.
+        """Return the reference with an object's size and media type, or None if the object does not exist."""
         if (local := self._location.find(sha256)) is not None:
             return local
         ref = self._refs.get(sha256) or self._cache.find(sha256)
@@ -134,6 +141,7 @@ class ObjectPaths:
         return ref
 
     async def _respond(self, request: Request, ref: Ref) -> Response:
+        """Answer a plain, conditional or range request. Small objects come from the cache, and others are streamed."""
         headers = {
             "ETag": f'"{ref.sha256}"',
             "Cache-Control": "private, max-age=31536000, immutable",

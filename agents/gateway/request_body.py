@@ -23,6 +23,7 @@ MAX_BODY = 64 << 10
 class InvalidRequestError(FedbusError):
     """A request of an administrator, a helper or a site is invalid."""
 
+    # Error codes are published, so this one stays although it differs from the class's name.
     code = "order"
 
 
@@ -75,7 +76,7 @@ def reporting_errors(
 
     Args:
         not_found: errors with the status 404. Others have 400.
-        spell: converts the names of settings in the message.
+        spell: rewrites the message, so that it names settings as the sender knows them. The default changes nothing.
     """
 
     async def handled(request: Request) -> Response:

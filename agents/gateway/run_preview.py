@@ -1,6 +1,7 @@
-"""``GET /runs/<run>/preview``: what ``<fedbus-client>`` shows on a website before it loads a run's model.
+"""Serve ``GET /runs/<run>/preview``: the kind of input that a run's model takes, and the size of its download.
 
-The manifest has the same facts, but it can be larger than everything else that an unused page loads.
+The HTML element ``<fedbus-client>`` shows both on a website before it loads the model. The model's manifest has the
+same facts, but it can be larger than everything else that the page loads until a visitor uses the element.
 """
 
 from __future__ import annotations
@@ -19,6 +20,7 @@ from fedbus.artifacts.model_specs import ImageSpec, VectorSpec
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.schemas.values import Frozen
 
+# The files of the browser package: its own scripts, and the two builds of onnxruntime-web.
 SCRIPTS = ("client.js", "client-views.js", "client-visitor.js", "client-run.js", "client-worker.js")
 CPU_ENGINE = ("ort.wasm.min.mjs", "ort-wasm-simd-threaded.mjs", "ort-wasm-simd-threaded.wasm")
 GPU_ENGINE = ("ort.webgpu.min.mjs", "ort-wasm-simd-threaded.asyncify.mjs", "ort-wasm-simd-threaded.asyncify.wasm")
@@ -38,6 +40,8 @@ def preview_of(manifest: ArtifactManifest, dashboard: Path) -> RunPreview:
     """Return the preview of a model. ``dashboard`` is the folder with the package's files."""
     for_cpu = _sent_bytes(dashboard, (*SCRIPTS, *CPU_ENGINE))
     for_both = for_cpu + _sent_bytes(dashboard, GPU_ENGINE)
+    # A model has a set of files for each engine: plain ONNX (``STEP``), the browser's own kernels for vision
+    # transformers (``STEP_VIT``), and float16 for GPUs (``STEP_HALF``). The largest that a device may choose counts.
     cpu_model = max(_model_bytes(manifest, STEP), _model_bytes(manifest, STEP_VIT))
     gpu_model = max(cpu_model, _model_bytes(manifest, STEP_HALF))
     return RunPreview(input=_input_of(manifest), bytes=for_cpu + cpu_model, gpu_bytes=for_both + gpu_model)
@@ -50,11 +54,13 @@ def _input_of(manifest: ArtifactManifest) -> Input:
 
 
 def _model_bytes(manifest: ArtifactManifest, engine: str) -> int:
+    """Return the size of an engine's files, the trainable weights and any tokenizer. A role is the key of a file."""
     roles = {*manifest.engines.get(engine, ()), TRAINABLE, TOKENIZER}
     return sum(file.size for role, file in manifest.files.items() if role in roles)
 
 
 def _sent_bytes(dashboard: Path, names: Iterable[str]) -> int:
+    """Return the gzipped size of these files of the package. A file that was not built counts as 0."""
     compressed = (dashboard / f"{name}.gz" for name in names)
     return sum(path.stat().st_size for path in compressed if path.is_file())
 

@@ -1,4 +1,8 @@
-"""The gateway's settings from the environment."""
+"""Read the gateway's settings from the environment. The base class ``Limits`` adds those of the client protocol.
+
+The descriptions appear in ``docs/reference/settings.md``, and their links are relative to that page. An *event feed* is
+an HTTP response that streams a run's events to a watcher, such as the dashboard.
+"""
 
 from __future__ import annotations
 
@@ -127,7 +131,8 @@ class GatewaySettings(BaseSettings, Limits):
     )
 
     def may_manage_runs(self, broker: BusSettings) -> bool:
-        """Return whether the gateway can publish as the operator: it has the login, or the broker has no roles."""
+        """Return whether the gateway may start and end runs, which needs the operator's rights at the broker."""
         if self.operator_password is not None:
             return True
+        # Otherwise, the gateway's own login must suffice: it is the operator's, or the broker has no users with roles.
         return broker.user in (None, OPERATOR) and broker.creds is None

@@ -24,6 +24,7 @@ class AddressQueue(Generic[T]):
 
     def __init__(self) -> None:
         self._by_address: dict[str, dict[T, float]] = {}
+        """For each address, its connections with their times of arrival, oldest first."""
 
     def __len__(self) -> int:
         return sum(map(len, self._by_address.values()))
@@ -100,6 +101,7 @@ class EvictionPool:
         """Close a socket to accept a new one; return False if none may be closed."""
         address = _address(newcomer)
         count = self._idle.count(address) + self._serving.count(address)
+        # With an infinite hold, age alone never makes a socket with a request in progress evictable.
         for queue, min_hold_s in ((self._idle, MIN_HOLD_S), (self._serving, math.inf)):
             candidate = queue.next_to_evict(count, min_hold_s)
             if candidate is None:

@@ -2,6 +2,9 @@
 
 A request passes through ``WithHeaders``, ``HostGuard`` and ``CrossOrigin``, and then through its route's ``guard``,
 which checks the token. With ``one_run``, a path also accepts the public tokens that websites have for a single run.
+
+The roles ``watch``, ``train`` and ``admin`` each include the ones before, and ``any`` is every valid token. ``help`` is
+for *helpers*, the parties of secure aggregation. ``site`` is for *sites*, institutions that train on their own data.
 """
 
 from __future__ import annotations
@@ -86,6 +89,7 @@ async def application(driver: CoreDriver, stop: asyncio.Event, routing: Routing)
     settings = driver.settings
 
     def is_open() -> bool:
+        """Return whether the gateway currently admits requests without a token."""
         return driver.access.table.is_open
 
     origins = driver.access.origins
@@ -107,9 +111,11 @@ async def application(driver: CoreDriver, stop: asyncio.Event, routing: Routing)
     endpoint = request_response
 
     def of_helper(path: str, handler: Handler, method: str = "POST") -> Route:
+        """Return a route that refuses the token of any other helper than the one in its path."""
         return Route(f"/helpers/{{helper}}/{path}", guard("help", endpoint(for_helper(handler))), methods=[method])
 
     def of_site(path: str, handler: Handler, method: str = "POST") -> Route:
+        """Return a route that serves only one process for each site, even if a second one has the same token."""
         served = for_first_process(driver, sites.served(handler))
         return Route(f"/site/{path}", guard("site", endpoint(served)), methods=[method])
 
@@ -123,6 +129,7 @@ async def application(driver: CoreDriver, stop: asyncio.Event, routing: Routing)
         Route("/runs/{run}/receipts/{round:int}", guard("train", endpoint(ReceiptPath(driver).get), one_run=True)),
         Route("/runs/{run}/preview", guard("train", endpoint(PreviewPath(driver).get), one_run=True)),
         Route("/runs/{run}/schema", guard("train", endpoint(info.schema), one_run=True)),
+        # ``ObjectPaths`` checks the rights for each object. A download is aborted if its token expires or is revoked.
         Route("/objects/{sha256}", guard("any", aborted_with_token(endpoint(objects.__call__)), one_run=True)),
         Route("/clients", guard("admin", endpoint(info.clients))),
         of_helper("runs", helpers.runs, "GET"),

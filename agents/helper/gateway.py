@@ -1,7 +1,8 @@
 """Send a helper's HTTP requests to the gateway.
 
-A helper holds the keys of the masks in protected runs. It has no login at the broker, so the gateway publishes its
-events. ``GatewayConnection`` contains the parts that sites use too.
+A *helper* is a party of secure aggregation. Clients mask their updates, and encrypt the seed of a mask for it as a
+*seal*. The helper joins a run with a signed *statement*. After each round, it *checks* the seals, and then sends the
+*sum* of the masks. It has no login at the broker, so the gateway publishes these three events for it.
 """
 
 from __future__ import annotations
@@ -37,11 +38,11 @@ class Gateway(GatewayConnection):
         self._path = f"/helpers/{name}"
 
     async def runs(self, known: HelpedRuns | None) -> HelpedRuns:
-        """Return the open runs that name this helper. With the previous list, the gateway waits for a change."""
+        """Return the open runs that name this helper. If ``known`` is given, the gateway first waits for a change."""
         return await self.list_runs(f"{self._path}/runs", HelpedRuns, waits=known is not None)
 
     async def spec(self, ref: Ref) -> bytes:
-        """Return a task specification. One that is too large is returned empty, and so counts as invalid."""
+        """Download the settings of a round's tasks. If they are too large, return no bytes, which fail to parse."""
         if ref.size > MAX_DOCUMENT_BYTES:
             return b""
         content = await self.get(f"/objects/{ref.sha256}", {})
@@ -55,7 +56,10 @@ class Gateway(GatewayConnection):
         await self.post(f"{self._path}/{kind}", event.model_dump_json().encode(), JSON_TYPE, {})
 
     async def send_sum(self, run: str, record: AnsweredRound, total: bytes) -> None:
-        """Let the gateway store a sum of masks and publish ``masks.summed``."""
+        """Let the gateway store a sum of masks and publish ``masks.summed``.
+
+        ``record`` names the round, and its ``inputs`` is the digest of the updates whose masks are in the sum.
+        """
         query = {"run": run, "round": str(record.round), "inputs": record.inputs}
         await self.post(f"{self._path}/sums", total, DEFAULT_TYPE, query)
 

@@ -1,6 +1,7 @@
-"""Cache answers on disk, so that later runs and repeated commands do not pay for or compute them again.
+"""Cache the answers of models that label images, so that later runs do not pay for or compute them again.
 
-An older version kept paid answers in the broker's folder. Opening the cache copies them.
+An *answer* is the text that a model returned for one image, or the reason why it returned none. An older version of
+fedbus kept the answers of paid APIs in the broker's folder. Opening the cache copies them from there.
 """
 
 from __future__ import annotations
@@ -30,8 +31,9 @@ SELECT text, failure, prompt_tokens, completion_tokens FROM answers WHERE (image
 EARLIER_FILE = "labels.sqlite"
 """Name of the old cache in the folder that ``fedbus up --store`` names."""
 _COLUMNS = "image, model, prompt, text, failure, prompt_tokens, completion_tokens"
-_COPY = f"INSERT OR IGNORE INTO answers ({_COLUMNS}) VALUES (?, ?, ?, ?, ?, ?, ?)"
+_INSERT = f"INSERT OR IGNORE INTO answers ({_COLUMNS}) VALUES (?, ?, ?, ?, ?, ?, ?)"
 _COPIED = "CREATE TABLE IF NOT EXISTS copied (file TEXT PRIMARY KEY) WITHOUT ROWID"
+"""Creates the list of the old caches that were copied, each as its path and its time of modification."""
 log = logging.getLogger(__name__)
 
 
@@ -54,7 +56,7 @@ class AnswerCache:
             for digest, answer in answers.items()
         ]
         with self._database:
-            self._database.executemany(_COPY, rows)
+            self._database.executemany(_INSERT, rows)
 
 
 @contextlib.contextmanager
@@ -116,7 +118,7 @@ def _adopt_answers(cache: sqlite3.Connection, earlier: Path) -> None:
                 return
             models = [model for (model,) in old.execute("SELECT DISTINCT model FROM answers ORDER BY model")]
             before = cache.total_changes
-            cache.executemany(_COPY, old.execute(f"SELECT {_COLUMNS} FROM answers"))
+            cache.executemany(_INSERT, old.execute(f"SELECT {_COLUMNS} FROM answers"))
             added = cache.total_changes - before
             cache.execute("INSERT OR IGNORE INTO copied VALUES (?)", (file,))
     except sqlite3.Error as error:

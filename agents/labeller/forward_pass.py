@@ -26,7 +26,8 @@ class ForwardPass:
     """Computes logits. Several threads may call it at the same time.
 
     Args:
-        example: what the model's image processor returns for one image. torch computes inputs of any other shape.
+        example: what the model's image processor returns for one image. The model is exported to onnxruntime for this
+            shape only, so inputs of any other shape fall back to torch.
     """
 
     def __init__(self, model: torch.nn.Module, example: dict[str, torch.Tensor]) -> None:
@@ -65,4 +66,5 @@ def _exported(model: torch.nn.Module, pixels: torch.Tensor) -> InferenceSession:
 
 
 def _run(session: InferenceSession, pixels: torch.Tensor) -> torch.Tensor:
+    """Return the logits of a batch, image by image, because the exported graph has a fixed batch size of 1."""
     return torch.cat([torch.from_numpy(session.run(None, {_PIXELS: one.numpy()})[0]) for one in pixels.split(1)])

@@ -1,4 +1,8 @@
-"""Read and write the JSON files of ``fedbus data labels``: answers by image id, and their matching classes."""
+"""Read and write the two kinds of JSON files of ``fedbus data labels``.
+
+A file of *answers* maps each image's id to the free text that a model has returned for it. A *label file* contains the
+classes that were matched to these texts. People can correct it by hand, so it must not be overwritten carelessly.
+"""
 
 from __future__ import annotations
 
@@ -29,6 +33,7 @@ def read_label_file(path: Path) -> LabelFile:
 
 def check_label_output(path: Path) -> None:
     """Raise OutputTakenError if ``path`` is a file with other content than matched labels."""
+    # A label file is recognised by its first key.
     check_output(path, r'\{\s*"matched":')
 
 

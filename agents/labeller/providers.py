@@ -2,6 +2,9 @@
 
 ``truth`` uses the dataset's own labels, ``recorded`` a file of answers, and ``model`` an image classifier on this
 machine. The provider ``openai`` has its own module, because its package takes seconds to import.
+
+An *answer* is the text with which a model names what an image shows. ``settle`` matches answers to the run's classes.
+A ``UserShard`` names a simulated user, and refers to that user's stored examples.
 """
 
 from __future__ import annotations
@@ -55,6 +58,7 @@ def check_provider(name: str, settings: LabellerSettings, *, model: str = "") ->
     if provider == "model":
         _check_model(named or model)
     elif name == "openai":
+        # Both calls raise an error if their setting is unusable.
         settings.api_key()
         settings.base_url()
     elif name == "recorded":
@@ -77,7 +81,7 @@ def _check_model(source: str) -> None:
         raise LabelModelError(error.message, hint=error.hint) from None
 
 
-async def _is_free(users: Sequence[UserShard]) -> None:
+async def _accept_any_cost(users: Sequence[UserShard]) -> None:
     """Accept any users, because their labels cost nothing."""
 
 
@@ -97,7 +101,7 @@ class Provider:
     label: LabelUser
     users_at_once: int
     prompt_version: str | None = None
-    check_cost: Callable[[Sequence[UserShard]], Awaitable[None]] = _is_free
+    check_cost: Callable[[Sequence[UserShard]], Awaitable[None]] = _accept_any_cost
     notice: str = ""
 
 
@@ -207,7 +211,7 @@ async def model_labeller(
 
         return ImageClassifier(spec.model, classes, settings.min_probability)
 
-    # In a thread, because the heartbeats continue meanwhile.
+    # Loading takes long. In a thread, it does not block the agent's heartbeats.
     classifier = await asyncio.to_thread(load)
     with open_cache(settings.cache, model=spec.model, prompt=classifier.version) as cache:
         yield ModelLabeller(classifier, cache, on_answers)

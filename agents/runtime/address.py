@@ -1,4 +1,7 @@
-"""Describe how a native client, a site or a helper reaches its gateway, and why an attempt has failed."""
+"""Describe how a program reaches its gateway, and why an attempt has failed.
+
+Native clients, sites (institutions with their own data) and the helpers of secure aggregation all connect this way.
+"""
 
 from __future__ import annotations
 

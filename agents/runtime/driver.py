@@ -111,7 +111,7 @@ class Driver(ABC):
         return await put_document(self.objects, spec)
 
     async def store_result(self, result: FitResult) -> Ref:
-        """Store the result of a fit."""
+        """Store the estimates of a fit, which is a regression of a table, once it has converged."""
         return await put_document(self.objects, result)
 
     async def store_array(self, values: NDArray[np.float32], media_type: str) -> Ref:
@@ -123,10 +123,10 @@ class Driver(ABC):
         return await self.objects.put_file(Path(values.filename), media_type)
 
     def reached(self, point: str) -> None:  # noqa: B027
-        """Note that the driver has reached a crash point, at which a test can kill a live agent."""
+        """Mark a point at which a test can kill a live agent. It does nothing unless a subclass overrides it."""
 
     def report(self, aggregation: RoundAggregation, error: FedbusError) -> None:  # noqa: B027
-        """Note the error because of which a round fails."""
+        """Let a subclass log or record the error because of which a round is about to fail."""
 
     # The dispatcher
 
@@ -171,6 +171,7 @@ class Driver(ABC):
         for rejection in aggregation.refusals():
             await self.publish(rejection, cause)
         if aggregation.is_over:
+            # Free the memory of the round's sum.
             aggregation.release()
             return False
         if not await self.add_updates(aggregation):
@@ -180,6 +181,7 @@ class Driver(ABC):
             if (published := await self._make_model(aggregation)) is not None:
                 await self.publish(published, cause)
                 return True
+            # ``_make_model`` has recorded its error in the aggregation, so the rules can now decide to fail the round.
             decision = aggregation.decide(self.decides_at())
             self.reached("aggregator.failing")
         if not isinstance(decision, Payload):
@@ -217,7 +219,7 @@ class Driver(ABC):
         return True
 
     async def _make_model(self, aggregation: RoundAggregation) -> ModelPublished | None:
-        """Compute and store a round's model. Return None after a ``RoundError``.
+        """Compute and store a round's model. If that fails, record the error in ``aggregation`` and return None.
 
         If no update has a weight above 0, the base model and the earlier server state are published again.
         """
@@ -225,17 +227,19 @@ class Driver(ABC):
         model = plan.base_model
         state = plan.server_state
         arrays = _mapped_arrays() if self._uses_broker else contextlib.nullcontext(in_memory)
-        with arrays as new:
+        with arrays as new_array:
             try:
                 async with contextlib.AsyncExitStack() as files:
                     parent = await files.enter_async_context(self.objects.local(model))
                     before = None if state is None else await files.enter_async_context(self.objects.local(state))
+                    # A masked round also needs the helpers' sums of the masks. Stale updates can need the earlier
+                    # models that they were trained from.
                     refs = aggregation.sum.helper_sums or ()
                     sums = [await files.enter_async_context(self.objects.local(ref)) for ref in refs]
                     earlier = [
                         await files.enter_async_context(self.objects.local(ref)) for ref in aggregation.earlier_models
                     ]
-                    made = await self._compute(aggregation.made, parent, before, new, sums, earlier)
+                    made = await self._compute(aggregation.made, parent, before, new_array, sums, earlier)
             except (StrategyBrokenError, UnusableSumError, *LOST_OBJECT) as error:
                 self._fail(aggregation, error)
                 return None
@@ -243,6 +247,7 @@ class Driver(ABC):
                 model = await self.store_array(made.model, model.media_type)
                 self.reached("aggregator.model_put")
                 state = None if made.server_state is None else await self.store_array(made.server_state, DEFAULT_TYPE)
+        # Only a regression has ``solved``, and only a linear head from class sums has the counts in ``head``.
         fit = await self._store_progress(made.solved) if made and made.solved else None
         self.reached("aggregator.state_put")
         if made is None:
@@ -250,6 +255,7 @@ class Driver(ABC):
         return aggregation.published(model, state, made.negative_variances, fit, made.head)
 
     async def _store_progress(self, solved: Solved) -> FitProgress:
+        """Return what a regression needs in its next round. If it has converged, store its result and refer to it."""
         result = await self.store_result(solved.result) if solved.result else None
         return FitProgress(sums=solved.sums, result=result, begins_again=solved.begins_again)
 
@@ -290,7 +296,7 @@ def _mapped_arrays() -> Iterator[NewArray]:
     from fedbus.bus.objects.reader import IN_MEMORY_BYTES
 
     with contextlib.ExitStack() as stack:
-        folders: list[Path] = []
+        folders: list[Path] = []  # Gets its only entry when the first large array is needed.
 
         def new(count: int) -> NDArray[np.float32]:
             if 4 * count <= IN_MEMORY_BYTES:

@@ -1,8 +1,11 @@
 """Let the fits of tables share datasets and scores with neural networks.
 
-A *fit*, such as a logistic regression, reads raw ``Rows`` and returns linear *predictors* [outputs, rows]. A prepared
-dataset instead has scaled values with filled gaps, and stores a numeric label as the index of the nearest of its
-*levels*. A *task type* scores logits. This module converts between the two.
+A *fit*, such as a logistic regression, reads raw ``Rows`` with NaN for each *gap* (missing value). It returns linear
+*predictors* [outputs, rows]. A dataset that was prepared for networks instead has standardised values, and a fill value
+in each gap. It stores a numeric label, or *quantity*, as the index of the nearest value on a grid of *levels*.
+
+This module restores rows from such a dataset. It also converts predictors to a network's outputs, so that the same
+code, the model's *task type*, scores both.
 """
 
 from __future__ import annotations
@@ -39,6 +42,7 @@ class PreparedRows:
         self._scaling = dataset.scaling
         self._study = study_of(dataset.table, dataset.scaling)
         self._gaps = _recognisable(encoded_gaps(dataset.table, dataset.scaling), dataset.table)
+        """The fill value that marks a gap, by position in an encoded row."""
 
     def rows(self, examples: NDArray[Any], labels: NDArray[np.int64]) -> Rows:
         """Return the rows of encoded examples [n, values] with these indices of classes or levels."""
@@ -53,7 +57,11 @@ class PreparedRows:
 
 
 def _recognisable(gaps: dict[int, float], table: TableSchema) -> dict[int, float]:
-    """Leave out gaps that were filled with a round mean, such as 2 for the doses 1, 2 and 3. Real values equal it."""
+    """Remove from ``gaps`` the fill values that cannot be told from real values, and return it.
+
+    A gap is filled with its column's mean. If that has at most one decimal, such as 2 for the doses 1, 2 and 3, real
+    values probably equal it, and must not be taken for gaps.
+    """
     for column, positions in positions_of(table.columns):
         if not isinstance(column, CategoryColumn) and column.gap is not None and column.gap == round(column.gap, 1):
             for position in range(positions.start, positions.stop):
@@ -75,6 +83,7 @@ def _outputs_and_labels(
         return logits_of(predictors).T.astype(np.float32), rows.labels.astype(np.int64)
     label = rows.study.label
     levels = standardised_levels(manifest.model.classes, quantity)
+    # The fit and the network standardise the label differently, so convert through the label's own unit.
     estimates = (label.centre + label.spread * predictors[0] - quantity.mean) / quantity.deviation
     midpoints = (levels[:-1] + levels[1:]) / 2
     nearest = np.searchsorted(midpoints, (rows.labels - quantity.mean) / quantity.deviation)
@@ -94,7 +103,10 @@ class FitScorer:
         self._rows = PreparedRows(dataset).rows(examples, labels)
 
     def scores_now(self, content: NDArray[np.float32]) -> ModelScores:
-        """Return the scores of a model, and the calibration of the last one."""
+        """Return the scores of a model, with its calibration if it has converged.
+
+        ``content`` is the serialised model. It is viewed as float32 only because callers pass all models that way.
+        """
         model = read_model(content.tobytes())
         predictors = model.predictors(self._rows)
         scores = self._task_type.scores(*_outputs_and_labels(self._manifest, self._rows, predictors))

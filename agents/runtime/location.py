@@ -30,7 +30,7 @@ SEEN_BY_EDGES = (
     "Every edge site can read the labels, predictions and updates of all users in all runs of the hub, and the "
     "examples that the hub stores. A site's examples stay there, but updates can reveal them."
 )
-"""The broker cannot prevent this: edges share a login, and its permissions apply to whole streams."""
+"""A warning for operators. The broker cannot prevent this: edges share a login, whose rights cover whole streams."""
 _CHUNK_BYTES = 1 << 17
 
 
@@ -81,7 +81,10 @@ class Location:
         return f"{role}-{self.edge}" if self.edge else role
 
     def has(self, ref: Ref | None) -> bool:
-        """Return whether these examples belong to this location. Real users, which have none, belong to the hub."""
+        """Return whether these examples belong to this location.
+
+        ``ref`` is None for a user whose examples stay on its own client. The hub is responsible for such users.
+        """
         return (ref.edge if ref else "") == self.edge
 
     def find(self, sha256: str) -> Ref | None:

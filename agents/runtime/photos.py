@@ -3,6 +3,9 @@
 Clients report their predictions with each update, so the updates of round n + 1 show what the model of round n has
 learned. Photos are grouped by their outcome: training has *corrected* the prediction, it is still *wrong*, or a right
 one was *lost*.
+
+The page also shows one ``Correction``: a training step on a misclassified photo and its augmented copies. A *shard* is
+the stored object with all examples of one user.
 """
 
 from __future__ import annotations
@@ -82,7 +85,7 @@ class Correction(Frozen):
 
     photo: Photo
     copies: int
-    is_thinned: bool
+    is_thinned: bool  # Whether clients may skip half the patches of each copy.
     images: tuple[str, ...]
 
 
@@ -98,6 +101,7 @@ class Photos(Frozen):
 
 async def read_photos(bus: EventBus, started: RunStarted) -> Photos:
     """Return the photos for the best trained model, or for the nearest one whose predictions are known."""
+    # The server has ``labels`` only if it stores the examples. Updates have ``user_figures`` unless they are masked.
     has = contents_of(started)
     if not has.images:
         return Photos(missing="the run has no images")
@@ -181,7 +185,10 @@ def _photo(images: NDArray[np.uint8], example: Compared) -> Photo:
 
 
 def _first_trained(shown: Sequence[Compared], before: Predictions, spec: TaskSpec) -> Compared | None:
-    """Return the first photo that the base model has missed, and that its client has trained with all copies."""
+    """Return the first photo that the base model got wrong, and that its client has trained with all copies.
+
+    Of the shown outcomes, only "lost" means that the base model was right.
+    """
     for example in shown:
         if example.outcome != "lost" and _has_trained_copies(example, before, spec):
             return example
@@ -197,15 +204,17 @@ def _has_trained_copies(example: Compared, before: Predictions, spec: TaskSpec) 
 
 
 def _batch(images: NDArray[np.uint8], example: Compared, spec: TaskSpec, model: ImageSpec) -> tuple[str, ...]:
-    """Return the images of a training step. The clients' own code makes them, so that they cannot differ."""
+    """Return a photo and its augmented copies. The clients' own code makes them, so they equal the trained ones."""
     made = next(ImageClassification(model).batches(images, [example.at], example.task, spec)).made
     inputs = made.make() if isinstance(made, Copies) else made
     channels_last = inputs[: MAX_BATCH - 1].transpose(0, 2, 3, 1)
+    # Undo the normalisation of the model's inputs.
     copies = np.rint(255 * (channels_last * model.std + model.mean)).astype(np.uint8)
     return tuple(_encoded(image, "PNG") for image in (images[example.at], *copies))
 
 
 def _encoded(pixels: NDArray[np.uint8], form: str) -> str:
+    """Return a thumbnail of pixels [height, width, channels] in base64, without any alpha channel."""
     image = Image.fromarray(pixels[..., :3] if pixels.shape[2] >= 3 else pixels[..., 0])
     file = io.BytesIO()
     image.thumbnail((MAX_SIDE, MAX_SIDE))

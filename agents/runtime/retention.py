@@ -1,6 +1,7 @@
 """Decide which objects a run without a last round keeps, so that its store does not grow for ever.
 
-It keeps everything of its latest rounds, and of older rounds fewer and fewer models. Objects are named by their digest.
+Such a run learns from the visitors of web pages, which predict with one of its models meanwhile. It keeps everything of
+its latest rounds, and of older rounds fewer and fewer models. Objects are named by their digest.
 
 The answer follows from the run's events alone. So the garbage collector, recordings and replays agree on it, whether or
 not anything was deleted yet.
@@ -25,13 +26,20 @@ from fedbus.bus.schemas.object_references import references
 from fedbus.bus.schemas.payload import Payload
 
 KEPT_ROUNDS = 100
-"""Rounds before the newest plan that keep all their objects. With more, existing recordings would lack objects."""
+"""Rounds before the newest plan that keep all their objects. Do not raise this: replays would then expect objects that
+existing recordings lack."""
 SPARE_ROUNDS = 10
 """Rounds by which deletion lags behind, so that a command can finish reading while the run goes on."""
 
 
 class _KeptRounds:
-    """The digests that one run keeps: all of its latest rounds, and of some older ones the model and its details."""
+    """The digests that one run keeps.
+
+    Attributes:
+        rounds: for each of the latest rounds, all digests that its events name.
+        models: for each round whose model is kept, the digests of the model and of its evaluation's details.
+        choice: tracks which round's model the web pages get. That can be an old one, if newer ones score worse.
+    """
 
     def __init__(self, started: RunStarted) -> None:
         self._is_evaluated = started.config.has_held_out
@@ -43,14 +51,15 @@ class _KeptRounds:
 
     @property
     def in_use(self) -> set[str]:
-        """The model that pages get, however old it is, and the class sums that going back to it needs."""
+        """The model that pages get, however old, and any class sums (its server state) needed to continue from it."""
         if self.choice.round == 0:
-            # The run's start keeps these forever.
+            # Pages get the base model, which the event ``run.started`` keeps forever.
             return set()
         sums = self.choice.models[self.choice.round].sums
         return {ref.sha256 for ref in (self.choice.weights, sums) if ref}
 
     def fold(self, data: RoundPayload, digests: list[str]) -> None:
+        """Record the digests of an event, which models still await their evaluation, and the best round so far."""
         self.rounds.setdefault(data.round, set()).update(digests)
         if isinstance(data, ModelPublished):
             self.models[data.round] = {data.model.sha256}
@@ -64,22 +73,29 @@ class _KeptRounds:
 
     def release(self, newest: int) -> set[str]:
         """Drop and return what the run no longer keeps once round ``newest`` is planned."""
-        first = newest - KEPT_ROUNDS
-        dropped = [self.rounds.pop(number) for number in list(self.rounds) if number < first]
-        needed = {*self._unevaluated, max(self.models, default=0), self._best.round if self._best else 0}
-        needed.add(self.choice.round)
-        before = 0
-        for number in [number for number in self.models if number < first]:
-            # Keep the first model from each multiple of a step on. That leaves four for each doubling of the age.
-            step = 1 << max(0, (newest - number).bit_length() - 3)
-            if number // step == before // step and number not in needed:
+        first_full_round = newest - KEPT_ROUNDS
+        dropped = [self.rounds.pop(number) for number in list(self.rounds) if number < first_full_round]
+        last_model = max(self.models, default=0)
+        best_model = self._best.round if self._best else 0
+        needed = {*self._unevaluated, last_model, best_model, self.choice.round}
+        previous = 0
+        for number in [number for number in self.models if number < first_full_round]:
+            # Keep only the first model in each block of rounds. A block's length is the largest power of two within a
+            # quarter of the model's age, which leaves about four models for each doubling of the age.
+            age = newest - number
+            block = 1 << max(0, age.bit_length() - 3)
+            if number // block == previous // block and number not in needed:
                 dropped.append(self.models.pop(number))
-            before = number
+            previous = number
         return set[str]().union(*dropped)
 
 
 class Retention:
-    """The garbage collector's ``Rule`` for the rounds of all runs without a last round."""
+    """The garbage collector's ``Rule`` for the rounds of all runs without a last round.
+
+    The collector passes each event to ``take``, in the order of the stream. It may then delete the digests in
+    ``released``, unless they are also in ``kept`` or another event needs them.
+    """
 
     def __init__(self, spare_rounds: int = SPARE_ROUNDS) -> None:
         self._spare_rounds = spare_rounds
@@ -87,7 +103,10 @@ class Retention:
         self.released: set[str] = set()
 
     def take(self, data: Payload, digests: list[str]) -> bool:
-        """Apply an event with the digests that it names. Return False if it keeps them forever."""
+        """Apply an event with the digests that it names.
+
+        Return True if this rule decides when they expire, and False if the event keeps them forever.
+        """
         if isinstance(data, RunStarted) and data.config.is_endless:
             self._runs[data.run] = _KeptRounds(data)
         if (run := self._runs.get(data.run)) is None:

@@ -1,9 +1,9 @@
 """Decide when a run goes on without a site.
 
-Rounds and evaluations of real users have no deadline, because nobody else can do their work. The gateway *excuses* a
-site instead: it abandons the site's task, or answers for it that there are no scores. It does so only if the other
-sites have reached the quorum, and the site is revoked, has reported a problem, or has been away for the run's deadline.
-A site that has yet to decide, or that holds back its data, gets as much time as one that is away.
+A *site* is an institution that trains and evaluates on its own data. Nobody else can do its work, so its rounds and
+evaluations do not time out. The gateway *excuses* a site instead: it abandons the site's task, or publishes in the
+site's name that there are no scores. It does so only if the other sites have reached the quorum, and the site's token
+is revoked, the site has reported a problem, or it has been away for the run's ``deadline_s``.
 """
 
 from __future__ import annotations
@@ -26,8 +26,10 @@ from fedbus.agents.core.schemas.real_users import EXCUSED, PROBLEMS, Problem
 from fedbus.bus.schemas.payload import Payload
 
 WhyAbsent = Callable[[str, float], Problem | None]
-"""Returns whether a site is revoked, or has been away for so many seconds."""
+"""Takes a site and a number of seconds. Returns the problem if the site is revoked or away for so long, else None."""
 _AWAITED_PROBLEMS: tuple[Problem, ...] = ("undecided", "held_back")
+"""The site's operator has yet to approve the study, or to release data that have changed. That can happen at any
+moment, so such a site gets as much time as one that is away."""
 
 
 @dataclass
@@ -44,7 +46,11 @@ class _Awaited:
 
 
 class Attendance:
-    """What the sites of one open run still owe. ``problems`` has the latest answer of each."""
+    """Tracks the updates and evaluations that the sites of one open run still owe.
+
+    Attributes:
+        problems: for each site that has joined, why it cannot take part at present, or None if it can.
+    """
 
     def __init__(self, started: RunStarted) -> None:
         self._run = started.run
@@ -54,7 +60,7 @@ class Attendance:
         self._plan: RoundPlanned | None = None
         self._updates = _Awaited(0)
         self._scores: dict[tuple[int, str], _Awaited] = {}
-        """By round and model, oldest first."""
+        """The open evaluations by round and digest of the model, oldest first. The base model has round 0."""
         self._await_scores(0, started.base_model.sha256)
 
     def _await_scores(self, number: int, model: str) -> None:
@@ -76,6 +82,7 @@ class Attendance:
             case UpdateSubmitted() if self._plan and data.round == self._plan.round:
                 self._updates.arrived(data.user)
             case UpdateRejected(code="refused") if self._plan and data.round == self._plan.round:
+                # The task is abandoned. The site is no longer awaited, but does not count towards the quorum.
                 self._updates.sites.discard(data.user)
             case ModelPublished():
                 self._await_scores(data.round, data.model.sha256)
@@ -85,7 +92,11 @@ class Attendance:
                     del self._scores[data.round, data.model]
 
     def excuses(self, why_absent: WhyAbsent, now: float = 0.0) -> Iterator[UpdateRejected | UserEvaluated]:
-        """Yield the events to publish now, in this order. ``now`` is in seconds, on any steady clock."""
+        """Yield the events that excuse sites now, in the order in which the gateway must publish them.
+
+        The first call that sees one of ``_AWAITED_PROBLEMS`` starts that site's waiting time. ``now`` is in seconds, on
+        any steady clock.
+        """
         for site, problem in self.problems.items():
             if problem in _AWAITED_PROBLEMS:
                 self._waiting_since.setdefault(site, now)

@@ -28,6 +28,8 @@ have declined it. The delay doubles each time."""
 
 @dataclass
 class _DeclinedTask:
+    """Who has declined a task, and how often. ``enough_at`` is the time at which ``times`` reached ``MIN_DECLINES``."""
+
     first_at: float
     clients: set[str] = field(default_factory=set)
     times: int = 0
@@ -66,7 +68,9 @@ class DeclinedTasks:
         task.times += 1
         if task.times == MIN_DECLINES:
             task.enough_at = now
-        if able - task.clients - {client}:
+        # ``client`` is missing from ``task.clients`` if that set is full.
+        yet_to_try = able - task.clients - {client}
+        if yet_to_try:
             return OTHERS_DELAY_S
         if task.times < MIN_DECLINES:
             return min(MAX_DELAY_S, FIRST_DELAY_S * 2.0 ** (task.times - 1))

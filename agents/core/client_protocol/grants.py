@@ -1,6 +1,10 @@
 """Define what the holder of a token may do and see at the gateway.
 
 ``AccessTable`` turns a valid token into a ``Grant``. Routes and connections then ask the grant for their rights.
+
+The roles ``watch``, ``train`` and ``admin`` are ranked. Three further roles stand apart: ``help`` is for a *helper* (a
+party of secure aggregation), ``site`` for an institution that trains on its own data, and ``research`` for a person
+who starts runs at such sites.
 """
 
 from __future__ import annotations
@@ -22,7 +26,7 @@ from fedbus.bus.schemas.tokens import (
 )
 
 ROLES: tuple[Role, ...] = get_args(Role)
-"""The roles in ascending order. Each includes the rights of those before it."""
+"""The ranked roles in ascending order. Each includes the rights of those before it."""
 Required = Literal[TokenRole, "any", "work"]
 """The role that a request needs. ``any`` is every valid token, and ``work`` is ``train`` or ``site``."""
 JOIN, OPEN, OPERATOR = "join", "open", "operator"
@@ -50,7 +54,8 @@ class Grant:
     """The rights and limits of a token, shared by all its connections.
 
     Attributes:
-        name: the token's ID, or a site's ``holder_of``, ``JOIN``, ``OPEN``, ``OPERATOR`` or ``OWN_HELPER``.
+        name: usually the token's ID. A site has ``site-NAME`` instead, which stays the same when it gets a new token.
+            Built-in grants are named ``JOIN``, ``OPEN``, ``OPERATOR``, or ``OWN_HELPER`` for the operator's helper.
         max_clients: limit for ``clients``; None for no limit.
         rate_limit: limits the bytes per second that its clients send together.
         clients: number of connected clients.
@@ -116,10 +121,11 @@ class Grant:
         try:
             yield
         finally:
+            # Subtracting a counter also removes an address whose count falls to 0.
             self.feeds -= Counter([address])
 
     def allows(self, role: Required) -> bool:
-        """Return whether the token's role includes ``role``. An open gateway allows everything."""
+        """Return whether the token's role includes ``role``. A gateway that needs no tokens allows everything."""
         if role in ("any", self.role) or self.name == OPEN:
             return True
         if role == "work":
@@ -135,11 +141,12 @@ class Grant:
     def sees(self, message: Payload | Progress) -> bool:
         """Return whether the token gets this message of a run that it may follow."""
         if isinstance(message, OpenRunsCheckpoint | RunDeleted):
-            # These events name other runs.
+            # These events name other runs, which a token for only some runs must not learn of.
             return not (self.run or self.site or self.researcher)
         if self.site is not None:
+            # A site sees the messages about itself, and those that are about no single user.
             return getattr(message, "user", self.site) == self.site
-        # A site can be a helper, too.
+        # These two events describe the data of a site. Helpers do not get them, because another site may run a helper.
         return self.helper is None or not isinstance(message, UserJoined | UserEvaluated)
 
     def enter(self) -> None:

@@ -5,7 +5,11 @@ while the client still works on another. A client sends a finished task in one f
 (``update``). Otherwise it sends ``upload.begin``, chunks from the offset in ``upload.offset``, and ``upload.commit``.
 The gateway answers ``upload.accepted`` or ``upload.rejected``. After a lost connection the client sends ``hello`` with
 its leases and ``upload.begin`` again, and continues at the offset in the answer. A client that will not return sends
-``leave``."""
+``leave``.
+
+A *lease* is a client's right to do one task, and messages name the task by it. An *object* is a stored file, such as a
+model. The docstrings and descriptions of the messages are part of the published protocol.
+"""
 
 from __future__ import annotations
 
@@ -319,6 +323,7 @@ def frames_of(messages: Iterable[Frozen | bytes], *, several: bool) -> Iterator[
             size = 0
             continue
         text = message.model_dump_json()
+        # ``size`` counts characters. Half the limit leaves room for those that take several bytes.
         if frame and (not several or size + len(text) > MAX_TEXT_BYTES // 2):
             yield _joined(frame)
             frame = []
@@ -371,6 +376,7 @@ def parse_whole(frame: bytes) -> tuple[WholeUpdate, memoryview] | None:
     text = frame[start : start + size]
     data = memoryview(frame)[start + size :]
     if size > _SHORT_TEXT:
+        # Latin-1 decodes any bytes, and keeps the ASCII characters that the check counts.
         _reject_slow_json(text.decode("latin-1"))
     if len(data) > MAX_CHUNK_BYTES:
         raise ProtocolError("too_large", f"send an update of more than {MAX_CHUNK_BYTES} bytes in chunks")

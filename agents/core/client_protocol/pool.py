@@ -1,7 +1,13 @@
 """Distribute tasks from the broker to clients, each under a *lease*: the client's right to submit the task's update.
 
-A task that a second client may do as well goes back to the broker. The broker delivers it again as a new attempt, which
-has a separate lease. The first accepted update counts.
+If a client is slow or away, its lease becomes *shareable*: a second client may do the task as well. The pool then
+*offers* the task by returning it to the broker. The broker delivers it again as a new attempt, which has a separate
+lease. The first accepted update counts.
+
+The broker has one queue for all runs, but some clients take only certain runs. To reach their tasks, the pool has to
+fetch the tasks in front. It *keeps* those for a while, because the broker would deliver them first again.
+
+A *sequence* is a position in the event stream. Tasks can arrive before the gateway has read the stream up to them.
 
 This module does no I/O itself. It queues *effects*, such as ``FetchTasks``, which the gateway performs.
 """
@@ -107,13 +113,17 @@ class TaskPool:
         self.granted = self.returned = 0
         self._extend_at = self._ticked_at = now
         self._offer_at = inf
+        """When ``tick`` next has to look for clients for the shareable and the kept tasks."""
         self._deliveries: dict[TaskKey, TaskDelivery] = {}
+        """The broker's latest delivery of each leased task, with which the task is acknowledged or returned."""
         self._kept = KeptTasks()
         self._offered: set[TaskKey] = set()
         """Tasks that have a client and went back to the broker for another one."""
         self._shareable: dict[str, Lease] = {}
         """Leases whose task a second client may do as well, by name, in the order in which that became so."""
-        self.is_caught_up = self._fetching = self._sweep = False
+        self.is_caught_up = self._fetching = False
+        self._sweep = False
+        """Whether one more fetch is due even if no client waits: see ``SWEEP_S``."""
 
     def cause(self, lease: Lease) -> Event | None:
         """Return the event that assigned the lease's task; None if the broker has not delivered it to this process."""
@@ -143,7 +153,8 @@ class TaskPool:
         """
         if self.leases.get(lease, client) is not None or self.leases.outcome(lease, client) is not None:
             return False
-        # The task's sequence is not known here. A task of a run that has not been read yet counts as open.
+        # The task's sequence is not known here. Passing one that has not been read yet makes the task of an unknown run
+        # count as open.
         key = key_in(lease)
         return key is None or self._runs.why_over(key, self._runs.sequence + 1) is None
 
@@ -179,6 +190,8 @@ class TaskPool:
             return
         connection = self._clients.get(client)
         if connection and self._runs.visitor_round(task.run, task.round):
+            # A round of website visitors limits the tasks (places) of each visitor and network address. These limits
+            # can be checked only once the gateway has read the task's event.
             lease.address = connection.address
             is_read = record.sequence <= self._runs.sequence
             if is_read and not self.scheduler.place_rules.allows(connection, task.run, task.round):
@@ -188,6 +201,7 @@ class TaskPool:
         if has_ended or self._runs.why_over(lease.key, record.sequence):
             return
         self.leases.add(lease)
+        # The lease begins like that of a disconnected client. ``resume`` then reconnects it with all others.
         self._deadlines.disconnect(lease, now)
 
     def disconnect(self, client: str, now: float) -> None:
@@ -203,6 +217,7 @@ class TaskPool:
                 self.give_back(lease, outcome="returned")
 
     def _forget(self, client: str) -> None:
+        """Cancel a client's open requests for tasks."""
         if self.scheduler.forget(client):
             # The broker may still send tasks that were fetched for this client. One more fetch returns them.
             self._sweep = True
@@ -230,6 +245,7 @@ class TaskPool:
         self._end(lease, outcome)
         if self.leases.holders(lease.key):
             delivery = self._deliveries.get(lease.key)
+            # Another client still works on the task. ``Eligibility.NONE`` means that nobody may join it now.
             if delay_s and delivery is not None and self.scheduler.required(lease.key) is not Eligibility.NONE:
                 # A second client may do the task, but only after the delay.
                 self._offered.add(lease.key)
@@ -243,6 +259,7 @@ class TaskPool:
     def finish(self, lease: Lease, outcome: LeaseOutcome) -> None:
         """End a lease whose task is over, and acknowledge the task."""
         if outcome == "accepted":
+            # In a round of visitors, count the update towards the limits of its visitor and its network address.
             self.scheduler.place_rules.fill(lease)
         self._end(lease, outcome)
         self._forget_task(lease.key)
@@ -272,6 +289,7 @@ class TaskPool:
         self.reputation.credit(lease.record.client, lease.record.token, lease.done_at)
 
     def _end(self, lease: Lease, outcome: LeaseOutcome | None) -> None:
+        """Remove a lease with its uploads and their files. The caller acknowledges or returns the task."""
         lease.committing = False
         self.leases.end(lease, outcome)
         self._uploads.end(lease)
@@ -319,7 +337,7 @@ class TaskPool:
                 break
             delivery = self._deliveries.get(key)
             required = self.scheduler.required(key)
-            # ``NONE`` means that no other client may do the task now.
+            # ``required`` is the rank that a second client needs, such as being idle. With ``NONE``, no client has it.
             if delivery is None or key in self._offered or required is Eligibility.NONE:
                 continue
             suitable = (
@@ -343,7 +361,7 @@ class TaskPool:
         self._fetching = True
         self._sweep = False
         if count:
-            # The more tasks of other runs came first, the more may follow.
+            # Many kept tasks suggest that many more are in front of the wanted ones, so the fetch grows with them.
             ahead = min(len(self._kept), MAX_FETCH)
             self._effects.add(FetchTasks(max(count, ahead), FETCH_S))
         else:
@@ -367,22 +385,26 @@ class TaskPool:
 
     def _keep_or_return(self, unassigned: Sequence[TaskDelivery], now: float) -> None:
         """Keep tasks without a client while others are awaited behind them, and return the rest to the broker."""
-        keeps = self._kept or self.scheduler.fetch_count()
+        needs_later_tasks = self._kept or self.scheduler.fetch_count()
         for delivery in unassigned:
             task = _task_in(delivery)
-            # Only a fetch disconnects the clients that are too old for a run, and only if its start was read.
-            # A kept task for an absent device would block the tasks of its run behind it.
-            if keeps and task.run in self._runs and task.holder is None:
+            # Two kinds of tasks are never kept. One of a run whose start is unread must be fetched again, because only
+            # a fetch of a known run disconnects the clients that are too old for it. One that is bound to the device
+            # with its examples (``task.holder``) would block its run's other kept tasks while that device is absent.
+            if needs_later_tasks and task.run in self._runs and task.holder is None:
                 self._kept.add(key_of(task), delivery, now)
             else:
-                self._effects.add(ReturnTask(delivery, RETURN_EVERY_S if keeps else 0.0))
+                self._effects.add(ReturnTask(delivery, RETURN_EVERY_S if needs_later_tasks else 0.0))
 
     def _assign_kept(self, now: float) -> None:
         queues = {run: self.scheduler.ranked_queue(run) for run in self._kept.runs}
         self._kept.hand_out(lambda delivery: self._assign(delivery, queues, now))
 
     def _assign(self, delivery: TaskDelivery, queues: Mapping[str, RankedQueue], now: float) -> bool:
-        """Return False if the task needs a client and has none."""
+        """Lease a task to a waiting client, or acknowledge it if it is over. Return False if it still needs a client.
+
+        ``queues`` contains the waiting clients of each run, in the order in which they get tasks.
+        """
         task = _task_in(delivery)
         key = key_of(task)
         self._offered.discard(key)
@@ -407,6 +429,7 @@ class TaskPool:
         return choice is not None or bool(holders)
 
     def _grant(self, delivery: TaskDelivery, task: TaskAssigned, choice: ScheduledTask, now: float) -> None:
+        """Create a signed lease, and send the task to the chosen client."""
         client = choice.connection.client
         connection = choice.connection
         record = LeaseRecord(
@@ -417,11 +440,13 @@ class TaskPool:
             attempt=delivery.attempt,
             seal=self._seal(client, connection.token, name_of(task, delivery.attempt)),
         )
+        # For a slow device, the time until its lease becomes shareable is halved ``halvings`` times.
         lease = self.leases.grant(record, granted_at=now, halvings=self._speeds.halvings(connection.speed))
         self._deadlines.start(lease, now)
         lease.address = connection.address
         self._deliveries[lease.key] = delivery
         self.granted += 1
+        # Send small objects along that the client has not got yet, which saves it a download.
         for ref in self._runs.needed(task):
             if connection.claim_push(ref):
                 self._effects.add(PushObject(connection, ref))
@@ -436,10 +461,12 @@ class TaskPool:
 
     def tick(self, now: float) -> None:
         """Handle the deadlines that have passed, and report the clients' tasks to the broker as in progress."""
+        # A lease that takes a while may be backed up by an idle client, and an overdue one by any client.
         for lease in self._deadlines.pass_backups(now):
             self._shareable[lease.id] = lease
         for lease in self._deadlines.pass_timeouts(now):
             self._shareable[lease.id] = lease
+            # A lease is also overdue if its client is disconnected. Only a real timeout counts as a fault.
             if lease.due_at <= now:
                 log.info("client %s exceeded the task's timeout", lease.record.client, extra=lease.about)
                 self.reputation.record_timeout(lease.record.client, lease.record.token)
@@ -450,7 +477,7 @@ class TaskPool:
         for delivery in self._kept.due(now):
             self._effects.add(ReturnTask(delivery, 0.0))
         if now >= self._extend_at:
-            # A report can then be late or lost without the broker delivering the task again.
+            # With three reports in each ``ACK_WAIT_S``, one can be lost without the broker delivering the task again.
             self._extend_at = now + ACK_WAIT_S / 3
             leased = (delivery for key, delivery in self._deliveries.items() if key not in self._offered)
             if in_progress := (*leased, *self._kept):

@@ -1,4 +1,8 @@
-"""Describe a run in one line of ``GET /runs``. The dashboard lists these lines, and clients choose a run from them."""
+"""Describe a run in one line of ``GET /runs``. The dashboard lists these lines, and clients choose a run from them.
+
+A run trains simulated users, *sites* (invited institutions) or the *visitors* of a website. In a *protected* run,
+updates are masked, and each *helper* (a party that removes the masks from a sum) signs a *statement* of its promises.
+"""
 
 from __future__ import annotations
 
@@ -101,6 +105,7 @@ def line_as_json(
     criterion = run.best.criterion if run.best else Criterion()
     score = run.score
     further = further_criterion(criterion, run.kind, score.accuracy, score.recall) if score else None
+    # A model without an accuracy shows its loss instead. Unlike the field, ``declared`` also finds a negative loss.
     if score and score.accuracy is None and score.declared("loss") is not None:
         further = further or Criterion("loss")
     # A run of visitors may have no held-out examples, and so no evaluations.
@@ -120,8 +125,8 @@ def line_as_json(
         best_by=str(criterion),
         further=str(further or ""),
         further_value=further.value(score) if further and score else None,
-        is_protected=run.has.budget,
-        **best,
+        is_protected=run.has.budget,  # Exactly the protected runs have a privacy budget.
+        **best,  # best_round, best_accuracy and best_is_independent
         helpers=opened.statements if opened else None,
         artifacts=opened.artifacts if opened else None,
         **vars(facts),

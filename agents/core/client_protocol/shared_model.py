@@ -1,6 +1,8 @@
-"""Describe a run's model to the pages that predict with it.
+"""Build the response to ``GET /runs/{run}/model``, which tells web pages the model that they should predict with.
 
-The answer also says how many *places* the open round has left. A place is a task that any visitor may take.
+That need not be the newest model: ``ModelChoice`` can withhold one that scores worse, and the operator can go back to
+an earlier one. If the visitors of the pages train the run, the response also counts the *places* of the open round. A
+place is a task that any visitor may take.
 """
 
 from __future__ import annotations
@@ -18,6 +20,7 @@ class ModelInUse:
         self._started = started
         self._choice = ModelChoice(started)
         self._visitors: set[str] = set()
+        """The clients with an update in the newest planned round, whose number is ``_choice.planned``."""
 
     def fold(self, data: Payload) -> None:
         """Apply the run's next event."""
@@ -29,7 +32,7 @@ class ModelInUse:
         self._choice.fold(data)
 
     def described(self, *, is_open: bool) -> SharedModel:
-        """Return the answer for a page."""
+        """Return the response for a page. ``is_open`` is false once the run has ended."""
         config = self._started.config
         choice = self._choice
         model = choice.models[choice.round]
@@ -42,6 +45,8 @@ class ModelInUse:
             round=choice.round,
             is_open=is_open,
             places=places if is_open and config.visitors else None,
+            # These count the examples in the model: those that visitors have labelled, and the operator's own. Only a
+            # linear head that is solved from class sums (``model.head``) can contain the latter.
             answers=model.answers if config.visitors else None,
             trusted=model.head.trusted if model.head else 0,
         )

@@ -8,6 +8,7 @@
 A lease also ends without an update if its client reports that it has failed, or declines the task (``task_failed``).
 
 This module does no I/O itself. It queues *effects*, such as ``CommitUpdate``, which the gateway performs.
+While a connection is ``busy``, the gateway reads no further frames from it.
 """
 
 from __future__ import annotations
@@ -102,12 +103,13 @@ class Updates:
             # The client has reconnected while its update is being committed. It gets the answer soon.
             return
         same_number = connection.uploads.get(message.upload)
+        # The number of a ``void`` upload is free again, because that upload was stopped or its lease has ended.
         if data is None and same_number is not None and not same_number.void:
             raise ProtocolError("upload_number", "an upload with this number is in progress")
         self._uploads.drop_all(connection, lease)
         if lease.record.sequence > self._runs.sequence:
-            # The gateway does not get tasks by reading the stream, so it may not have read the round's plan yet. That
-            # event comes before the task's.
+            # Tasks come from a separate queue, so the gateway may not have read the round's plan in the event stream
+            # yet. The plan precedes the task's event. Once the gateway has read that far, it calls ``begin`` again.
             connection.busy = True
             self._effects.add(AwaitSequence(connection, lease.record.sequence, message, data))
             return
@@ -137,6 +139,7 @@ class Updates:
             self._commit(upload, message, now)
 
     def _expected(self, lease: Lease) -> Expected:
+        """Return what the round's plan demands of the lease's update. Raise UpdateRefusedError without a plan."""
         if (expected := self._runs.expected(lease.record.task)) is None:
             raise UpdateRefusedError("unknown_task", "no such round was planned")
         return expected
@@ -148,11 +151,13 @@ class Updates:
         upload.lease.committing = True
         upload.lease.done_at = now
         if upload.data is None:
+            # The update came in chunks, and is in a file.
             self._waiting.append((upload, message))
             self._start_waiting()
         elif self._start(upload, message):
             self._bytes_in_commit += len(upload.data)
             if self._bytes_in_commit > MAX_WHOLE_BYTES:
+                # ``at_work`` marks the upload that has paused the connection, so that ``finish_commit`` resumes it.
                 upload.at_work = upload.connection.busy = True
 
     def _start_waiting(self) -> None:
@@ -162,7 +167,7 @@ class Updates:
                 self._files_in_commit += 1
 
     def _start(self, upload: Upload, message: UploadCommit | WholeUpdate) -> bool:
-        """Return False if the update is rejected immediately: its task is over, or its round has no known plan."""
+        """Queue the commit. Return False after rejecting the update instead: its task is over, or it has no plan."""
         lease = upload.lease
         try:
             if (reason := self._runs.why_over(lease.key, lease.record.sequence)) is not None:
@@ -231,7 +236,7 @@ class Updates:
         declined = self._pool.declined
         delay_s = declined.decline(lease.key, lease.record.client, self._pool.able(lease.record.task, now), now)
         if delay_s is None and self._runs.visitor_round(lease.record.task.run, lease.record.task.round):
-            # The next visitor may be able to fill the place.
+            # Any visitor of a website may take this task, and the next one may succeed. So it is never abandoned.
             delay_s = MAX_DELAY_S
         if delay_s is None:
             reason = (
@@ -242,7 +247,7 @@ class Updates:
             self._pool.give_back(lease, delay_s=delay_s, outcome="returned")
 
     def _answer_late(self, connection: ClientSession, message: UploadBegin | UploadCommit | WholeUpdate) -> bool:
-        """Answer a message about a lease whose task is over; return False for any other lease.
+        """Answer a message about a lease whose task is over, and return True. Return False for any other lease.
 
         If the lease ended without an accepted update, the client gets a rejection. The gateway also publishes it as an
         event, unless the run is over, the lease has such an event, or the task has the maximum number of them.
@@ -252,6 +257,7 @@ class Updates:
             return False
         outcome, record = ended
         if outcome == "returned":
+            # The lease has ended, but its task went back to the broker. The caller reports an unknown lease.
             return False
         if outcome == "accepted":
             self._effects.send(connection, UploadAccepted(lease=message.lease, upload=message.upload))
@@ -269,19 +275,22 @@ class Updates:
                 ends the lease.
         """
         task = lease.record.task
+        # The code ``refused`` abandons the task. That can follow the rejection of an invalid update under the same
+        # lease. Each rejection of a task needs its own ``attempt``, so the two get different prefixes.
+        abandons_task = error.code == "refused"
+        prefix = "aside" if abandons_task else "lease"
         event = UpdateRejected(
             run=task.run,
             round=task.round,
             user=task.user,
-            # The code ``refused`` means that the task is abandoned. After an invalid update, it is the lease's second
-            # rejection and needs another name.
-            attempt=f"{'aside' if error.code == 'refused' else 'lease'}-{lease.record.attempt}",
+            attempt=f"{prefix}-{lease.record.attempt}",
             code=error.code,
             reason=error.message,
             client=lease.record.client,
         )
         log.info("update rejected: %s, %s", error.code, error.message, extra=lease.about)
-        written = error.code == "refused" or self._runs.may_reject(lease.key, event.attempt)
+        # ``may_reject`` counts the event against the task's limit. Without ``written``, only the client is informed.
+        written = abandons_task or self._runs.may_reject(lease.key, event.attempt)
         if not written:
             self.unrecorded += 1
         self._effects.add(PublishRejection(event, lease, asker, written=written))
@@ -294,16 +303,20 @@ class Updates:
         if not published:
             self._runs.undo_rejection(lease.key, event.attempt)
         if effect.asker is not None:
+            # The lease had ended before, so only the answer is missing.
             effect.asker.busy = False
             self._effects.send(effect.asker, message)
         elif not published:
             self._fail(lease)
         elif event.code == "refused":
+            # The task is abandoned. Its client has declined it, and awaits no further answer.
             self._pool.finish(lease, "revoked")
         elif not REJECTIONS[event.code].counts:
+            # The code does not count against the client, as with an update that came too late.
             self._pool.finish(lease, "revoked")
             self._pool.send(lease, message)
         else:
+            # The update was invalid, so the task needs another one.
             self._decline(lease, f"{event.code}, {event.reason}", now)
             self.rejected_count += 1
             self._pool.send(lease, message)
@@ -325,5 +338,6 @@ class Updates:
                 self._presence.close(connection, SHUT_OUT, now)
 
     def _fail(self, lease: Lease) -> None:
+        """End a lease after an error of the gateway itself, so that the task is tried again."""
         self._pool.give_back(lease, delay_s=RETRY_DELAY_S)
         self._pool.send(lease, UploadRejected(lease=lease.id, upload=lease.upload, code="gateway", reason="try again"))

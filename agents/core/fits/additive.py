@@ -1,8 +1,11 @@
-"""Fit a generalised additive model: a curve for each number, a flag for its gaps, and an effect for each category.
+"""Fit a generalised additive model to a table whose rows are spread over several sites.
 
-A *gap* is a missing value. ``TableFit`` takes one Newton step in each round, from the sums that the sites send. This
-subclass supplies the terms, the penalty and the rule for the end. A site *refuses* a step whose sums would rest on too
-few of its rows.
+Each input gets a *term*, which is a group of columns in the design matrix. A numeric input gets a linear spline and a
+flag for its *gaps* (missing values). A categorical input gets an effect for each category, or *level*. The ``Study``
+lists the inputs and the label, and the ``Description`` contains their pooled counts.
+
+The base class ``TableFit`` takes one Newton step in each round, from the gradients and Hessians that the sites send. It
+calls the private methods here. A site *refuses* a step whose sums would rest on so few rows that they reveal them.
 """
 
 from __future__ import annotations
@@ -29,13 +32,14 @@ _USUAL_COEFFICIENTS = 600
 """A wide table gets fewer knots, so that it has at most so many coefficients. An update then has 1.5 MB."""
 _FEWEST_KNOTS = 2
 _SMOOTHING_STEPS = 5
-"""The first steps also choose the smoothing. The later ones keep it, so that they have a fixed goal."""
+"""So many steps also tune the weights of the penalties. Later steps keep them, so that their objective is fixed."""
 _SMOOTHING_UPDATES = 20
 """Updates of the smoothing in all these steps together. They need no round, but each inverts the Hessian."""
 _LAST_STEP = MAX_STEPS - 1
 """The step after which the fit ends anyway. One more is left in case that this one overshoots."""
 _SMALL_GAIN = 0.05
-"""A smaller fall of the deviance is far within chance, and the step after it would gain about its square."""
+"""The fit has converged once a step is expected to lower the deviance by less. Such a change is far within chance, and
+the next one would be about its square, because Newton's method converges quadratically."""
 
 
 class AdditiveFit(TableFit):
@@ -43,6 +47,7 @@ class AdditiveFit(TableFit):
 
     name = "additive"
     has_curves = True
+    # The model serves predictions. So it also uses rows with gaps, and leaves out the rows that sites hold out.
     is_for_estimates = False
 
     def start(self, study: Study) -> Solved:
@@ -55,7 +60,10 @@ class AdditiveFit(TableFit):
         return super().start(study)
 
     def fewest_coefficients(self, study: Study) -> int:
-        """Return the number of coefficients if each curve is a straight line, and no row has a gap or "other"."""
+        """Return the number of coefficients if each curve is a straight line, and no row has a gap.
+
+        One level of each categorical input is not counted, because the catch-all category "other" may have no rows.
+        """
         widths = [max(_FEWEST_KNOTS, len(variable.levels) - 1) for variable in study.inputs]
         return study.outputs * (1 + sum(widths))
 
@@ -64,6 +72,7 @@ class AdditiveFit(TableFit):
         return "Additive model"
 
     def _method(self, description: Description) -> str:
+        """Return the report's sentences on the method. A label with levels is a class, and any other a number."""
         study = description.study
         reference = f" The reference class is {quoted(study.label.levels[0])}." if study.label.levels else ""
         return (
@@ -74,6 +83,7 @@ class AdditiveFit(TableFit):
         )
 
     def _terms(self, description: Description) -> list[Term]:
+        """Return the terms before the first step, with as many knots as ``_USUAL_COEFFICIENTS`` allows."""
         for knots in range(MAX_KNOTS, _FEWEST_KNOTS - 1, -1):
             terms = list(_terms_with(knots, description))
             width = 1 + sum(term.width for term in terms)
@@ -82,8 +92,10 @@ class AdditiveFit(TableFit):
         return terms
 
     def _smoothed(self, model: TableModel, sums: Derivatives, rows: int) -> TableModel:
+        """Return the model with the weights of its penalties for the next step, by the Fellner-Schall method."""
         if model.steps > _SMOOTHING_STEPS:
             return model
+        # Least squares is solved in a single step, which therefore gets all updates of the weights.
         is_only_step = family_of(model.study).is_least_squares
         penalties = Penalties(model)
         weights = model.smoothing or penalties.first_weights
@@ -97,13 +109,21 @@ class AdditiveFit(TableFit):
         return Penalties(model).matrix(model.smoothing)
 
     def _stepped_back(self, model: TableModel, origin: Origin) -> TableModel:
-        """Go back all the way if the next step is the last one, because all sites have answered that model."""
+        """Return the model to try after a step from ``origin`` has overshot, or was refused.
+
+        The step is usually halved. But if the next step ends the fit (see ``_settles``), it must not fail. It then
+        starts from the origin itself, for which all sites have already agreed to send their sums.
+        """
         if model.refusals or model.steps + 1 >= _LAST_STEP:
             return model.with_vector(np.array(origin.coefficients))
         return model.halfway_to(origin)
 
     def _settles(self, model: TableModel) -> bool:
-        """Accept an early end. Classes that are easy to tell apart cause it, and the model predicts them well."""
+        """Return whether to end the fit with this step although it has not converged.
+
+        Refusals and slow convergence both occur when the classes are nearly separable, because the coefficients then
+        keep growing and few rows keep any weight. Such a model already predicts well, so the fit ends without an error.
+        """
         return model.refusals > 0 or model.steps >= _LAST_STEP
 
     def _has_converged(self, model: TableModel, step: Step) -> bool:
@@ -114,12 +134,14 @@ def _terms_with(most_knots: int, description: Description) -> Iterator[Term]:
     """Yield a term for each input that differs between the rows."""
     for index, tally in enumerate(description.inputs):
         variable = tally.variable
+        # A tally contains the pooled counts of one input. ``filled`` is the number of rows that have a value.
         has_gaps = tally.filled < description.totals.rows
         if not tally.filled:
             continue
         term: Term
         if variable.levels:
-            levels = tally.present_levels + ([len(variable.levels)] if has_gaps else [])
+            gap_level = len(variable.levels)  # Gaps count as one more category, after the real ones.
+            levels = tally.present_levels + ([gap_level] if has_gaps else [])
             term = Levels(input=index, levels=tuple(levels), reference=levels[0])
         else:
             knots, median = knots_of(grid_of(variable), tally.counts, most_knots)

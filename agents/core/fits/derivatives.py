@@ -1,7 +1,8 @@
-"""Hold the sums of one Newton step, and what an owner learns about the step while it computes them.
+"""Hold the sums for one Newton step of a federated regression, and measure how many rows they rest on.
 
-An *owner* is a site or a simulated user. It sends its ``Derivatives``, and the server adds those of all owners. A site
-uses the ``Support`` to refuse a step whose sums would reveal a few single rows.
+An *owner* of rows is a site, such as a hospital, or a simulated user. It sends its ``Derivatives``, and the server adds
+those of all owners. The server chooses the coefficients, and extreme ones give nearly all the weight to a few rows,
+which the sums would then reveal. A site detects that with ``Support``, and refuses the step.
 """
 
 from __future__ import annotations
@@ -13,7 +14,7 @@ import numpy as np
 from fedbus.agents.core.fits.interface import Floats
 
 EXTREME_PREDICTOR = 30.0
-"""Log-odds or a log-hazard beyond this leave a row without weight, or give it all the weight."""
+"""Limit of a row's linear predictor (log-odds or log-hazard). Beyond it, the row gets no weight, or all of it."""
 
 
 @dataclass
@@ -26,7 +27,7 @@ class Derivatives:
 
     @classmethod
     def zeros(cls, size: int) -> Derivatives:
-        """Return those of no rows, for so many coefficients."""
+        """Return the derivatives of an empty set of rows, for ``size`` coefficients."""
         return cls(0.0, np.zeros(size), np.zeros((size, size)))
 
     @classmethod
@@ -53,6 +54,7 @@ def packed_length(size: int) -> int:
 
 
 def _triangle(size: int) -> np.typing.NDArray[np.bool]:
+    """Return the mask of a square matrix's upper triangle, including the diagonal."""
     return ~np.tri(size, k=-1, dtype=bool)
 
 
@@ -65,11 +67,15 @@ class Support:
 
     def __init__(self) -> None:
         self.extreme_rows = 0
+        # The sums of the weights and of their squares. The first ``add`` broadcasts them to one for each output.
         self._weights = np.zeros(1)
         self._squares = np.zeros(1)
 
     def add(self, weights: Floats, predictors: Floats) -> None:
-        """Count rows with these weights in the Hessian and these predictors, both [outputs, n]."""
+        """Count rows with these weights in the Hessian and these linear predictors, both [outputs, n].
+
+        A classifier has an output for each class but the first. Other models have one.
+        """
         self._weights = self._weights + weights.sum(axis=1)
         self._squares = self._squares + (weights**2).sum(axis=1)
         is_moderate = (np.abs(predictors) <= EXTREME_PREDICTOR).all(axis=0)
@@ -82,5 +88,5 @@ class Support:
 
 
 def effective_count(weights: Floats, squares: Floats) -> Floats:
-    """Return how many equal weights are as even as those with these sums and sums of squares (Kish's formula)."""
+    """Return Kish's effective sample size from the sums of weights and of their squares; 0 if all weights are 0."""
     return np.asarray(np.divide(weights**2, squares, out=np.zeros_like(weights), where=squares > 0))

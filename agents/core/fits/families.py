@@ -1,7 +1,12 @@
-"""Compute the sums of a Newton step for each kind of label. Owners run this, so its last bits may vary.
+"""Compute the deviance, the gradient and the Hessian of a regression, for each kind of label.
 
-An *owner* is a site or a simulated user. The ``Basis`` turns its rows into a design matrix. Classes get logistic
-regression, a quantity least squares, and survival times Cox's model.
+Classes get logistic regression, a numeric label (a *quantity*) least squares, and survival times Cox's model. Each site
+or simulated user runs this on its own rows, and the server takes a Newton step with the total. Unlike the server's
+step, this code need not give the same bits on every machine, so it may use fast matrix products.
+
+The ``Basis`` turns blocks of n rows into transposed design matrices [width, n]. The linear *predictors* [outputs, n]
+have an output for each class but the first, which is the reference. The ``Support`` collects the rows' weights, so that
+a site can refuse to send sums that a few rows dominate, and that would reveal those rows.
 """
 
 from __future__ import annotations
@@ -33,8 +38,10 @@ def log_probabilities(predictors: Floats) -> Floats:
 
 
 def _logistic_derivatives(rows: Rows, basis: Basis, coefficients: Floats, support: Support) -> Derivatives:
+    """Return the sums of multinomial logistic regression. ``coefficients`` lists one output after the other."""
     outputs = rows.study.outputs
     total = Derivatives.zeros(len(coefficients))
+    # This view writes into the Hessian. ``by_classes[a, :, b]`` is its block for the outputs a and b.
     by_classes = total.hessian.reshape(outputs, basis.width, outputs, basis.width)
     for block, design in basis.blocks(rows):
         predictors = coefficients.reshape(outputs, -1) @ design
@@ -55,16 +62,18 @@ def _logistic_derivatives(rows: Rows, basis: Basis, coefficients: Floats, suppor
 
 
 def _weighted_squares(design: Floats, weights: Floats) -> Floats:
+    """Return ``design @ diag(weights) @ design.T``."""
     # numpy computes only one triangle if it multiplies a matrix by its own transpose.
     weighted = design * np.sqrt(weights)
     return weighted @ weighted.T
 
 
 def _least_squares_derivatives(rows: Rows, basis: Basis, coefficients: Floats, support: Support) -> Derivatives:
+    """Return the sums of least squares for the standardised label. The deviance is the sum of squared residuals."""
     total = Derivatives.zeros(len(coefficients))
     for block, design in basis.blocks(rows):
         residuals = rows.study.label.standardised(block.labels) - coefficients @ design
-        # No model changes the weight of a row here, so none is extreme.
+        # Each row has the weight 1, whatever the coefficients are. Predictors of 0 report that no row is extreme.
         support.add(np.ones((1, len(block))), np.zeros((1, len(block))))
         total += Derivatives(float(residuals @ residuals), design @ residuals, design @ design.T)
     return total

@@ -1,7 +1,11 @@
-"""Fit the models that an owner scores by itself: the pooled one without its held-out rows, and its own.
+"""Fit the two regression models that a site scores on its held-out rows. Neither model leaves the site.
 
-An *owner* is a site. A linear model uses all its rows, so a fair score needs the model that would have resulted without
-the held-out ones. The model of its rows alone shows whether joining has paid. Neither model leaves the site.
+The pooled linear model of all sites uses all rows, also the held-out ones. So a fair score needs the model that would
+have resulted without those (``without_held_out``). The model of the site's rows alone shows whether joining has paid
+(``fitted_alone``).
+
+The *sums* of rows, or ``Derivatives``, are their deviance with the gradient and the negative Hessian of their
+log-likelihood. A model's *origin* contains the coefficients before its last Newton step, and the pooled sums there.
 """
 
 from __future__ import annotations
@@ -18,36 +22,37 @@ from fedbus.agents.core.fits.study import Rows
 _MOST_PASSES = 50
 """Most Newton steps of a refit. Far fewer are usual, so this only ends one that does not converge."""
 _SMALL_GAIN = 0.01
-"""A step with a smaller gain is the last one. The next would gain about its square."""
+"""A step that is expected to lower the deviance by less is the last one. The next would gain about its square."""
 _RIDGE_ALONE = 0.1
-"""The penalty of a linear model alone. One site's rows often have a constant column, or one that separates them."""
+"""The ridge penalty for one site's rows alone, which often have a constant column or one that separates the classes."""
 _RIDGE_WITH_OTHERS = 1e-6
-"""Sets a coefficient to 0 if only held-out rows have determined it."""
+"""A tiny ridge penalty, which sets a coefficient to 0 if only held-out rows have determined it."""
 
 
 def derivatives_at(model: TableModel, coefficients: Floats, rows: Rows) -> Derivatives:
-    """Return the sums of rows for the basis of a model."""
+    """Return the sums of rows at these coefficients. They stay at the site, so their privacy ``Support`` is ignored."""
     assert model.basis is not None
     return family_of(model.study).derivatives(rows, model.basis, coefficients, Support())
 
 
 def without_held_out(model: TableModel, training: Rows, held_out: Rows, sent: Derivatives) -> TableModel:
-    """Return the linear model that the round would have had without an owner's held-out rows.
+    """Return the linear model that the round would have had without this site's held-out rows.
 
-    The pooled sums, less those that the owner has ``sent`` for all its rows, stand for the other owners. That is exact
-    for least squares, and else exact to the second order. A second set of sums without the held-out rows would let
-    the coordinator subtract the two, and so see a category's only held-out row.
+    The pooled sums, less those that the site has ``sent`` for all its rows, stand for the other sites. That is exact
+    for least squares, and else exact to the second order. The server cannot fit this model instead: it would need a
+    second set of sums without the held-out rows, and the difference of the two could reveal a single held-out row.
     """
     assert model.origin is not None
     origin = np.array(model.origin.coefficients)
     others = Derivatives.unpacked(np.array(model.origin.derivatives), len(origin)) - sent
     others += _ridge(_RIDGE_WITH_OTHERS, origin)
     if model.study.event:
-        # The rows of a risk set depend on each other, so their sums cannot be subtracted.
+        # This is a survival model. The rows of a risk set depend on each other, so their sums cannot be subtracted.
         own = derivatives_at(model, origin, training)
     else:
         # The held-out rows are fewer than the training rows, so subtracting them is faster.
         own = sent - derivatives_at(model, origin, held_out)
+    # A model that has not converged is one step away from its origin, so its counterpart takes only one step too.
     return _refitted(model, training, origin, own, others, _MOST_PASSES if model.has_converged else 0)
 
 
@@ -55,9 +60,10 @@ def fitted_alone(model: TableModel, training: Rows) -> TableModel:
     """Return the same kind of model for these rows alone. Raise FitFailedError if they allow none."""
     fit = fit_named(model.fit)
     if fit.is_for_estimates:
-        # The optimum does not depend on the start, and that of all rows is near.
+        # This is the linear model. Its optimum does not depend on the start, and the pooled coefficients are near it.
         own = derivatives_at(model, model.vector, training)
         return _refitted(model, training, model.vector, own, _ridge(_RIDGE_ALONE, model.vector), _MOST_PASSES)
+    # The additive model chooses its knots and penalties from the rows. So repeat all its rounds with this site only.
     owner = fit.owner_of(training)
     solved = fit.start(model.study)
     while solved.result is None:
@@ -66,13 +72,20 @@ def fitted_alone(model: TableModel, training: Rows) -> TableModel:
 
 
 def _ridge(weight: float, coefficients: Floats) -> Derivatives:
+    """Return the gradient and the Hessian of a ridge penalty. Its value is left at 0, as only its changes matter."""
     return Derivatives(0.0, -weight * coefficients, weight * np.eye(len(coefficients)))
 
 
 def _refitted(
     model: TableModel, rows: Rows, origin: Floats, own: Derivatives, fixed: Derivatives, passes: int
 ) -> TableModel:
-    """Minimise the deviance of rows plus a quadratic function. ``own`` and ``fixed`` describe both at the origin."""
+    """Minimise the deviance of the rows plus a quadratic function, by Newton steps that are halved if they overshoot.
+
+    Args:
+        origin: the coefficients to start from.
+        own, fixed: the derivatives there, of the rows and of the quadratic function.
+        passes: the most passes over the rows. One last step follows without a pass, even if this is 0.
+    """
     offset = np.zeros(len(origin))
     best = own + fixed
     step = np.linalg.solve(best.hessian, best.gradient)
@@ -90,6 +103,7 @@ def _refitted(
 
 
 def _moved(quadratic: Derivatives, offset: Floats) -> Derivatives:
+    """Return the derivatives of a quadratic function after its argument has moved by ``offset``."""
     gradient = quadratic.gradient - quadratic.hessian @ offset
     deviance = quadratic.deviance - float((quadratic.gradient + gradient) @ offset)
     return Derivatives(deviance, gradient, quadratic.hessian)

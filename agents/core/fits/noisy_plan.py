@@ -1,7 +1,10 @@
 """Fix what each round of a fit with noise asks for, and which share of the study's budget it costs.
 
-Such a fit is a regression whose sites add noise to their sums, for the differential privacy of each row. Every answer
-costs privacy budget. So the plan is fixed beforehand, and each site can check a request against it.
+Such a fit is a regression whose sites add noise to their sums, for the differential privacy of each row. Every sum that
+a site sends costs privacy budget. So the plan is fixed beforehand, and each site can check a request against it.
+
+The first rounds count a histogram of each column. Newton steps follow, each with a new gradient. The Hessian is
+measured only twice: at the first model, and again near the optimum.
 """
 
 from __future__ import annotations
@@ -12,11 +15,12 @@ from fedbus.agents.core.schemas.fits import FitName
 
 Kind = Literal["counts", "hessian", "gradient"]
 COUNT_ROUNDS = 3
-"""Each of these rounds moves the knots nearer to the quantiles. A schema from noisy summaries knows only magnitudes."""
+"""Rounds of histograms. Each moves their grid points (*knots*) nearer to the quantiles. One is not enough, because
+at first only the order of magnitude of each column may be known."""
 _EARLY_STEPS = 5
 """Cheap steps that lead near the optimum, where the second Hessian is measured."""
 _LATE_STEPS = 10
-"""Steps whose gradients are averaged. Their number does not change the noise of the average."""
+"""Steps whose gradients are averaged. They split a fixed share, so their number does not change the average's noise."""
 
 
 class Stage(NamedTuple):
@@ -53,7 +57,9 @@ def _divided(kind: Kind, share: float, rounds: int) -> list[Stage]:
 
 SHARES: dict[FitName, Shares] = {
     "additive": Shares(counts=0.12, first_hessian=0.03, early_steps=0.08, second_hessian=0.09, late_steps=0.68),
-    # Intervals need a better Hessian than predictions do, and slopes need no knots.
+    # A linear model serves confidence intervals, which need a better Hessian than the additive model's predictions.
+    # It spends less on counts, because it has no curves whose knots have to be placed well.
     "linear": Shares(counts=0.06, first_hessian=0.04, early_steps=0.10, second_hessian=0.25, late_steps=0.55),
 }
 ROUNDS = len(SHARES["linear"].stages)
+"""The number of rounds, which is the same for both models."""

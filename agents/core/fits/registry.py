@@ -1,4 +1,4 @@
-"""Find a fit by the name that a run's settings have."""
+"""Look up a *fit*, which is a regression that is solved from sums over a table's rows, by ``RunConfig.fit``."""
 
 from __future__ import annotations
 
@@ -11,5 +11,5 @@ _FITS = {fit.name: fit for fit in (LinearFit(), AdditiveFit())}
 
 
 def fit_named(name: FitName) -> TableFit:
-    """Return a fit. It keeps no state."""
+    """Return the linear or the additive fit. A fit keeps no state, so all runs share the same instance."""
     return _FITS[name]

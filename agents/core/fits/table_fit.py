@@ -1,8 +1,12 @@
-"""Lead a fit of a table from the description of its rows, through Newton steps, to its result.
+"""Fit a regression to a table whose rows are spread over several owners, with one Newton step in each round.
 
-An *owner* is a site or a simulated user. In round 1, the owners send counts and moments of each column, from which the
-server chooses the terms of the model. In each later round, they also send the gradient and the Hessian at the current
-coefficients. A site *refuses* a step whose sums would rest on too few of its rows.
+An *owner* is a site, such as a hospital, or a simulated user. In round 1, the owners send a ``Description``: counts and
+moments of each column. From it, the server chooses the *terms*, which are the columns of the design matrix for each
+input, and together form the ``Basis``. In each later round, the owners also send the gradient and the Hessian at the
+current coefficients. A site *refuses* a step whose sums would rest on so few rows that they reveal them.
+
+The aggregator calls ``solve`` after each round. All state is in the ``TableModel``, including its ``origin``: the
+coefficients before the last step, to which the fit can go back. If the rows change, the fit begins a new *attempt*.
 """
 
 from __future__ import annotations
@@ -33,16 +37,17 @@ from fedbus.agents.core.schemas.fits import MAX_ATTEMPTS, MAX_STEPS, FitName, Fi
 _WORSE = 1 + 1e-6
 """A step has overshot if it multiplies the penalised deviance by more. Less can be rounding."""
 _MOST_REFUSALS = 2
-"""A site may refuse a step that has overshot. If it refuses more, it would refuse the optimum too."""
+"""Refused steps that an attempt survives. A few can come from overshooting. More suggest that a site would refuse the
+optimum too."""
 
 
 class TableFit(Fit[Owner]):
     """The steps that the linear and the additive model share.
 
     Attributes:
-        has_curves: whether numbers get curves. Owners then count their numbers on grids.
-        is_for_estimates: whether the estimates are its purpose. It then uses all complete rows, also those that a site
-            holds out. A fit for predictions uses the training rows, with their gaps.
+        has_curves: whether numeric inputs get splines. Owners then send histograms, which place the knots.
+        is_for_estimates: whether the coefficients are the fit's purpose. It then uses all complete rows, also those
+            that a site holds out. A fit for predictions uses the training rows, also those with missing inputs.
     """
 
     name: FitName
@@ -86,7 +91,7 @@ class TableFit(Fit[Owner]):
         return np.zeros((len(model.coefficients),) * 2)
 
     def _allowance(self, step: Step) -> Floats:
-        """Return how far each coefficient may move: see ``Step.damped``."""
+        """Return a factor for each coefficient that scales how far ``Step.damped`` lets it move in one step."""
         return np.ones(len(step.change))
 
     # The owners
@@ -97,13 +102,13 @@ class TableFit(Fit[Owner]):
         return np.asarray(~np.isnan(needed).any(axis=0))
 
     def owner_of(self, rows: Rows) -> Owner:
-        """Return an owner of these rows that has no rules."""
+        """Return an owner of these rows that applies no privacy rules, and so never refuses a step."""
         is_usable = self.are_usable(rows)
         return Owner(rows[is_usable], rows[~is_usable], has_grids=self.has_curves)
 
     @one_thread()
     def sums(self, examples: Owner, model: bytes) -> Floats:
-        """Return what an owner answers to a model."""
+        """Return an owner's update: its description, followed by its derivatives once the model has terms."""
         return examples.answer(read_model(model))
 
     # The aggregator
@@ -115,10 +120,17 @@ class TableFit(Fit[Owner]):
 
     @one_thread()
     def solve(self, total: Floats, model: bytes, absent: Sequence[str]) -> Solved:
-        """Return the next model. A step needs the same rows as the one before, or else the fit begins again."""
+        """Return the next model. A step needs the same rows as the one before, or else the fit begins again.
+
+        Args:
+            total: the result of ``sums``, added over all owners of the round.
+            model: the model for which they computed it.
+            absent: the sites that were not in the round.
+        """
         parent = read_model(model).model_copy(update={"absent": tuple(absent)})
         description = Description.unpacked(total, parent.study, has_grids=self.has_curves)
         if description.digest != parent.rows_digest:
+            # This is also the path of round 1, because the base model has no digest.
             return self._solved(self._begun(parent, description))._replace(begins_again=parent.attempt > 0)
         size = len(parent.coefficients)
         sums = Derivatives.unpacked(total[-packed_length(size) :], size)
@@ -128,6 +140,7 @@ class TableFit(Fit[Owner]):
             raise failures.singular(parent, sums, error.index) from None
 
     def _solved(self, model: TableModel) -> Solved:
+        """Return an unfinished model together with the number of values that each owner must send for it."""
         length = description_length(model.study, has_grids=self.has_curves)
         if model.basis is not None:
             length += packed_length(len(model.coefficients))
@@ -145,6 +158,7 @@ class TableFit(Fit[Owner]):
         coefficients = np.zeros((study.outputs, basis.width))
         failures.check_size(study, coefficients.size)
         if study.label.levels:
+            # The label is a class, so the intercepts start at the classes' frequencies.
             coefficients[:, 0] = _log_odds(description.label.counts)
         return TableModel(
             fit=self.name,
@@ -160,6 +174,7 @@ class TableFit(Fit[Owner]):
         """Return the model after a Newton step. Go back instead if the last one has overshot, or was refused."""
         model = parent.model_copy(update={"steps": parent.steps + 1})
         if description.totals.refusing:
+            # At least one site has refused, so the sums are incomplete. The first model has no origin to go back to.
             model = model.model_copy(update={"refusals": model.refusals + 1})
             if model.origin is None or model.refusals > _MOST_REFUSALS or model.steps >= MAX_STEPS:
                 raise failures.refused(model, description.totals.refusing)
@@ -169,6 +184,7 @@ class TableFit(Fit[Owner]):
 
         model = self._smoothed(model, sums, description.totals.rows)
         step = newton_step(sums, model.vector, self._penalty(model))
+        # If the fit uses held-out rows, a site needs the pooled sums to take its own out again before it scores.
         shared = sums.packed().tolist() if self.is_for_estimates else []
         origin = Origin(coefficients=model.coefficients, deviance=sums.deviance, derivatives=tuple(shared))
         model = model.model_copy(update={"origin": origin})
@@ -180,11 +196,13 @@ class TableFit(Fit[Owner]):
         return self._continued(model, moved)
 
     def _continued(self, model: TableModel, moved: TableModel) -> Solved:
+        """Ask for the sums at the ``moved`` model, or raise FitFailedError if the attempt has no steps left."""
         if model.steps >= MAX_STEPS:
             raise failures.diverging(model, failures.strongest_column(model, moved.vector - model.vector))
         return self._solved(moved)
 
     def _has_overshot(self, model: TableModel, origin: Origin, sums: Derivatives) -> bool:
+        """Return whether the last step has raised the penalised deviance."""
         penalty = self._penalty(model)
         before = origin.deviance + quadratic(penalty, np.array(origin.coefficients))
         after = sums.deviance + quadratic(penalty, model.vector)

@@ -3,6 +3,9 @@
 *Class sums* are the counts and the summed features of examples for each class, from which the server solves for a
 linear head. A *part* has those of one class in one update. If the operator has supplied *trusted examples*, their head
 serves as a *gate*: a part whose label it finds implausible is *doubted*, and does not count.
+
+Recent parts are stored separately, so that the operator can take a round or a website's visitor out again. Older ones
+are *merged* into one total. The solver also needs the Gram matrix of the features, to which a part adds its mean.
 """
 
 from __future__ import annotations
@@ -22,7 +25,7 @@ from fedbus.agents.core.schemas.class_sums import HeadCounts, Removal
 from fedbus.bus.errors import ObjectCorruptError
 
 MAX_PARTS = 4_000
-"""Most parts that can be taken out. Older rounds are merged, so that the state of MiniLM stays below 15 MB."""
+"""Most parts that are stored separately. With the encoder MiniLM, the state then stays below 15 MB."""
 _TRUSTED_ROUND = 0
 """The round of the parts that the operator's examples make."""
 
@@ -32,13 +35,15 @@ class HeadMemory:
     """What the server knows about the examples of a run.
 
     Attributes:
-        names: the features of the class names, if the encoder reads texts.
-        gate: the head of the trusted examples, if there are any.
-        trusted: their number.
-        parts: the newest class sums, in the order of their rounds.
-        merged: the total of the others, with a Gram matrix of ``merged_vectors`` examples or means.
-        merged_examples: the examples in it. Its counts are their weights.
-        merged_doubts: the doubted answers that are no longer among the parts.
+        shape: the numbers of classes and of features.
+        names: the features of the class names, if the encoder reads texts. Each counts as an example of its class.
+        gate: the weights of the head that the trusted examples alone give, if there are any.
+        trusted: the number of trusted examples.
+        parts: a structured array with a record for each recent part, in the order of their rounds.
+        merged: the total of all other sums that count, with its Gram matrix.
+        merged_vectors: the number of vectors in that matrix, each an example or the mean of a part.
+        merged_examples: the number of examples in ``merged``, whose own counts are weighted and so can be lower.
+        merged_doubts: the number of doubted examples that were dropped when their rounds were merged.
         first_removable: the first round of which nothing is merged.
     """
 
@@ -47,6 +52,7 @@ class HeadMemory:
     names: Floats | None = None
     gate: Floats | None = None
     merged: ClassSums | None = None
+    # ``read`` passes the following fields by position, in the order in which ``to_bytes`` writes them.
     trusted: int = 0
     merged_vectors: int = 0
     merged_examples: int = 0
@@ -65,7 +71,8 @@ class HeadMemory:
         )
         parts = np.concatenate([parts_of(sums, _TRUSTED_ROUND) for sums in singles])
         started = replace(self, parts=parts, trusted=len(parts))
-        return replace(started, gate=started._solved()[0])
+        weights, _ = started._solved()
+        return replace(started, gate=weights)
 
     def with_parts(self, parts: Parts) -> HeadMemory:
         """Return the memory with the parts of a new round. Those that the gate doubts do not count."""
@@ -75,7 +82,7 @@ class HeadMemory:
         return replace(self, parts=np.concatenate([self.parts, parts]))._within_limit()
 
     def with_total(self, total: ClassSums, number: int) -> HeadMemory:
-        """Return the memory with the sums of round ``number``, which have a Gram matrix."""
+        """Return the memory with the total of round ``number``. It has its own Gram matrix, so it is merged at once."""
         return self._with_merged(total, number, vectors=total.examples, examples=total.examples)
 
     def without(self, removal: Removal) -> HeadMemory:
@@ -93,13 +100,13 @@ class HeadMemory:
         """
         weights, length = self._solved()
         model = np.zeros(parameters, np.float32)
-        # Adding to zeros leaves no negative zero.
+        # Adding to zeros, unlike assigning, turns -0.0 into 0.0, so that equal models have equal bytes.
         model[: weights.size] += (weights / length).ravel()
         return model
 
     @property
     def counts(self) -> HeadCounts:
-        """The numbers of examples, as events have them."""
+        """The numbers of examples for events. ``answers`` are the accepted examples that came from users."""
         examples = _examples_in(_accepted(self.parts)) + self.merged_examples
         return HeadCounts(
             answers=examples - self.trusted,
@@ -109,7 +116,11 @@ class HeadMemory:
         )
 
     def _solved(self) -> tuple[Floats, float]:
-        """Return the weights for features of length 1, and the usual length of real ones."""
+        """Return the head's weights for normalised features, and the typical L2 norm of the encoder's raw features.
+
+        The model gets raw features, so ``model`` divides by that norm. It is the median norm of the class names if
+        there are any, and else the typical norm that came with the sums.
+        """
         accepted = _accepted(self.parts)
         total = total_of(accepted, self.shape.classes)
         if self.merged is not None:
@@ -125,6 +136,7 @@ class HeadMemory:
         """Merge as many of the oldest rounds as necessary."""
         if len(self.parts) <= MAX_PARTS:
             return self
+        # The newest part beyond the limit decides the last round to merge, because rounds are merged whole.
         last = int(self.parts["round"][-MAX_PARTS - 1])
         is_old = self.parts["round"] <= last
         old = self.parts[is_old]
@@ -134,6 +146,7 @@ class HeadMemory:
         return rest._with_merged(total, last, vectors=len(accepted), examples=_examples_in(accepted))
 
     def _with_merged(self, sums: ClassSums, number: int, *, vectors: int, examples: int) -> HeadMemory:
+        """Return the memory with ``sums`` in its total. No round up to ``number`` can be taken out afterwards."""
         merged = sums if self.merged is None else self.merged + sums
         return replace(
             self,

@@ -1,4 +1,8 @@
-"""Convert a labeller's answers about a user's images to labels and to the event ``images.labelled``, and back."""
+"""Convert a labeller's answers about a user's images to labels and to the event ``images.labelled``, and back.
+
+An *answer* is the free text with which a labeller, such as a vision model, names what an image shows. An image is
+*dropped*, and so not trained on, if its answer does not match exactly one class.
+"""
 
 from __future__ import annotations
 
@@ -83,7 +87,8 @@ def fitting(labelled: ImagesLabelled) -> ImagesLabelled:
 
     if fits(labelled):
         return labelled
-    # The number of lengths from 1 on that fit is also the largest length that fits.
+    # The key is False for the short lengths that fit, and True for the rest. So ``bisect`` counts the lengths that fit.
+    # As they begin at 1, that count is also the largest of them.
     length = bisect.bisect(range(1, _MAX_ANSWER + 1), False, key=lambda length: not fits(cut(length)))
     return cut(length)
 

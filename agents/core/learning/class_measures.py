@@ -45,8 +45,9 @@ class ClassMeasures(NamedTuple):
 
 
 def measures_of(counts: Counts, auc: Values) -> ClassMeasures:
-    """Return the measures of each class."""
+    """Return the measures of each class, from its numbers of correct predictions, examples and predictions."""
     rows = list(zip(*counts, strict=True))
+    # The measures with a ``class_formula`` are precision, recall and F1.
     counted = {
         key: tuple(formula(correct, true, predicted) if true else None for correct, true, predicted in rows)
         for key, measure in MEASURES.items()
@@ -72,7 +73,8 @@ def aucs(
     sizes = [len(labels), *map(len, parts)]
     labels_by_part = [labels[part] for part in parts]
     for label in np.flatnonzero(np.bincount(labels)).tolist():
-        # Each part has a column with the class's probability for all its examples.
+        # Each part has a column with the class's probability for all its examples. The *positives* are its entries for
+        # the examples that really have the class.
         columns = list(map(probabilities[:, label].copy().take, parts))
         positives = [
             np.sort(column.compress(part_labels == label))
@@ -83,11 +85,13 @@ def aucs(
         upper = [(np.sort(column.compress(column >= lowest)), len(column)) for column in columns]
         # ``ranks[i][j]`` ranks the positives of part i in part j. The diagonal ranks each part by itself.
         ranks = [[_doubled_ranks(values, *column) for column in upper] for values in positives]
+        # Like ``results`` and ``sizes``, the next two lists begin with all examples, and then have each part.
         doubled = [sum(map(sum, ranks)), *(row[part] for part, row in enumerate(ranks))]
         counts = [sum(map(len, positives)), *map(len, positives)]
         for result, total, count, size in zip(results, doubled, counts, sizes, strict=True):
             if 0 < count < size:
-                # The comparisons of the class's examples with each other contribute count².
+                # Subtract the comparisons of the positives with each other, which contribute count². Then divide by
+                # twice the number of pairs of a positive and a negative, because the ranks are doubled.
                 result[label] = (total - count**2) / (2 * count * (size - count))
     return [tuple(result) for result in results]
 

@@ -4,6 +4,10 @@ The event has the means over the classes. The results by class are in a stored o
 
 An evaluation compares a round's model with the run's base model. The base model is evaluated as round 0. The later
 evaluations of the run contain its scores again.
+
+With enough held-out examples, the scores are also given for two *halves* of them: one selects the best round, and the
+*report half* gives that round an unbiased score. A model of a *quantity* estimates a number. Its scores have a ``fit``
+(R² and the mean absolute error), which is None for a classifier.
 """
 
 from __future__ import annotations
@@ -62,7 +66,7 @@ def evaluation_of(
 
     Args:
         model: the SHA-256 of this model.
-        best_by: the run's criterion.
+        best_by: the criterion that selects the run's best round, such as ``accuracy`` or ``recall:fraud``.
         classes: the names of the model's classes, one of which the criterion can name.
     """
     criterion = Criterion.parse(best_by)
@@ -97,6 +101,7 @@ def scores_in(evaluated: ModelEvaluated, details: EvaluationDetails) -> tuple[Mo
 
 
 def _restored(by_class: ClassScores, score: Score, halves: Halves | None) -> ModelScores:
+    """Return one model's scores from its stored details and its scores in the event. Raise ValueError if invalid."""
     confusion = by_class.confusion
     if any(len(row) != len(confusion) for row in confusion) or not any(map(any, confusion)):
         raise ValueError("a confusion matrix must be square and count at least one image")
@@ -104,6 +109,7 @@ def _restored(by_class: ClassScores, score: Score, halves: Halves | None) -> Mod
         raise ValueError("the details must have one AUC for each class")
     if score.value is None or score.loss is None:
         raise ValueError("a score with details must have an accuracy and a loss")
+    # Only a quantity has a mean absolute error. ``score.value`` is then R² instead of the accuracy.
     error = score.mean_absolute_error
     fit = None if error is None else GoodnessOfFit(score.value, error)
     restored = scores_of_counts(confusion, score.loss, fit, auc=by_class.auc)

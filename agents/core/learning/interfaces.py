@@ -55,8 +55,11 @@ class Engine(Predictor, Trainer, Protocol):
 class Copies(NamedTuple):
     """The model's inputs for augmented copies that are the same in every task.
 
-    ``make`` returns them, [m, ...], and ``key`` identifies them. So their features can be found without making them.
-    If they ``are_thinned``, an engine with the method ``thinned_features`` uses that instead of ``features``.
+    Attributes:
+        key: identifies the copies, so that their cached features can be found without making them.
+        make: returns the inputs, [m, ...].
+        are_thinned: whether a vision transformer may skip half the patches of each copy to save time. An engine with
+            the optional method ``thinned_features`` then uses that instead of ``features``.
     """
 
     key: bytes
@@ -71,10 +74,10 @@ class Batch:
     Attributes:
         own: indices in the user's dataset, int64 [k]. Their features (``Engine.features``) were already computed to
             predict them.
-        made: the model's inputs for the augmented copies, [m, ...].
+        made: the model's inputs for the augmented copies, [m, ...], or ``Copies`` if their features can be cached.
         targets: the expected classes of all these examples, int64 [k + m, ...].
-        repeated: number of examples that do not count as trained, because the model knows them or the batch has them
-            already.
+        repeated: number of examples that do not count as trained in the task's metrics, because the model already
+            predicts them correctly, or because they are duplicates within the batch.
     """
 
     own: NDArray[np.int64]

@@ -2,7 +2,9 @@
 
 Pooled scores equal those on the joined examples. Only the AUC is approximate, because it comes from histograms.
 
-A site sends its sums in two *halves*: one selects the best round, and the other reports that round's score.
+Each site is a *user* of the run. It sends its sums as one *part*, or as two for the *halves* of its examples: one half
+selects the best round, and the other reports that round's score. A part has named means, such as the loss, and can have
+a confusion matrix and histograms. A *quantity* is a numeric label, which is scored by R².
 """
 
 from __future__ import annotations
@@ -35,7 +37,7 @@ _LEAST_VARIANCE = 1e-12
 
 
 def cells_of(true: Indices, predicted: Indices) -> tuple[tuple[int, int, int], ...]:
-    """Return the confusion matrix as in ``ScoreSums``. It is sorted, so it does not show the order of the examples."""
+    """Return the confusion matrix as (true, predicted, count). Sorting hides the order of the examples."""
     counts = Counter(zip(true.tolist(), predicted.tolist(), strict=True))
     return tuple((*cell, count) for cell, count in sorted(counts.items()))
 
@@ -46,6 +48,7 @@ def classifier_sums(logits: NDArray[np.float32], labels: Indices) -> ScoreSums:
     bins = list[Bin]()
     parts = list[BinPart]()
     if classes <= MAX_DENSE_CLASSES:
+        # Shift the log-odds so that 0 stands for the probability 1 / classes. A crowded bin is split into finer parts.
         above_guess = log_odds(logits) + math.log(classes - 1)
         for label in range(classes):
             own_bins, own_parts = histogram(label, above_guess[:, label], labels == label)
@@ -61,7 +64,7 @@ def classifier_sums(logits: NDArray[np.float32], labels: Indices) -> ScoreSums:
 
 
 def fits_classes(sums: UserSums, classes: int) -> bool:
-    """Return whether the sums name no other classes than so many."""
+    """Return whether every class index in the sums is below ``classes``."""
     for part in sums.parts:
         in_matrix = [max(true, predicted) for true, predicted, _ in part.cells]
         in_histograms = [label for label, *_ in (*part.bins, *part.parts_of_bins)]
@@ -102,24 +105,28 @@ class _Total:
         loss = max(0.0, means["loss"])
         for (true, predicted), count in self._cells.items():
             confusion[true][predicted] = count
-        if fit := _fit_of(means):
+        if fit := _goodness_of_fit(means):
             return scores_of_counts(confusion, loss, fit)
         auc = [self._histograms.auc(label) for label in range(classes)] if self._histograms else ()
         return scores_of_counts(confusion, loss, auc=auc)
 
 
-def _fit_of(means: dict[str, float]) -> GoodnessOfFit | None:
+def _goodness_of_fit(means: dict[str, float]) -> GoodnessOfFit | None:
     """Return R² and the mean error, if these are the means of a quantity."""
     if not means.keys() >= _MEANS_OF_QUANTITY:
         return None
     loss = max(0.0, means["loss"])
     variance = means[SQUARED_LABEL] - means[LABEL] ** 2
+    # The loss is the mean squared error. If all labels are equal, R² is 1 for exact estimates, and else 0.
     r2 = 1 - loss / variance if variance > _LEAST_VARIANCE else float(loss == 0)
     return GoodnessOfFit(r2, max(0.0, means[MEAN_ERROR.key]))
 
 
 def with_training(score: Score, training: Iterable[ScoreSums]) -> Score:
-    """Add the metrics of the users' training to a score, as far as it has room. Their examples weigh them."""
+    """Return the score with the metrics of the users' training, averaged by examples, up to ``MAX_METRICS`` in all.
+
+    A metric gets ``TRAINING_PREFIX`` if its name could be mistaken for a score on held-out examples.
+    """
     total = _Total()
     for sums in training:
         total.add(sums)
@@ -139,7 +146,7 @@ class PooledSums:
 
     Attributes:
         training: the metrics of the users' training. ``score`` includes them, and ``scores`` does not.
-        calibration: the groups of all users of a fit.
+        calibration: the users' groups of rows with similar predictions. Only regressions of tables have them.
     """
 
     def __init__(self, classes: int, users: Iterable[UserSums] = ()) -> None:
@@ -173,24 +180,29 @@ class PooledSums:
         if not (whole and selection and report):
             return whole
         if selection.examples + report.examples != whole.examples:
+            # Some user has sent a single part, so the halves lack its examples.
             return whole
-        measures = selection.by_class.measures, report.by_class.measures
+        selection_measures = selection.by_class.measures
+        report_measures = report.by_class.measures
+        is_small_classifier = whole.fit is None and self._classes <= MAX_DENSE_CLASSES
         return replace(
             whole,
             halves=Halves(selection=selection.score, report=report.score),
-            measures_of_halves=measures,
-            report_half=measures[1] if whole.fit is None and self._classes <= MAX_DENSE_CLASSES else None,
+            measures_of_halves=(selection_measures, report_measures),
+            report_half=report_measures if is_small_classifier else None,
         )
 
     def score(self) -> Score:
         """Return the score on all examples.
 
-        A named mean, such as ``accuracy``, is that measure if it is in its range.
+        It comes from the confusion matrix if all users have sent one, and else from their means. A mean with the name
+        of a standard measure, such as ``accuracy``, then fills that field if its value is in the measure's range. All
+        other means become further ``metrics``.
         """
         if (scores := self._all.scores(self._classes)) is not None:
             return with_training(scores.score, self.training)
         means = self._all.means
-        if fit := _fit_of(means):
+        if fit := _goodness_of_fit(means):
             others = {name: mean for name, mean in means.items() if name not in _MEANS_OF_QUANTITY}
             score = fit.score(max(0.0, means["loss"])).model_copy(update={"metrics": others})
             return with_training(score, self.training)

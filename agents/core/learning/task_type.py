@@ -82,11 +82,14 @@ class TaskType(ABC):
         return losses(self.logits(outputs), labels)
 
     def scores(self, outputs: NDArray[np.float32], labels: NDArray[np.int64]) -> ModelScores:
-        """Return the scores of outputs [n, ...] for labels [n], n >= 1, and with enough examples those of each half."""
+        """Return the scores of outputs [n, ...] for labels [n], n >= 1.
+
+        With enough examples, two halves of them are also scored: one to select the best round, and one to report it.
+        """
         return scores(self.logits(outputs), labels)
 
     def sums(self, outputs: NDArray[np.float32], labels: NDArray[np.int64]) -> ScoreSums:
-        """Return the sums from which the same scores follow, also together with those of other examples."""
+        """Return the counts and means that a site sends, so that the server can pool the scores of all sites."""
         return classifier_sums(self.logits(outputs), labels)
 
     def targets(self, examples: Tensor, labels: NDArray[np.int64]) -> NDArray[np.int64]:
@@ -98,7 +101,7 @@ class TaskType(ABC):
 
         ``chosen`` has the indices of the examples to train on. All of them have labels.
         """
-        # The value of the other labels does not matter.
+        # An unlabelled example has None. It is never chosen, so 0 can stand in for its label.
         labels = np.array([label or 0 for label in task.labels], np.int64)
         for indices in shuffled_batches(chosen, spec.batch_size or 1, task.seed):
             yield Batch(indices, NO_INPUTS, self.targets(examples[indices], labels[indices]))

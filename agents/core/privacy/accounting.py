@@ -1,17 +1,19 @@
 """Compute the ε of a protected run, and the noise that a budget needs.
 
-*Helpers* add Gaussian noise to the sum of each round's clipped updates.
+In a protected run, clients clip and mask their updates. *Helpers*, the parties that remove the masks from each round's
+sum, add Gaussian noise to it.
+
 Neighbouring runs differ in one user: in one of them, all of this user's uploads are zeros. Each sum with this user is a
 Gaussian mechanism. k of them with the noise multiplier z are exactly one with the multiplier ``z / sqrt(k)`` (Dong et
 al. 2019, arXiv 1905.02383), whose ε follows from Balle and Wang 2018 (arXiv 1805.06530), theorem 8. The noise is
-discrete, but its standard deviation is at least 4,000 steps, where the difference is far below the rounding of ε.
+discrete, but its standard deviation is at least 4,000 integer units, so this matters far less than the rounding of ε.
 
 If the user's uploads are replaced by any others, they differ by up to twice the clip norm. The ε for that is the one of
-half the noise. The browser client states it for a person's own examples. It is also the ε of a run with visitors,
-because another visitor takes the place of an absent one.
+half the noise. The browser client states it for a person's own examples. It is also the ε of a run that the *visitors*
+of a website train, because an absent visitor's upload is replaced by that of another visitor, and not by zeros.
 
-Only one helper's noise counts, because the others may cheat. Sampling earns nothing, because the log names the users
-of each round. Results are rounded to the safe side, which also hides differences between CPUs.
+Only one helper's noise counts, because the others may cheat. There is no amplification by sampling, because the log
+names the users of each round. Results are rounded to the safe side, which also hides differences between CPUs.
 """
 
 from __future__ import annotations
@@ -26,7 +28,7 @@ from fedbus.agents.core.schemas.run_config import RunConfig
 from fedbus.agents.core.schemas.visitors import VISITOR_ROUNDS
 
 LARGEST_USEFUL_EPSILON = 10.0
-"""A larger ε is not called a promise."""
+"""Messages describe a larger ε as too weak for a formal guarantee."""
 _VISITED_ROUNDS = 100
 """Rounds within which a run with visitors should learn in spite of its noise."""
 _FAST_USERS = 2
@@ -38,6 +40,7 @@ class Terms:
     """The settings of a protected run that helpers promise to keep, with the defaults filled in.
 
     Attributes:
+        min_users: the fewest users in a sum that the helpers unmask.
         noise: the noise multiplier of each helper.
         max_participations: the most sums in which one user counts. 0 if the budget is too small for one.
         sensitivity: by how many clip norms the sums of neighbouring runs can differ.
@@ -66,7 +69,7 @@ class Terms:
 
     @property
     def is_weak(self) -> bool:
-        """Whether the noise is too weak for a promise. As in clients, the default δ counts, not the run's."""
+        """Whether ε exceeds ``LARGEST_USEFUL_EPSILON`` at the default δ, so that a large δ cannot hide weak noise."""
         return not is_within(
             LARGEST_USEFUL_EPSILON, DEFAULT_DELTA, self.noise / self.sensitivity, self.max_participations or 1
         )
@@ -76,15 +79,20 @@ def terms_of(config: RunConfig) -> Terms:
     """Return the terms of a run, which must be protected."""
     assert config.protection is not None
     if config.visitors is not None:
+        # A page trains each example in at most ``VISITOR_ROUNDS`` updates, however long the run is.
         rounds = min(config.rounds, VISITOR_ROUNDS)
         return _terms(config.protection, rounds, rounds, sensitivity=2)
     terms = _terms(config.protection, config.rounds, _needed_participations(config))
+    # If several sites each add a share of the noise themselves, a sum must contain at least that many of them.
     return replace(terms, min_users=max(terms.min_users, config.noise_sharers))
 
 
 @functools.lru_cache(maxsize=256)
 def _terms(spec: ProtectionSpec, rounds: int, needed: int, sensitivity: int = 1) -> Terms:
-    """Complete the noise from the budget, or lower a user's rounds until the chosen noise keeps the budget."""
+    """Derive the noise from the budget, or lower a user's participations until the chosen noise keeps the budget.
+
+    By default, a user takes part ``needed`` times. Without noise, a user may take part in all ``rounds``.
+    """
     most = spec.max_participations or (rounds if spec.noise == 0 else needed)
     if spec.noise is None:
         noise = DEFAULT_NOISE if spec.epsilon is None else sensitivity * noise_for(spec.epsilon, most, spec.delta)
@@ -112,6 +120,7 @@ def epsilon_of(noise: float, participations: int, delta: float) -> float:
 
 def epsilon_together(first: Terms, second: Terms) -> float:
     """Return the ε, for the δ of ``first``, of a user who takes part fully in two runs with noise."""
+    # Gaussian mechanisms compose by adding the inverse squares of their noise multipliers.
     precision = sum(terms.max_participations / (terms.noise / terms.sensitivity) ** 2 for terms in (first, second))
     return epsilon_of(precision**-0.5, 1, first.delta)
 
@@ -129,8 +138,13 @@ def is_within(epsilon: float, delta: float, noise: float, participations: int) -
 def noise_share(config: RunConfig, parameters: int) -> float:
     """Return the L2 norm of all noise of a protected run, divided by how far its users can move the model at most."""
     terms = terms_of(config)
-    possible = _VISITED_ROUNDS if config.visitors else terms.max_participations * config.users // config.round_updates
-    rounds = min(config.rounds, max(1, possible))
+    if config.visitors:
+        possible_rounds = _VISITED_ROUNDS
+    else:
+        possible_rounds = terms.max_participations * config.users // config.round_updates
+    rounds = min(config.rounds, max(1, possible_rounds))
+    # In clip norms, the noise adds up to noise * sqrt(helpers * parameters * rounds), and the updates to at most
+    # rounds * round_updates.
     return math.sqrt(len(terms.helpers) * parameters / rounds) * terms.noise / config.round_updates
 
 

@@ -1,5 +1,8 @@
 """Convert an update to integers, and hide them with masks that cancel only in the sum of a round.
 
+This is secure aggregation. A client adds one pseudorandom mask for each *helper*, a party that gets the mask's seed.
+Each helper sends the sum of its masks with Gaussian noise, and the server subtracts that from the sum of the uploads.
+
 An upload in the encoding ``masked`` is ``n + 3`` little-endian 64-bit integers: the ``n`` values of the clipped update
 as ``round(value * 2**32)``, and three numbers of a ``UserReport``. Masks are added to them modulo 2**64. The integers
 are those of ``FixedPointSum`` for the weight 1, so a sum without noise has the bits of a plain run.
@@ -25,12 +28,13 @@ MAX_PARAMETERS = 32_000_000
 SENSITIVITY = 1.024
 """Largest L2 norm of the integers of an upload, as a multiple of ``clip_norm * 2**32``.
 
-The report raises it to ``sqrt(1 + 3/64)`` = 1.02317. The rest covers the rounding of ``MAX_PARAMETERS`` values at the
-smallest allowed ``clip_norm``.
+Each of the report's three numbers is at most 1/8 of that unit, which raises the norm to ``sqrt(1 + 3/64)`` = 1.02317.
+The rest covers the rounding of ``MAX_PARAMETERS`` values at the smallest allowed ``clip_norm``.
 """
 LARGEST_REPORTED_LOSS = 10.0
 """A client reports its loss as a fraction of this one."""
 _REPORT_BITS = FRACTION_BITS - 2
+"""The report is centred on 0 and scaled by a quarter of the clip norm, so that it adds little to ``SENSITIVITY``."""
 _BLOCK = 1 << 16
 """Values of a mask that are made at a time, so that they stay in the CPU's cache."""
 _ZEROS = memoryview(bytes(8 * _BLOCK))
@@ -63,8 +67,9 @@ def blank_metrics(platform: Platform | None) -> UpdateMetrics:
 def to_integers(delta: NDArray[np.float32], clip_norm: float, accuracy: float, loss: float) -> Integers:
     """Clip an update, float32 [n], and return it with its report as integers [n + 3].
 
-    An update with a NaN or an infinity becomes zeros, which are reported as clipped and with the largest loss. A
-    failed task would be public, and an operator could choose a model that diverges only on certain examples.
+    An update with a NaN or an infinity becomes zeros, which are reported as clipped and with the largest loss. Failing
+    the task instead would leak: an operator could craft a model that diverges only on certain examples, and learn from
+    the failure that the user has them.
 
     Args:
         accuracy, loss: see ``UserReport``. Values outside 0 to 1 become the nearest limit.
@@ -76,7 +81,8 @@ def to_integers(delta: NDArray[np.float32], clip_norm: float, accuracy: float, l
         delta = np.zeros_like(delta)
         factor = np.float32(0)
         loss = 1.0
-    report = np.clip(UserReport(factor is None, accuracy, loss), 0.0, 1.0)
+    is_unclipped = factor is None
+    report = np.clip(UserReport(is_unclipped, accuracy, loss), 0.0, 1.0)
     values = np.empty(len(delta) + REPORT_LENGTH, np.float64)
     values[:-REPORT_LENGTH] = delta if factor is None else delta * factor
     values[:-REPORT_LENGTH] *= 2.0**FRACTION_BITS
@@ -110,6 +116,7 @@ def largest_sum(users: int, helpers: int, noise: float, clip_norm: float, values
     Args:
         values: 0 for a limit of each value. For a limit of the L2 norm, the number of values.
     """
+    # The norm of Gaussian noise is about sqrt(values) standard deviations. Ten more give the stated probability.
     spread = math.sqrt(helpers) * deviation(noise, clip_norm) * (math.sqrt(values) + 10)
     return users * SENSITIVITY * clip_norm * 2.0**FRACTION_BITS + spread
 

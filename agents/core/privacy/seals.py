@@ -1,5 +1,8 @@
 """Encrypt the seed of a mask for one helper, and sign and verify the statements of helpers.
 
+In secure aggregation, a client masks its update once for each *helper*, a party that later helps to unmask the round's
+sum. A helper's signed *statement* contains what it promises for a run, and the public key for the seeds.
+
 A *seal* is a seed that is encrypted with HPKE (RFC 9180). It opens only for the same run, round, user, helper and task
 specification. So the operator can neither count one update under several names, nor give each user another model.
 """
@@ -63,7 +66,7 @@ def from_text(text: str) -> bytes:
 
 
 def public_key_of(key: Ed25519PrivateKey | X25519PrivateKey) -> str:
-    """Return the public key as events and pins contain it."""
+    """Return the public key as text, as it appears in events and in a client's list of trusted helpers."""
     return to_text(key.public_key().public_bytes_raw())
 
 

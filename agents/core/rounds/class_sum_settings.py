@@ -1,8 +1,8 @@
 """Apply the rules for the settings of a run with class sums.
 
 With this strategy, nothing is trained. Each user sends the sum of its examples' features for each class, and the server
-solves a linear head for a frozen encoder from them. Users with many examples, such as sites, also send the Gram matrix
-of their features.
+solves a linear head for a frozen encoder from them. Users with many examples, such as sites (institutions), also send
+the Gram matrix of their features. The *visitors* of a website have only a few examples each, and do not.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ OPTION = f"`strategy={CLASS_SUMS}`"
 MAX_FEATURES = 2_560
 """Most inputs of a head. The time to solve it grows with their third power. BERT-base has 2,304."""
 _MOST_LIKE_SITES = 20
-"""Up to so many simulated users stand for sites, if each has more examples than a visitor."""
+"""Up to so many simulated users send Gram matrices as sites do, if each has more examples than a visitor."""
 _MOST_EXAMPLES_OF_A_VISITOR = 20
 """The default of ``examples_per_user``, which is the limit of a visitor."""
 
@@ -47,10 +47,12 @@ def with_one_pass(config: RunConfig) -> RunConfig:
     )
     config = config.model_copy(update={"training": training})
     if config.visitors:
+        # New visitors keep bringing new examples, so the number of rounds needs no limit.
         return config
     rounds = _rounds_for_all(config)
     if "rounds" in config.model_fields_set:
         rounds = min(rounds, config.rounds)
+    # If the run is masked, its privacy settings also let each user count only once.
     return with_one_participation(config.model_copy(update={"rounds": rounds}))
 
 
@@ -67,6 +69,7 @@ def class_sum_conflicts(config: RunConfig) -> Iterator[Conflict]:
     once = "each example counts once"
     for key, is_set, why in (
         ("`sources.code`", config.code_digest, "nothing is trained"),
+        # ``MAX_CLIP_NORM`` is so large that it stands for no clipping.
         ("`max_update_norm`", config.max_update_norm not in (None, MAX_CLIP_NORM), bounded),
         ("`clip_to_median`", config.clip_to_median, bounded),
         ("`equal_weights`", config.equal_weights, once),
@@ -80,7 +83,10 @@ def class_sum_conflicts(config: RunConfig) -> Iterator[Conflict]:
 
 
 def sums_in_update(config: RunConfig, shape: HeadShape) -> int:
-    """Return the number of values in an update. The sums of many users tell enough without their Gram matrices."""
+    """Return the number of values in an update, which depends on whether it includes a Gram matrix.
+
+    With many users, the server estimates the features' covariance from the users' class means, and needs no matrix.
+    """
     is_like_sites = config.users <= _MOST_LIKE_SITES and config.images_per_user > _MOST_EXAMPLES_OF_A_VISITOR
     with_gram = bool(config.sites) or (is_like_sites and not config.visitors)
     return shape.sums(with_gram=with_gram)
@@ -89,6 +95,7 @@ def sums_in_update(config: RunConfig, shape: HeadShape) -> int:
 def head_shape(config: RunConfig, manifest: ArtifactManifest) -> HeadShape:
     """Return the shape of a model's head. Raise NoLinearHeadError if the run cannot solve for it."""
     classes = len(manifest.model.classes)
+    # ``features`` is the shape of what the frozen layers return for one example. A linear head needs a flat vector.
     features = manifest.step.features if manifest.step else ()
     weights, *biases = (tensor.shape for tensor in manifest.trainable)
     has_one_matrix = len(features) == 1 and weights == (classes, *features)

@@ -1,8 +1,12 @@
 """Solve for the next linear head of a frozen encoder from the class sums of a round.
 
 *Class sums* are the counts and the summed features of a user's examples for each class. The run's *memory* is its
-server state, and keeps the sums of all rounds. It stores them as separate *parts*, so that the operator can take a
-round or a visitor out again. ``agents/core/heads`` has the formats and the solver.
+server state, and keeps the sums of all rounds. It stores them as separate *parts*, one for each class of an update, so
+that the operator can take a round or a website's visitor out again.
+
+The aggregator calls ``add`` for each update, and ``solve`` once the round has closed. Updates are fixed-point integers,
+in which ``UNIT`` stands for 1. Each example's features have the length 1, so sums that are too large for their counts
+are *impossible*, and must come from a faulty or hostile client.
 """
 
 from __future__ import annotations
@@ -29,14 +33,21 @@ from fedbus.bus.schemas.values import Ref
 
 
 class HeadSum(IntegerSum):
-    """The total of a round's class sums, which joins the run's memory as a whole."""
+    """Adds up a round's class sums, and solves for the head. Its subclasses handle plain and masked updates."""
 
     def solve(self, parent: Buffer, before: Buffer | None, helper_sums: Sequence[Buffer]) -> AggregatedModel:
-        """Return the next head and memory. Raise UnusableSumError if no examples can have the round's total."""
+        """Return the next head and memory. Raise UnusableSumError if the round's total is impossible.
+
+        Args:
+            parent: the previous model. It is unused, because the head follows from the memory alone.
+            before: the memory after the previous round.
+            helper_sums: with secure aggregation, the sums of the masks, which are subtracted from the total.
+        """
         if before is None:
             raise ObjectMissingError("the round has no earlier class sums")
         memory = HeadMemory.read(bytes(before))
         if self._plan.without:
+            # The operator has requested this round to take earlier rounds or visitors out.
             memory = memory.without(self._plan.without)
         try:
             if self.added:
@@ -47,15 +58,18 @@ class HeadSum(IntegerSum):
         return AggregatedModel(model, np.frombuffer(memory.to_bytes(), "<f4"), head=memory.counts)
 
     def _remember(self, memory: HeadMemory, helper_sums: Sequence[Buffer]) -> HeadMemory:
-        """Return the memory with the round's sums. Raise ImpossibleSumsError if no examples can have their total."""
+        """Return the memory with the round's sums. Raise ImpossibleSumsError if their total is impossible."""
         total = ClassSums.read(self._integers(helper_sums) / UNIT, memory.shape)
-        most_of_a_user = self._config.images_per_user if self._config.visitors else MAX_WEIGHT
-        total.check(len(self.added) * most_of_a_user)
+        max_examples_per_user = self._config.images_per_user if self._config.visitors else MAX_WEIGHT
+        total.check(len(self.added) * max_examples_per_user)
         if total.gram is not None:
+            # Users with many examples also send the Gram matrix of their features. Parts cannot hold such a matrix, so
+            # the total is merged into the memory, and cannot be taken out later.
             return memory.with_total(total, self._state.round)
         return memory.with_parts(self._parts_of(total))
 
     def _parts_of(self, total: ClassSums) -> Parts:
+        """Return the parts to store for this round. By default they have no sender, because only the total is known."""
         return parts_of(total, self._state.round)
 
 
@@ -64,10 +78,11 @@ class PlainHeadSum(HeadSum):
 
     @cached_property
     def _by_user(self) -> dict[str, Parts]:
+        """The parts of each user's update, which ``add`` fills in."""
         return {}
 
     def add(self, pending: PendingUpdate, data: Buffer) -> None:
-        """Add an update. Raise UpdateSizeError or ImpossibleSumsError if its examples cannot have it."""
+        """Add an update. Raise UpdateSizeError, or ImpossibleSumsError if it does not fit its number of examples."""
         self._check_size(data)
         update = pending.update
         head = self._started.head
@@ -76,9 +91,12 @@ class PlainHeadSum(HeadSum):
         sums = ClassSums.read(np.frombuffer(data, "<i8") / UNIT, HeadShape(head.classes, head.features))
         sums.check(update.metrics.examples)
         super().add(pending, data)
-        # Which client trains a named user depends on timing, and the server state must not.
+        # A visitor is identified by its client. Other runs use the user's name: which client trains a user depends on
+        # timing, and the server state has to be reproducible.
         sender = update.client if self._config.visitors else update.user
         parts = parts_of(sums, self._state.round, sender)
+        # If the operator has supplied trusted examples, the run defends itself against poisoning. That includes a cap
+        # on the weight of each update.
         self._by_user[update.user] = with_limited_weight(parts) if head.trusted else parts
 
     def _parts_of(self, total: ClassSums) -> Parts:
@@ -86,9 +104,9 @@ class PlainHeadSum(HeadSum):
 
 
 class MaskedHeadSum(HeadSum, MaskedIntegerSum):
-    """With masks, the server has only the total."""
+    """The sum under secure aggregation. The server sees only the total, so it cannot take a single visitor out."""
 
     @property
     def helper_sums(self) -> list[Ref] | None:
-        """The sums of the helpers' masks, as in any masked round. A round that only takes parts out has none."""
+        """The helpers' sums of the masks, or None while one is missing. A round without users only takes parts out."""
         return super().helper_sums if self._plan.users else []

@@ -32,13 +32,15 @@ class PlanRound:
     """Plan a round: store the settings of its tasks as an object, and publish the event that ``planned`` returns.
 
     Attributes:
+        started: the event that has requested the round.
         users: the users who get a task.
         quorum: the number of updates that close the round.
         server_state: the vectors that the strategy keeps between rounds, such as momentum, if any.
         largest_value: the largest allowed magnitude of a value in an update.
         carried: the number of open tasks of earlier rounds whose updates can count, in asynchronous runs.
-        sums: the number of integers in an update, in fits and with class sums.
-        without: the answers that the round takes out of the class sums.
+        terms: the privacy settings for the plan and for the clients. They are empty unless the run masks its updates.
+        sums: the number of integers in an update, if users send sums over their examples; 0 if they train weights.
+        without: the earlier rounds or visitors whose examples this round removes from a model that is solved from sums.
     """
 
     started: RoundStarted

@@ -7,7 +7,10 @@ carries it out, and the resulting events come back through ``fold``.
 The dispatcher decides these in ``round.planned``, which is written once, so two dispatchers cannot plan differently.
 
 A simulated user gets a task once the labeller has labelled its examples. A *real user* keeps its examples, and needs no
-labels. It is a site, or a *place* that any visitor of a website may take.
+labels. It is a site, such as a hospital, or a *place*: a task that any visitor of a website may take.
+
+In two kinds of runs, users send sums over their examples instead of trained weights. A *fit* is a regression, which
+ends when it has converged. With *class sums*, the server solves for a linear head from the sums of all rounds so far.
 """
 
 from __future__ import annotations
@@ -78,10 +81,13 @@ class RunState:
 
     Attributes:
         users: the names of the users in the order of the dataset. Empty until the dataset is read.
-        labelled: for each user, the event with their examples, but with the labels of their tasks.
+        labelled: for each user, the event with their examples. Its labels are changed to those that tasks get: none for
+            examples that are held back for scoring, and wrong ones for simulated attackers.
         problem: why the run has to fail; empty if it can go on.
         states: the state that each user's next task begins with, if the run keeps any.
-        budget: decides who may take part in a round, and on which terms.
+        budget: the users' privacy budget, which decides who may take part in a round. A plain run's is unlimited.
+        stop: the rule for stopping early, at a target score or after rounds without a gain.
+        further_places: the places that a round of class sums gains when a visitor sends more than one update.
     """
 
     started: RunStarted
@@ -92,15 +98,19 @@ class RunState:
     problem: str = ""
     states: UserStates = field(default_factory=UserStates, repr=False)
     _holders: dict[str, str] = field(default_factory=dict, repr=False)
+    """For each user whose examples stay on one device, the token of that device. Only it gets the user's tasks."""
     _selected: dict[tuple[int, int], tuple[str, ...]] = field(default_factory=dict, repr=False)
+    """The latest result of ``picked``, by round and number of users."""
     _next_round: int = field(default=1, repr=False)
     _busy: BusyUsers | None = field(default=None, repr=False)
+    """The users with an open task of an earlier round. It is None unless the run is asynchronous."""
     _is_labelled: bool = field(default=False, repr=False)
+    """Whether an asynchronous run has the labels of all users."""
 
     def __post_init__(self) -> None:
         self.stop = StopRule(self.started.config)
         self._real = dict.fromkeys(self.started.config.sites, "")
-        """The real users, each with its present problem. They need no labels, and get tasks even while away."""
+        """The real users, each with why it cannot take part, or "" if it can. They get tasks even while away."""
         self._has_places = self.started.config.visitors is not None
         self.further_places = FurtherPlaces(self.started.config)
         self._last_model: ModelPublished | None = None
@@ -133,7 +143,8 @@ class RunState:
         self.users = tuple(user.user for user in dataset.users)
         self._holders = {user.user: user.holder for user in dataset.users if user.holder is not None}
         if self._has_places or (not self._real and dataset.held_out is None):
-            # Visitors, and simulated users whose own code reads their data, are not named in the config.
+            # The config names only sites. Places count as real users too, and so do simulated users whose data only
+            # the researcher's own code reads. The dataset of such a simulation has no held-out examples.
             self._real = dict.fromkeys(self.users, "")
         self.states.begin(dataset.states)
 
@@ -148,6 +159,7 @@ class RunState:
             if data.user not in self.labelled:
                 self.labelled[data.user] = with_task_labels(self.started, data)
         elif isinstance(data, UserJoined) and data.user in self._real:
+            # A problem that the site's operator can end at any moment, such as a missing approval, fails no run.
             self._real[data.user] = "" if data.problem in WAITING else data.reason
         elif isinstance(data, HelperJoined):
             self.budget.join(data)
@@ -180,7 +192,7 @@ class RunState:
         return None
 
     def _current_round(self) -> int:
-        """Return the first round that has no model, and that the run has not dropped."""
+        """Return the first round that has no model and was not dropped. Advance ``_last_model`` along the way."""
         while progress := self.rounds.get(self._next_round):
             if progress.published:
                 self._last_model = progress.published
@@ -215,11 +227,13 @@ class RunState:
         # A run whose base model meets the target ends only once its operator has requested the first round.
         has_begun = last >= 1 or progress is not None
         if is_unplanned and has_begun:
+            # Stopping early depends on the newest model's scores, so the next round waits for them.
             if self.stop.waits_for(self._last_model.round if self._last_model else 0):
                 return None
             if reason := self.stop.reason:
                 return self._finished_event("completed", reason, last)
         if 1 <= last < rounds and is_unplanned:
+            # The run also ends early if too few users have any privacy budget left.
             reason = self.budget.reason_to_end(number, self._possible_users(), self._busy_at)
             if reason:
                 return self._finish(last, reason)
@@ -246,7 +260,7 @@ class RunState:
 
     @property
     def _fit(self) -> FitProgress | None:
-        """What a fit needs after its newest model. With class sums, every round needs the same."""
+        """The number of sums in the next round's updates, or a fit's result. It is None if users train weights."""
         if self.started.config.has_class_sums:
             return self.started.fit
         return (self._last_model or self.started).fit
@@ -261,7 +275,8 @@ class RunState:
             return self._finished_event("failed", f"round {number}: {progress.failed.reason}", number - 1)
         planned = progress.planned
         if self._has_places and planned and self._has_chosen_model(number + 1):
-            # Pages would keep the unwanted model until enough visitors have come.
+            # The operator wants to go back to an earlier model. End this round now, or web pages would keep the
+            # unwanted model until enough visitors have come to close it.
             reason = "the operator went back to an earlier model"
             return RoundFailed(run=self.run, round=number, reason=reason, code="went_back")
         further = self.further_places.of_round(number)
@@ -287,7 +302,10 @@ class RunState:
         return place_name(user, number) if self._has_places else user
 
     def _plan(self, number: int, started: RoundStarted, picked: tuple[str, ...]) -> Intent | None:
-        """Return the plan or the failure of a round, or None while a helper or a user's labels are missing."""
+        """Return the plan or the failure of a round.
+
+        Return None while a picked user lacks labels, or a helper of secure aggregation has not joined the run.
+        """
         config = self.started.config
         budget = self.budget
         if budget.awaited or any(map(self._awaits_labels, picked)):
@@ -301,6 +319,7 @@ class RunState:
         newest = self.newest_model(number)
         base = started.base_model or newest
         if config.fit and (base != newest or len(picked) < len(self.users)):
+            # Each Newton step continues the previous one, and needs the same rows.
             reason = "a round of a fit cannot have another base model or a fraction of the users"
             return RoundFailed(run=self.run, round=number, reason=reason)
         plan = PlanRound(
@@ -317,13 +336,15 @@ class RunState:
             sums=self._fit.sums if self._fit else 0,
         )
         if started.without and allows_removals(config):
+            # This round only removes earlier rounds or visitors from the class sums, so it has no tasks.
             return replace(plan, users=(), quorum=1, terms=RoundTerms(), without=started.without)
         return plan
 
     def _state_for(self, model: Ref, number: int) -> Ref | None:
         """Return the server state of a round that starts from another model than the newest.
 
-        Momentum is reset. Class sums go back with the model, because the next one is solved from them alone.
+        A strategy's state, such as momentum, is reset. With class sums, the next model follows from the state alone, so
+        going back to a model means going back to its state. A model from outside the run keeps the newest state.
         """
         if not self.started.config.has_class_sums:
             return None
@@ -335,6 +356,7 @@ class RunState:
         return self._server_state(1 if is_base else number)
 
     def _largest_value(self, users: tuple[str, ...]) -> float:
+        """Return the largest magnitude in an update with which these users' weighted sum cannot overflow."""
         return value_bound(len(users), max(self._weight(user) for user in users))
 
     @cached_property
@@ -425,6 +447,7 @@ class RunState:
         )
 
     def _seed(self, user: str, number: int) -> int:
+        """Return a task's seed. The special seed ``FROM_IMAGES`` gives an image the same augmented copies each time."""
         config = self.started.config
         if config.training.augmentation.per_image and config.steps.batch_size is None:
             return FROM_IMAGES

@@ -2,6 +2,9 @@
 
 In a protected run, clients clip and mask their updates. *Helpers* remove the masks from each round's sum and add noise,
 which gives every user (ε, δ)-differential privacy. Commands respell a setting in backticks as their option.
+
+A run's ``Terms`` are its privacy settings with the defaults filled in. Their ``epsilon`` is None without noise. The
+*noise share* is the norm of all the run's noise, divided by the farthest that its users can move the model.
 """
 
 from __future__ import annotations
@@ -54,7 +57,7 @@ def check_protected_start(config: RunConfig, parameters: int, *, has_edges: bool
 
     Args:
         parameters: the number of trainable parameters.
-        has_edges: whether users of edge sites take part.
+        has_edges: whether edge sites take part, which keep their users' examples but publish the labels.
         max_upload: the gateway's limit of an update in bytes, if it is known.
 
     Raises:
@@ -98,14 +101,15 @@ def protection_notices(
     """
     if config.protection is None:
         was_protected = earlier is not None and earlier.protection is not None
-        return [Notice("The earlier run was protected. This one reveals every update.", True)] if was_protected else []
+        warning = Notice("The earlier run was protected. This one reveals every update.", is_warning=True)
+        return [warning] if was_protected else []
     terms = terms_of(config)
     notices = [*_promise(config, terms)]
     if is_simulated:
         notices.append(Notice("Simulated noise, no protection: masks and noise follow from the seed."))
     else:
         notices += _trust(config, terms)
-    return notices + [Notice(text, True) for text in _weaknesses(config, terms, parameters, earlier)]
+    return notices + [Notice(text, is_warning=True) for text in _weaknesses(config, terms, parameters, earlier)]
 
 
 def _promise(config: RunConfig, terms: Terms) -> Iterator[Notice]:
@@ -115,6 +119,8 @@ def _promise(config: RunConfig, terms: Terms) -> Iterator[Notice]:
     norm = f"{config.clip_norm:g}"
     if config.protection and config.protection.adaptive_clipping:
         norm += " at first"
+    # Regressions of tables (``fit``) and class sums send sums over examples, which are never clipped. For other runs,
+    # ``MAX_CLIP_NORM`` stands for no clipping.
     if config.sites:
         noun = "rows" if config.fit else "examples"
         weights = f"Sites weigh by their {noun}" if config.sends_sums else "All sites weigh the same"
@@ -124,6 +130,7 @@ def _promise(config: RunConfig, terms: Terms) -> Iterator[Notice]:
         is_unclipped = config.sends_sums or config.clip_norm == MAX_CLIP_NORM
         if terms.epsilon is None and is_unclipped:
             sums = f"Masked run: the server gets only sums of at least {terms.min_users} {owners} ({helpers})."
+            # With ``row_epsilon``, the sites add noise themselves, although the helpers add none.
             yield Notice(sums if config.row_epsilon else f"{sums} They have no noise, and can still reveal examples.")
             return
     yield Notice(
@@ -131,7 +138,9 @@ def _promise(config: RunConfig, terms: Terms) -> Iterator[Notice]:
         f"with the noise {terms.noise:g} ({helpers})."
     )
     if terms.epsilon is None:
-        yield Notice("Without noise there is no promise: the sum of a round can still reveal examples.", True)
+        yield Notice(
+            "Without noise there is no promise: the sum of a round can still reveal examples.", is_warning=True
+        )
         return
     yield Notice(
         f"A user takes part in at most {number_of(terms.max_participations, 'rounds')}: "
@@ -150,17 +159,21 @@ def _trust(config: RunConfig, terms: Terms) -> Iterator[Notice]:
         yield Notice(
             "Updates are masked in logs and recordings. The operator can unmask them. To prevent that, add somebody "
             f"else's helper: name both {OWN_HELPER} and the other one in `protection.helpers`.",
-            True,
+            is_warning=True,
         )
     if not config.has_real_users:
+        # The users are simulated. They are neither sites nor the visitors of a website.
         yield Notice("The dataset's examples are on the server. Masks protect only those that people add in a browser.")
     if config.visitors:
-        yield Notice("One hostile visitor can spoil each sum that it is in. Only `sources.held_out` shows that.", True)
+        yield Notice(
+            "One hostile visitor can spoil each sum that it is in. Only `sources.held_out` shows that.", is_warning=True
+        )
     else:
         yield Notice("One hostile client can spoil a sum, so invite only people whom you know.")
     if config.steps.select == "mismatched":
         yield Notice(
-            "The time of a task reveals how many images were misclassified: use `training.train_on=all`.", True
+            "The time of a task reveals how many images were misclassified: use `training.train_on=all`.",
+            is_warning=True,
         )
 
 
@@ -176,6 +189,8 @@ def _weaknesses(config: RunConfig, terms: Terms, parameters: int, earlier: RunCo
         )
     if terms.epsilon is None:
         return
+    # Adaptive clipping follows the noisy share of unclipped updates, which is usable only while ``spread`` is below 1.
+    # That noise is inversely proportional to the number of users in a round.
     spread = report_deviation(config.round_updates, len(terms.helpers), terms.noise) / MAX_REPORT_DEVIATION
     if config.protection is not None and config.protection.adaptive_clipping and spread >= 1:
         yield (
@@ -192,6 +207,7 @@ def _weaknesses(config: RunConfig, terms: Terms, parameters: int, earlier: RunCo
             f"A δ that is not below 1 / users allows revealing a user: use `protection.delta={0.1 / config.users:.0e}`."
         )
     elif terms.is_weak and terms.epsilon <= LARGEST_USEFUL_EPSILON:
+        # ε looks small only because of the run's large δ. ``is_weak`` uses the default δ, as clients do.
         judged = epsilon_of(terms.noise / terms.sensitivity, terms.max_participations, DEFAULT_DELTA)
         yield f"Clients judge ε at δ = {DEFAULT_DELTA:g}. There it is {judged:g}, too weak for a formal promise."
     if earlier is not None and earlier.protection is not None and terms_of(earlier).noise:
@@ -229,6 +245,7 @@ def _noise_in_words(config: RunConfig, share: float) -> str:
 
 def _remedies(config: RunConfig, parameters: int, share: float) -> str:
     """Return the changes that each remove the warning about the noise."""
+    # The noise share falls in proportion to the users, and grows with the square root of the parameters.
     excess = share / WARNED_NOISE_SHARE
     users = number_of(math.ceil(config.users * excess), "users")
     if config.visitors:

@@ -32,8 +32,8 @@ from fedbus.bus.errors import FedbusError
 from fedbus.bus.schemas.values import Ref
 
 MAX_BATCHED_PARAMETERS = 1 << 18
-"""Parameters of the largest model whose updates are added together. For larger ones, the time for calls is small, and
-the copies would need much memory."""
+"""Parameters of the largest model whose updates are added together. For larger ones, the overhead of a call for each
+update hardly matters, and copying them into one array would need much memory."""
 
 
 class RoundSum:
@@ -44,8 +44,9 @@ class RoundSum:
 
     Attributes:
         added: for each added update, by its stream sequence: the limit of its L2 norm, or None if it needed none.
-        limit: the limit of the updates' L2 norm, to which larger updates are clipped.
-        privacy: what ``model.published`` says about privacy, once ``finish`` has returned.
+        limit: ``limit.of`` returns the L2 norm to which an update has to be clipped, or None. If it follows the round's
+            median norm, it changes as updates arrive, and clipped updates have to be added again.
+        privacy: what ``model.published`` says about privacy. Only the ``finish`` of a masked sum sets it.
     """
 
     def __init__(self, started: RunStarted, state: RoundState, strategy: AnyStrategy | FedbusError) -> None:
@@ -67,7 +68,7 @@ class RoundSum:
         return outstanding
 
     def add_together(self, updates: Sequence[tuple[PendingUpdate, Buffer]]) -> bool:
-        """Add small updates at once, or return False without adding any."""
+        """Add small updates at once and return True. After False, none was added, and the caller has to use ``add``."""
         plan = self._state.plan
         if plan is None or plan.largest_value is None:
             return False
@@ -93,7 +94,7 @@ class RoundSum:
         return self.has(pending) or self.limit.of(pending) is not None or self.scale_of(pending) is not None
 
     def add(self, pending: PendingUpdate, data: Buffer) -> None:
-        """Add one update, or replace it: see ``RoundAggregation.add``."""
+        """Add one update. If it was added before, first subtract it as it was clipped then, so that it counts once."""
         sequence = pending.sequence
         weight = pending.weight
         self.limit.check(pending)
@@ -109,6 +110,7 @@ class RoundSum:
         parts = self._parts(pending, data, limit)
         work = self._work_of(pending)
         with attributed_to_strategy(self._config.strategy, "adding an update"):
+            # Some strategies, such as FedNova, have to know how many steps the client took.
             if needs_work(accumulator):
                 accumulator.add_trained(pending.update.user, parts, weight, work)
             else:
@@ -179,26 +181,29 @@ class RoundSum:
 
     @contextlib.contextmanager
     def without(self, pending: PendingUpdate, data: Buffer) -> Iterator[None]:
-        """Subtract an update that does not count within the block. It is ``outstanding`` afterwards.
+        """Subtract an update that stops counting within the block, to measure its effect. It is not added back.
 
         Only a mean can subtract. Other accumulators keep the update, and ``RoundAggregation`` then fills a new one.
         """
         if type(self._accumulator) is RunningMean and self.has(pending):
             limit = self.added.pop(pending.sequence)
             self._accumulator.remove(self._parts(pending, data, limit), pending.weight)
+        # The median norm depends on which updates count, so it has to be computed again both times.
         self.limit.reset()
         yield
         self.limit.reset()
 
     def _new_limit(self) -> NormLimit:
+        """Return the run's clipping rule. Only a strategy with ``CLIPS`` supports a limit relative to the median."""
         config = self._config
         if config.attack is not None and config.attack.changes_updates:
-            # The limits apply to the forged updates: see ``attacks/forging.py``.
+            # A simulated attack replaces updates later, and clips the forged ones itself. So nothing is clipped here.
             return NormLimit(self._state)
         clips = not isinstance(self._strategy, FedbusError) and self._strategy.CLIPS
         return NormLimit(self._state, config.clip_norm, config.clip_to_median if clips else None)
 
     def _parts(self, pending: PendingUpdate, data: Buffer, limit: float | None) -> Sequence[UpdatePart]:
+        """Decode an update into the pieces that accumulators take, clipped to ``limit`` and scaled if it is stale."""
         update = pending.update
         bound = self._plan.largest_value
         # check=False: every accumulator must reject NaN and infinities, so a separate check is not needed.
@@ -219,7 +224,7 @@ class RoundSum:
 
     @property
     def helper_sums(self) -> list[Ref] | None:
-        """The objects that ``finish`` needs, or None while the round has to wait for one."""
+        """The helpers' sums of masks that ``finish`` needs, or None while one is missing. A plain round needs none."""
         return []
 
     def finish(self, helper_sums: Sequence[Buffer]) -> Accumulator | None:

@@ -1,8 +1,9 @@
 """Average the running statistics of batch norms, whatever a strategy does to the weights.
 
-The last values of a model can be running means and variances: see ``RunStarted.batch_norms``. Clients measure them, and
-no gradient belongs to them. Momentum or a learning rate would move them beyond all measurements, and make variances
-negative. So the server replaces the strategy's result at these positions by the weighted mean of the clients' values.
+A model's parameter vector can end with the running means and then the running variances of each batch norm.
+``batch_norms`` lists the channels of each, and ``Step.statistics`` is the slice of all these values. Clients measure
+them, and no gradient belongs to them. The server's momentum or learning rate would move them beyond all measurements,
+and make variances negative. So the server replaces the strategy's result there by the clients' weighted mean.
 """
 
 from __future__ import annotations
@@ -32,7 +33,7 @@ _ROUNDING = 1e-6
 
 
 def batch_norms_of(manifest: ArtifactManifest) -> tuple[int, ...]:
-    """Return the value of ``RunStarted.batch_norms`` for a model. The build keeps torch's names of the tensors."""
+    """Return the channels of each batch norm, whose tensors are the last trainable ones and keep torch's names."""
     names = [tensor.name for tensor in manifest.trainable]
     channels = list[int]()
     while len(names) > 2 and names[-2].endswith("running_mean") and names[-1].endswith("running_var"):
@@ -42,7 +43,11 @@ def batch_norms_of(manifest: ArtifactManifest) -> tuple[int, ...]:
 
 
 def averaging_statistics(strategy: AnyStrategy, batch_norms: Sequence[int]) -> AnyStrategy:
-    """Return the strategy for a model with these batch norms."""
+    """Wrap a strategy so that the statistics are averaged, if the model has any.
+
+    A robust strategy, such as the median, sets ``AVERAGES_STATISTICS`` and stays as it is. Its own result is valid for
+    the statistics, and a hostile client could move a plain mean.
+    """
     return _Averaging(strategy=strategy) if batch_norms and not strategy.AVERAGES_STATISTICS else strategy
 
 
@@ -61,6 +66,7 @@ class _WithMean:
         self.add_trained(user, parts, weight, ONE_STEP)
 
     def add_trained(self, user: str, parts: Parts, weight: int, work: LocalWork) -> None:
+        """Add an update to both. ``work`` describes the client's steps, which only some accumulators take."""
         if needs_work(self.inner):
             self.inner.add_trained(user, parts, weight, work)
         else:
@@ -69,7 +75,7 @@ class _WithMean:
 
 
 class _Averaging(Strategy[RunningMean | _WithMean]):
-    """A strategy whose result counts only for the weights."""
+    """Wraps a strategy whose result counts only for the weights. It forwards that strategy's class constants."""
 
     strategy: InstanceOf[Strategy]  # type: ignore[type-arg]
 
@@ -87,6 +93,7 @@ class _Averaging(Strategy[RunningMean | _WithMean]):
         return inner if isinstance(inner, RunningMean) else _WithMean(inner, parameters)
 
     def step(self, updates: RunningMean | _WithMean, step: Step, /) -> None:
+        """Let the strategy write ``step.model``, and replace its statistics by the parent's plus the mean update."""
         if isinstance(updates, RunningMean):
             self.strategy.step(updates, step)
             mean = updates

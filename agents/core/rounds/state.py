@@ -2,6 +2,12 @@
 
 This module does no I/O and reads no clock. ``fold`` applies events, and ``decide`` returns the next event. The only
 times are the timestamps of the stream and the caller's ``now``, so a recording replays to the same decisions.
+
+An event's *sequence* is its position in the stream. ``AsynchronousRound`` and ``VisitorRound`` override ``decide`` and
+some private methods, such as ``_concerns``, ``_find_rejection`` and ``_may_continue``.
+
+A *protected* run masks its updates. Each update carries a *seal* for each *helper*, which is the encrypted seed of a
+mask. After the round has closed, the helpers check the seals, and then send the sums of the masks.
 """
 
 from __future__ import annotations
@@ -59,7 +65,7 @@ class RoundState:
 
     Attributes:
         equal_weights: whether every update has the weight 1.
-        answers: the answers of the helpers, if the run is protected.
+        answers: the helpers' checks and sums so far; None unless the run is protected.
         rejects_outliers: whether the round closes without updates that are absurdly larger than the others.
         waits_for_all: whether the round has no deadline, because nobody can stand in for its users. The gateway
             abandons the tasks of absent ones.
@@ -73,6 +79,7 @@ class RoundState:
             ``stale`` and ``duplicate``. After a rejection by the gateway, a client may try again, and its update can
             count.
         published_attempts: the ``attempt`` of every ``update.rejected`` in the stream, so that none is published twice.
+            That field identifies what was rejected. For a submitted update, it is ``attempt_of`` its sequence.
         extensions: how often the deadline was extended.
         idle_extensions: how many of the latest extensions followed a period in which no client made progress.
         has_progress: whether a client made progress since the last deadline. The caller sets it, because messages about
@@ -200,11 +207,13 @@ class RoundState:
     def _fold_failure(self, failed: RoundFailed) -> None:
         if self.failed is not None or self.published is not None:
             return
-        # After closing, a round fails only with a code: see ``RoundFailed.code``.
+        # A failure without a code is about the quorum or the plan, and is void once the round has closed. A code names
+        # a cause that can still occur then, such as a missing helper.
         if self.closed is None or failed.code is not None:
             self.failed = failed
 
     def _fold_update(self, stored: Stored, update: UpdateSubmitted) -> PendingUpdate | Rejection:
+        """Count or reject a submitted update. An event that is applied again gets its earlier verdict."""
         counted = self.counted.get(update.user)
         if counted is not None and counted.sequence == stored.sequence:
             return counted
@@ -259,6 +268,7 @@ class RoundState:
         ]
 
     def _fold_rejection(self, rejected: UpdateRejected) -> None:
+        """Apply a published rejection, which can abandon a task or take back an update that has counted so far."""
         self.published_attempts.add(rejected.attempt)
         if rejected.code not in HARMLESS_REJECTIONS and self.open:
             self.rejected.setdefault(rejected.user, rejected.reason or rejected.code)
@@ -267,6 +277,7 @@ class RoundState:
         if pending is None and rejected.code == "refused" and self.open:
             self.excluded.add(rejected.user)
             self.undoable.setdefault(rejected.user, rejected.reason)
+        # A counted update is taken back only if the rejection names it, and not another upload for the same task.
         if pending is None or rejected.attempt != attempt_of(pending.sequence) or not self.open:
             return
         del self.counted[rejected.user]
@@ -339,7 +350,7 @@ class RoundState:
             planned_at = self.plan.deadline - timedelta(seconds=period_s)
             period_s = max(period_s, EXTENSION_SHARE * (self.deadline - planned_at).total_seconds())
         # The deadline moves by one period. If it passed more than a period ago, as after an outage, clients still get
-        # at least one whole period from now.
+        # at least one whole period from now: it then skips the missed periods and the current one, and adds one more.
         missed = int((now - self.deadline).total_seconds() // period_s)
         periods = missed + 2 if missed else 1
         extended = self.deadline + timedelta(seconds=period_s) * periods
@@ -358,9 +369,10 @@ class RoundState:
         return self.deadline
 
     def _close(self, reason: ClosingReason, through: int | None = None) -> RoundClosed:
-        """Return the event that closes the round. By default, all updates that were read count.
+        """Return the event that closes the round. Updates count up to the sequence ``through``, by default all.
 
-        Outliers have counted towards the quorum, so one client cannot make a round fail that waits for all updates.
+        Outliers are rejected only now, after they have counted towards the quorum. Otherwise, a single client could
+        send one to fail a round that needs all updates.
         """
         assert self.plan is not None
         sizes = {
@@ -380,7 +392,7 @@ class RoundState:
         )
 
     def _fail(self, counted: int, *, needed: int | None = None, is_late: bool = False) -> RoundFailed:
-        """Return the event for the failed round.
+        """Return the event for the failed round. ``needed`` replaces the quorum; ``is_late`` blames the deadline.
 
         Replays compare its reason only up to the first semicolon. The numbers of accepted and needed updates must
         therefore come before it, and explanations after it.

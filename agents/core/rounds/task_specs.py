@@ -21,8 +21,13 @@ MIN_LEARNING_RATE = float(np.finfo(np.float32).tiny)
 
 
 def task_spec(started: RunStarted, plan: PlanRound) -> TaskSpec:
-    """Return the settings that all tasks of the planned round share."""
+    """Return the settings that all tasks of the planned round share.
+
+    Beyond ``round_spec``, they say how to mask an update (``protection``), and how many integers it has if users send
+    sums over their examples instead of trained weights (``sums``).
+    """
     spec = round_spec(started, plan.started.round, plan.base_model, plan.learning_rate)
+    # With SCAFFOLD, the server's state is its control variate, which clients need for their steps.
     control = plan.server_state if spec.has_control else None
     return spec.model_copy(update={"protection": plan.terms.for_clients, "control": control, "sums": plan.sums})
 
@@ -42,7 +47,8 @@ def round_spec(started: RunStarted, number: int, base_model: Ref, learning_rate:
         augmentations=steps.augmentations,
         select=steps.select,
         batch_size=steps.batch_size,
-        # Clients of earlier versions do not know this field. The tasks' seed says the same.
+        # Older clients reject ``per_image``, and False leaves it out of the JSON. A special seed in the task tells
+        # clients instead that an image keeps the same augmented copies in all rounds.
         augmentation=training.augmentation.model_copy(update={"per_image": False}),
         time_limit_s=training.time_limit_s,
         corrections=training.corrections,
@@ -51,7 +57,9 @@ def round_spec(started: RunStarted, number: int, base_model: Ref, learning_rate:
         **{name: getattr(training, name) for name in LocalMethods.model_fields},
     )
     if corrects_steps(spec) or spec.ditto:
-        # Clients of earlier versions refuse this field, so only the tasks that they would get wrong have it.
+        # Momentum, weight decay, proximal terms and control variates must skip the running statistics of batch norms,
+        # which are the last ``statistics`` parameters. Older clients reject this field, so it is set only where they
+        # would train wrongly without it.
         return spec.model_copy(update={"statistics": started.statistics})
     return spec
 

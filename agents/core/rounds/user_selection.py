@@ -18,8 +18,11 @@ from fedbus.agents.core.schemas.run_config import RunConfig, StragglerSpec
 def round_since_origin(started: RunStarted, number: int) -> int:
     """Return the number that round ``number`` would have if the run had not been forked.
 
-    Seeds, the selected users, stragglers and the learning rate of a round depend on this number. So a fork without
-    other settings repeats the rest of the original run. For other runs, it is ``number``.
+    A fork continues another run from the model of ``origin.round``, but counts its own rounds from 1. If that run was a
+    fork too, ``origin.earlier_rounds`` came before it.
+
+    Seeds, the selected users, stragglers and the learning rate of a round depend on the result. So a fork without
+    other settings repeats the rest of the original run. For other runs, the result is ``number``.
     """
     origin = started.forked_from
     return number if origin is None else origin.earlier_rounds + origin.round + number
@@ -68,5 +71,5 @@ def straggler_epochs(config: RunConfig, users: tuple[str, ...], number: int) -> 
 
 
 def _stragglers(users: tuple[str, ...], spec: StragglerSpec, generator: np.random.Generator) -> tuple[str, ...]:
-    # Half a user counts as one.
+    """Draw the stragglers among the users. Their number is rounded half up, which ``round`` would not do."""
     return select_users(users, int(spec.fraction * len(users) + 0.5), generator)

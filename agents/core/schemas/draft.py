@@ -8,6 +8,7 @@ steps that prepare a run can tell a choice from a default. Each step returns a n
     draft.get(fields.USERS)  # 5, of the type int | None
 
 ``fields.py`` takes the names and types from ``RunConfig``, so mypy refuses ``fields.USERS.to("five")``.
+A *table* is a nested group of settings, such as ``training``, as in TOML.
 
 A draft also carries unknown names and invalid values along. They are refused when it becomes a config, because some
 values are valid only after a step: a quorum of 3 updates becomes a fraction once the number of users is known.
@@ -27,7 +28,7 @@ from fedbus.agents.core.schemas.setting_tables import Settings, flat, tables_mer
 
 T = TypeVar("T")
 _ABSENT = object()
-"""Differs from None, which is a choice: in changes to an earlier run, None restores the default."""
+"""Marks a setting that a draft lacks. None cannot, because users write None to reset a setting of an earlier run."""
 
 
 @dataclass(frozen=True)
@@ -138,6 +139,7 @@ class Draft:
         return self.without(source).changed(_draft_with(target, self.written(source)))
 
     def _find(self, field: AnyField) -> object:
+        """Return the stored value without copying it, or ``_ABSENT``."""
         value: object = self._tables
         for name in field.path.split("."):
             if not isinstance(value, Mapping):
@@ -158,4 +160,5 @@ def _copied(tables: Settings) -> dict[str, Any]:
 
 @functools.cache
 def _parser(path: str) -> TypeAdapter[Any]:
+    """Return the validator for a setting's type, without the setting's limits."""
     return TypeAdapter(all_settings()[path].value_type | None, config=ConfigDict(allow_inf_nan=False))

@@ -2,6 +2,8 @@
 
 A *fit* is a linear or additive model of a table. In each round, or *step*, the users send sums over their rows, from
 which the server improves the coefficients until they converge. ``fedbus.agents.core.fits`` explains the method.
+
+A *quantity* is a numeric label, and a *gap* is a missing value. The type ``Loss`` is used here for any finite number.
 """
 
 from __future__ import annotations
@@ -21,11 +23,12 @@ SUMS = "sums"
 MAX_COEFFICIENTS = 1_000
 """Most coefficients of a fit. An update grows with their square, and has 4 MB at this limit."""
 MAX_SUMS = 4_000_000
-"""Most integers in an update, which then has 32 MB. The Gram matrix of BERT-base's features takes two thirds."""
+"""Most integers in an update, which then has 32 MB. The limit also applies to the strategy ``class-sums``, where the
+Gram matrix of BERT-base's features takes two thirds of it."""
 MAX_FIT_CLASSES = 50
-"""Most classes of a fit. An owner multiplies two matrices for each pair of classes."""
+"""Most classes of a fit. The Hessian costs each user a matrix product for each pair of classes."""
 MAX_STEPS = 10
-"""Most steps of one attempt. Each step tells more about a site's rows, so sites count the steps too."""
+"""Most steps of one attempt. Each step reveals more about a site's rows, so sites also enforce a limit themselves."""
 MAX_ATTEMPTS = 4
 """Most times that a fit begins. It begins again whenever a site leaves, returns or changes its rows."""
 MAX_FIT_ROUNDS = 1 + MAX_ATTEMPTS * MAX_STEPS
@@ -34,7 +37,7 @@ MAX_ROWS_DESCRIPTION_BYTES = 300_000
 """Largest description of its own rows that a site adds to an event, which has at most 320 KiB."""
 MIN_ROW_EPSILON = 0.1
 MAX_ROW_EPSILON = 100.0
-"""Limits of a privacy budget for each row. Below them no table is large enough, and above them nothing is promised."""
+"""Limits of the ε for each row. A smaller ε drowns any table in noise, and a larger one guarantees nothing."""
 CALIBRATION_GROUPS = 10
 """Most groups in the calibration of one class. Papers usually show tenths."""
 CONCORDANCE = "concordance"

@@ -1,6 +1,9 @@
 """The values that real users send. A real user, such as a site, keeps its examples, and the server never has them.
 
 A real user explains a problem only with a code from this module, because the text of an error can quote its data.
+
+A *site* is an invited institution, such as a hospital, and the *coordinator* runs the server. Before any run, a site
+sends a *summary* with counts and sums of its data. The site's operator may have to approve it, and each run (*study*).
 """
 
 from __future__ import annotations
@@ -22,15 +25,16 @@ MAX_CELLS = 100_000
 MAX_SITE_BYTES = 4 << 20
 """Largest summary of a site's data, and largest evaluation."""
 EXCUSED = "excused"
-"""The ``attempt`` of the rejection that abandons the task of an excused site."""
+"""The value of ``UpdateRejected.attempt`` when the gateway abandons a site's task, so that the round goes on."""
 BINS = 256
 """Bins of the histograms from which the AUC is computed."""
 MAX_HALVINGS = 16
-"""Most times that a crowded bin is halved. Smaller parts would be below the precision of float32."""
+"""Most times that a bin with many examples is halved into parts, which makes the AUC more exact. Smaller parts would be
+below the precision of float32."""
 Bin = tuple[Count, Count, Count, Count]
 """A class, a bin of its histogram, and the numbers of examples in that bin: those of the class, and the others."""
 BinPart = tuple[Count, Count, Annotated[int, Field(ge=2, lt=2 << MAX_HALVINGS)], Count, Count]
-"""The same for a part of a bin, with the number of the part after that of the bin."""
+"""A class, a bin, a part of it, and the same two counts. The bin is part 1, and part p splits into 2p and 2p + 1."""
 TRAINING_PREFIX = "train_"
 """Marks a metric of the training whose name would otherwise stand for a score on held-out examples."""
 
@@ -157,7 +161,7 @@ class ScoreSums(Frozen):
     def _adds_up(self) -> Self:
         if self.cells and sum(count for _, _, count in self.cells) != self.examples:
             raise ValueError("the confusion matrix has another number of examples")
-        if any(entry[1] >= BINS for entry in (*self.bins, *self.parts_of_bins)):
+        if any(bin_index >= BINS for _, bin_index, *_ in (*self.bins, *self.parts_of_bins)):
             raise ValueError(f"a histogram has {BINS} bins")
         return self
 

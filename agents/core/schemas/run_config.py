@@ -1,8 +1,15 @@
 """Declare the settings of a run: ``RunConfig``, and the tables in it. The event ``run.started`` stores them.
 
-Each call of ``setting`` declares one setting completely, with its option, its form field and its key in run files. The
-order of the fields is part of a run's digest. ``setting.py`` explains the arguments, such as ``always_stored`` and
-``first_screen``.
+Each call of ``setting`` declares one setting completely, with its option, its form field and its key in run files:
+
+- ``name`` is its key in run files, and ``spellings`` maps values as users write them to the stored ones.
+- ``is_main`` shows it in ``--help``, and ``first_screen`` is its position among the main fields of the web form.
+- ``why_no_option`` and ``why_no_form`` leave it out of the command line or the form, and give the reason.
+- ``always_stored`` writes it to events even if it has its default. A run is identified by the digest of its settings as
+  JSON. So never set this for a new setting, and never reorder the fields.
+
+A run's users are simulated, or they are *sites* (institutions) or the *visitors* of a website. A *protected* run masks
+its updates. A *fit* is a regression of a table. With *own code*, a researcher's Python functions do the training.
 """
 
 from __future__ import annotations
@@ -50,7 +57,7 @@ EXAMPLE_MODEL = "microsoft/resnet-50"
 MAX_LABEL_MODEL = 1_000
 """Maximum characters of the name of a model that labels. It can be the path of a folder."""
 UNCLIPPED = "Every client can ruin the model of a run, unless the run has --clip-to-median 1.5 or a robust strategy."
-"""The sentence for an operator who lets other people's clients in."""
+"""The warning that commands print when they open the gateway to other people's clients."""
 CriterionText = Annotated[str, AfterValidator(lambda text: str(Criterion.parse(text)))]
 _NEVER = {0: None, "0": None}
 """How users switch off a setting that is a number."""
@@ -595,10 +602,12 @@ class RunConfig(Frozen):
         why_no_form=_NEEDS_FILES,
     )
 
+    # ``switched`` accepts true or false in place of the table, and turns disabled protection into None.
     _switch_protection = field_validator("protection", mode="before")(switched)
 
     @model_validator(mode="after")
     def _has_last_round(self) -> Self:
+        """Limit the rounds. Only a run with visitors may have ``NO_LAST_ROUND``, which stands for endless."""
         if self.rounds > MAX_ROUNDS and not (self.visitors and self.is_endless):
             raise ValueError(f"rounds: it must be at most {MAX_ROUNDS}")
         return self
@@ -606,7 +615,10 @@ class RunConfig(Frozen):
     @field_validator("params", mode="before")
     @classmethod
     def _plain_values(cls, params: object) -> object:
-        """Keep the integers of numpy whole, and read ``False`` as Python does. As a text, it would be true."""
+        """Convert numpy's scalars to Python's, and the texts "True" and "False" to booleans.
+
+        Otherwise, an integer of numpy would become a float, and the text "False" would be true in the user's code.
+        """
         if not isinstance(params, dict):
             return params
         if len(params) > MAX_PARAMS:
@@ -721,7 +733,11 @@ class RunConfig(Frozen):
 
     @property
     def noise_sharers(self) -> int:
-        """The number of sites that add the noise of ``row_epsilon`` together. Each masked sum has at least so many."""
+        """The number of sites that each add a share of the noise for ``row_epsilon``.
+
+        A share alone protects too little. So sharing needs masks, and every sum must contain that many sites, which
+        only the quorum guarantees.
+        """
         quorum = max(1, round(self.quorum.fraction * self.users))
         return min(self.share_noise or 1, quorum) if self.protection else 1
 

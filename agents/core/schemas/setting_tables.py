@@ -1,4 +1,4 @@
-"""Reshape settings that are tables in tables, as in a run file.
+"""Reshape nested dicts of settings. They are called *tables*, as in the TOML file that describes a run.
 
 The same settings can be written with dotted names: ``{"training": {"epochs": 2}}`` is ``{"training.epochs": 2}``.
 """
@@ -35,7 +35,7 @@ def tables_merged(first: Settings, second: Settings) -> dict[str, Any]:
 
 
 def flat(settings: Settings, table: str = "") -> Iterator[tuple[str, Any]]:
-    """Yield the dotted name and the value of each setting, the inverse of ``nested``."""
+    """Yield the dotted name and the value of each setting, the inverse of ``nested``. ``table`` prefixes each name."""
     for name, value in settings.items():
         path = f"{table}{name}"
         if isinstance(value, Mapping):

@@ -1,7 +1,8 @@
 """The settings of a run with visitors, and what their pages read.
 
-A visitor is a real user without an invitation: anybody who opens a page. So a round names no users. It has *places*,
-and the gateway gives each place to another visitor.
+A *visitor* is anybody who opens a web page, and trains there on examples that never leave the browser. Visitors are not
+known in advance, so a round names no users. It has *places*, which are tasks that the gateway gives to different
+visitors. With the strategy of *class sums*, visitors send the summed features of each class instead of trained weights.
 """
 
 from __future__ import annotations
@@ -16,10 +17,12 @@ NO_LAST_ROUND = 1_000_000
 MAX_PLACES = 1_000
 """Most visitors in a round."""
 VISITOR_ROUNDS = 3
-"""Most updates in which a page trains one example."""
+"""Most updates in which a page trains the same example. The privacy accounting relies on this limit."""
 SURVIVED_FAILURES = frozenset({"too_few", "unusable_sum", "helper_missing", "helper_refused", "went_back"})
-"""Codes of ``round.failed`` after which a run with visitors goes on. A single visitor can cause some of them."""
+"""Codes of ``round.failed`` after which a run with visitors drops the round and goes on. Otherwise, a single hostile
+visitor could end the run, for example by spoiling a masked sum."""
 NO_FORM = "the form starts runs whose data are on the server"
+"""Why the dashboard's form for a new run lacks these settings."""
 
 
 class VisitorSpec(Frozen):
@@ -57,7 +60,10 @@ class VisitorSpec(Frozen):
 
 
 def place_name(user: str, number: int) -> str:
-    """Return the user of a place's task in a round. Each round has new names, because other people take its places."""
+    """Return the user name for the task of the place ``user`` in round ``number``, such as ``place-1-r7``.
+
+    Each round has new names, because other people take its places.
+    """
     return f"{user}-r{number}"
 
 

@@ -2,11 +2,12 @@
 
 Up: the updates that make up the round's model, in the run's encoding, each with its user's state if the run keeps one.
 Down: the model for each user who gets a task, with the control variate and the user's state if the run has them. From
-round 2 on, a state counts for every selected user, also for one who has none yet.
+round 2 on, a state counts for every selected user, also for one who has none yet. A user's *state* is a vector that the
+server keeps for them between rounds: their control variate in SCAFFOLD, or their personal model.
 
 Papers count the same way. Examples, the one-time download of the artifacts, late or rejected updates, the messages of
-the protocol and those of a protected run's helpers do not count. Neither do states that a training function invents.
-The central baseline sends nothing.
+the protocol and those of secure aggregation do not count. Neither do states that a researcher's own training code
+defines. The central baseline, which trains on all examples in one place, sends nothing.
 
 A round's seconds run from its plan to its model, so they include neither labelling nor waiting for an evaluation.
 
@@ -84,6 +85,7 @@ class RunCost:
             self._count(data, time)
 
     def _count(self, published: ModelPublished, published_at: datetime) -> None:
+        """Record the cost of the round that has published this model."""
         if (started := self._started) is None:
             return
         plan, planned_at = self._plans[published.round]

@@ -15,6 +15,7 @@ from fedbus.agents.core.views.best import ScoredRound, best_round
 from fedbus.bus.schemas.payload import Payload
 
 Outcome = Literal["corrected", "wrong", "lost", "right"]
+"""Whether a prediction went from wrong to right, stayed wrong, went from right to wrong, or stayed right."""
 Predictions = Mapping[str, tuple[TaskAssigned, UpdateMetrics]]
 """The task of each user in one round, and what its client reported."""
 
@@ -39,7 +40,8 @@ class Compared(NamedTuple):
 def predicted_rounds(rounds: Collection[int], scores: Iterable[ScoredRound]) -> list[int]:
     """Return the trained rounds whose models have predictions, nearest to the best trained model first.
 
-    ``rounds`` are the finished rounds. A model has predictions if the round after it is among them.
+    ``rounds`` are the finished rounds. A model has predictions if the round after it is among them. Round 0 is the
+    untrained base model. Without scores, the newest model counts as the best, and ties go to the later round.
     """
     best = best_round(scored for scored in scores if scored.round)
     wanted = best.round if best else max(rounds, default=0)
@@ -60,6 +62,7 @@ def predictions_of(events: Sequence[Payload], model: str, hostile: Collection[st
         if not isinstance(data, UpdateSubmitted) or data.base_model != model:
             continue
         task = tasks.get(data.user)
+        # With ``own_examples``, the client has trained on its own examples instead of the task's, and predicted none.
         if task is None or data.metrics.own_examples:
             continue
         if len(data.metrics.predictions) == len(task.labels):
@@ -68,7 +71,10 @@ def predictions_of(events: Sequence[Payload], model: str, hostile: Collection[st
 
 
 def _has_examples_on_server(task: TaskAssigned) -> bool:
-    """Return whether the task's examples (its shard) are stored here, and not on a client or at an edge site."""
+    """Return whether the server stores the task's examples (its shard).
+
+    They can instead stay on one client, the task's ``holder``, or in the folder of a remote location, its ``edge``.
+    """
     return task.shard is not None and not task.holder and not task.shard.edge
 
 
@@ -93,6 +99,7 @@ def varied(examples: Iterable[Compared]) -> list[Compared]:
     seen = Counter[int]()
 
     def turn(example: Compared) -> int:
+        """Return 1 for the first example of a label, 2 for its second, and so on. ``sorted`` asks once, in order."""
         seen[example.label] += 1
         return seen[example.label]
 

@@ -1,7 +1,8 @@
 """Summarise where the time of one round went, for ``fedbus profile``.
 
-``steps.py`` computes when each step of each task began and ended. A *profile* has the statistics of each step over all
-tasks, and the CPU time of each agent.
+A *step* is a stage such as fetching, training or uploading, whose times ``steps.py`` computes. A *profile* has the
+statistics of each step over the tasks whose updates *count*, which means that they are part of the round's model. It
+also has the CPU time of each agent (service) of the server.
 """
 
 from __future__ import annotations
@@ -131,6 +132,7 @@ def _cpu_s(events: Iterable[Stored], round_: RoundView) -> dict[str, float]:
                 and (round_.published_at is None or stored.time <= round_.published_at)
             )
         if is_of_round and event.cpums is not None:
+            # The source begins with ``fedbus/AGENT``, and ``cpums`` is the CPU time in milliseconds.
             agent = event.source.removeprefix("fedbus/").partition("/")[0]
             spent_ms[agent] += event.cpums
     return {agent: spent_ms[agent] / 1000 for agent in AGENTS if agent in spent_ms}

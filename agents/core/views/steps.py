@@ -37,8 +37,8 @@ STEPS: tuple[StepName, ...] = get_args(StepName)
 byte of the upload until the update is validated, stored and published. ``closed`` lasts from the last update that
 counts until the round is closed.
 
-In a protected run, clients report no times, so ``masked`` lasts from the assignment until the update is published.
-``unmasked`` lasts until all helpers have sent their sums.
+In a run with secure aggregation, clients report no times, so ``masked`` lasts from the assignment until the update is
+published. ``unmasked`` lasts from the closing until all helpers have sent the sums that remove the masks.
 """
 
 
@@ -56,9 +56,11 @@ def round_steps(view: RoundView) -> Iterator[TimedStep]:
     planned, closed, published, evaluated = (seconds_between(view.started_at, time) for time in times)
     if planned is not None:
         yield TimedStep("planned", 0.0, planned)
+    # A failed round has an end time too. Only one that has really closed has the event in ``rules.closed``.
     if closed is not None and view.rules.closed is not None:
-        last = max((_after(view, task.submitted_at) for task in view.tasks.values() if task.counts), default=planned)
-        yield TimedStep("closed", min(last or 0.0, closed), closed)
+        submissions = (_since_start(view, task.submitted_at) for task in view.tasks.values() if task.counts)
+        last_update = max(submissions, default=planned)
+        yield TimedStep("closed", min(last_update or 0.0, closed), closed)
     unmasked = seconds_between(view.started_at, view.unmasked_at)
     if closed is not None and unmasked is not None:
         yield TimedStep("unmasked", closed, unmasked)
@@ -72,38 +74,40 @@ def task_steps(view: RoundView, task: TaskView) -> Iterator[TimedStep]:
     """Yield the finished steps of one task. Steps that were not measured are left out."""
     if task.assigned_at is None:
         return
-    assigned = _after(view, task.assigned_at)
-    yield TimedStep("assigned", min(_after(view, view.planned_at), assigned), assigned)
+    assigned = _since_start(view, task.assigned_at)
+    yield TimedStep("assigned", min(_since_start(view, view.planned_at), assigned), assigned)
     if task.submitted_at is None:
         return
-    submitted = max(assigned, _after(view, task.submitted_at))
+    submitted = max(assigned, _since_start(view, task.submitted_at))
     if not view.has.user_figures:
+        # The update is masked, and comes without any figures about its user, such as durations.
         yield TimedStep("masked", assigned, submitted)
         return
     leased = assigned
     upload = complete = submitted
     if (times := task.times) is not None:
-        # These times count from the moment when the client got the task.
+        # The gateway has measured when the upload began, was complete and was stored, in seconds since the lease.
         leased = max(assigned, submitted - times.submitted_s)
         upload = min(leased + times.upload_s, submitted)
         complete = min(max(upload, leased + times.complete_s), submitted)
         yield TimedStep("leased", assigned, leased)
     # Count backwards from the upload. The reported durations may be wrong, so no step begins before the lease.
-    trains = max(leased, upload - task.train_s)
-    predicts = max(leased, trains - task.predict_s)
-    fetches = max(leased, predicts - (task.fetch_s or 0.0))
+    train_start = max(leased, upload - task.train_s)
+    predict_start = max(leased, train_start - task.predict_s)
+    fetch_start = max(leased, predict_start - (task.fetch_s or 0.0))
     if times is not None:
-        yield TimedStep("waited", leased, fetches)
+        yield TimedStep("waited", leased, fetch_start)
     if task.fetch_s is not None:
-        yield TimedStep("fetched", fetches, predicts)
+        yield TimedStep("fetched", fetch_start, predict_start)
     if view.has.labels:
-        yield TimedStep("predicted", predicts, trains)
-    yield TimedStep("trained", trains, upload)
+        # Clients report predictions only for examples whose labels the server has.
+        yield TimedStep("predicted", predict_start, train_start)
+    yield TimedStep("trained", train_start, upload)
     if times is not None:
         yield TimedStep("uploaded", upload, complete)
         yield TimedStep("counted", complete, submitted)
 
 
-def _after(view: RoundView, time: datetime | None) -> float:
+def _since_start(view: RoundView, time: datetime | None) -> float:
     """Return a time as seconds after the round's start, or 0 if it is unknown."""
     return seconds_between(view.started_at, time) or 0.0

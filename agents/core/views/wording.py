@@ -23,7 +23,7 @@ class Wording:
         no_client: the note in an empty list of connected clients.
         no_user_results: why the accuracy for each user is unknown, if the server has no labels.
         epsilon_note: the key of the sentence in ``privacy.NOTES`` that explains ε.
-        epsilon_baseline: what differential privacy compares a participant's data with.
+        epsilon_baseline: what replaces a participant's data in the neighbouring run of differential privacy.
         replayed_scores: how a replay has checked the scores, if the participants measured them.
         training_caveat: a sentence for the README of a trained model, if its examples deserve a warning.
     """

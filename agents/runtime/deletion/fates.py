@@ -1,7 +1,10 @@
 """Decide what becomes of each event after sites were withdrawn and runs deleted.
 
 An event has one of three fates. It is *kept* with its objects, it is *erased*, or it is *released*: the event stays,
-but no longer keeps the objects that it refers to.
+but no longer protects the stored objects that it refers to from deletion.
+
+A *site* is an institution that trains on its own data, and events name it as their ``user``. Withdrawing it erases what
+it has sent, and whatever would allow computing that again. The models stay.
 """
 
 from __future__ import annotations
@@ -30,20 +33,25 @@ from fedbus.bus.schemas.payload import Payload
 
 EVENTS_OF_SITES = (UserJoined, UserEvaluated, UpdateSubmitted, UpdateRejected)
 _OUTLAST_A_RUN = (RunFinished, RunDeleted, SiteWithdrawn, OpenRunsCheckpoint)
-"""Without the end of a deleted run, an agent that lags behind would take it for open. Checkpoints concern all runs."""
+"""Events that stay when their run is deleted. An agent that lags behind needs the run's end, or it would take the run
+for open. The removals themselves decide the fates, and checkpoints concern all runs."""
 _PARTS_OF_A_MODEL = (UpdateSubmitted, TaskAssigned, MasksSummed)
-"""Events that name updates, states and masks. A model minus the other sites' updates is the withdrawn site's update."""
+"""Events that refer to updates, users' states and sums of masks. They are released for all sites of the run, because a
+model minus the other sites' updates would reveal the withdrawn site's update."""
 
 
 def described_site(data: Payload) -> str | None:
-    """Return the site whose data an event describes. A refusal or an absence describes none."""
+    """Return the site whose data an event describes, by counts, warnings, scores or an update. Otherwise return None.
+
+    An event that only says that a site was absent or has refused a task reveals nothing about its data.
+    """
     match data:
         case UserJoined() if data.examples or data.held_out or data.doubts:
             return data.user
         case UserEvaluated() if data.score or data.alone or data.description:
             return data.user
         case UpdateRejected() if data.attempt != EXCUSED and data.code != "refused":
-            # The reason can state the update's norm.
+            # This rejects a real update, and does not just abandon a task. Its reason can state the update's norm.
             return data.user
         case UpdateSubmitted():
             return data.user
@@ -56,18 +64,25 @@ class Fates:
     def __init__(self, removals: Iterable[Payload]) -> None:
         self._deleted: set[str] = set()
         self._withdrawn = defaultdict[str, set[str]](set)
+        """The withdrawn sites of each run."""
         self._without_updates: set[str] = set()
+        """The runs that lose all their updates, because a withdrawn site had sent one."""
         self._without_scores: set[str] = set()
+        """The runs that lose all their pooled scores. ``_pools_only`` finds them as the events pass."""
         for data in removals:
             if isinstance(data, SiteWithdrawn):
                 self._withdrawn[data.run].add(data.user)
+                # ``first_round`` is that of the site's first update, or 0 if it has sent none.
                 if data.first_round:
                     self._without_updates.add(data.run)
             else:
                 self._deleted.add(data.run)
 
     def of(self, subject: str, data: Payload | None) -> Fate:
-        """Return the fate of the next message of the stream. A malformed one has only its subject."""
+        """Return the fate of a message. Call this in the order of the stream, because earlier events affect later ones.
+
+        ``data`` is None for a malformed message, which is erased if its subject (``ev.RUN.…``) names a withdrawn site.
+        """
         _, run, *tokens = subject.split(".")
         if run in self._deleted:
             return Fate.RELEASED if isinstance(data, _OUTLAST_A_RUN) else Fate.ERASED
@@ -83,7 +98,11 @@ class Fates:
         return Fate.KEPT
 
     def released_by(self, data: Payload) -> list[str]:
-        """Return the server state that a kept event loses. With class sums, it contains the updates themselves."""
+        """Return the digests of the objects that an event releases although it is kept.
+
+        That is the server state of a run with class sums, which stores the sites' updates themselves. The models of
+        such a run have a ``head``, and its plans have ``sums``.
+        """
         if data.run not in self._without_updates:
             return []
         match data:
@@ -94,7 +113,11 @@ class Fates:
         return []
 
     def _pools_only(self, sites: set[str], data: Payload) -> bool:
-        """Return whether an event has a pooled score of no other sites. Each evaluation repeats that of round 0."""
+        """Return whether an evaluation contains a score pooled from withdrawn sites only, and so describes them.
+
+        Every evaluation repeats the score of round 0. If that one is affected, this method remembers the run, and
+        returns True for all its later evaluations.
+        """
         if not isinstance(data, ModelEvaluated):
             return False
         is_theirs = sites.issuperset(data.users)

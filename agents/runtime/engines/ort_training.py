@@ -12,6 +12,7 @@ from fedbus.artifacts.manifest import ORT_TRAINING, ArtifactManifest
 
 
 def _open(manifest: ArtifactManifest, files: Mapping[str, Path], *, threads: int) -> Engine:
+    # Imported here, because this module is also loaded on machines without onnxruntime's training build.
     from fedbus.artifacts.ort_training.engine import NativeTrainer
 
     return NativeTrainer(manifest, files, threads=threads)
@@ -20,3 +21,5 @@ def _open(manifest: ArtifactManifest, files: Mapping[str, Path], *, threads: int
 ENGINE = EngineMaker(
     "onnxruntime-training native", opens=ORT_TRAINING, preference=0, open=_open, rejection_reason=why_no_training_build
 )
+"""The name under which this package finds the engine. ``opens`` names the model's set of files that it needs. Of the
+engines that a machine can run, the one with the highest ``preference`` is the default."""

@@ -1,7 +1,8 @@
-"""Translate between a run's model and the calls of a user's own code. Sites and simulations share this.
+"""Translate between a run's model and the training code that a user has written, which runs in a child process.
 
 The code gets and returns whole parameters. A run needs an update: the trained parameters minus those of the round's
-base model, with values that are small enough for the round's sum.
+base model, with values that cannot overflow the round's fixed-point sum. The code can also return a *state*, which its
+next call gets back. A tensor's ``span`` is its slice of the flat parameter vector.
 """
 
 from __future__ import annotations
@@ -19,6 +20,7 @@ from fedbus.artifacts.manifest import TrainableTensor
 
 
 def _dtype(tensor: TrainableTensor) -> str:
+    """Return the type in which the code expects a tensor. Only a model that the code has defined records one."""
     return tensor.dtype if isinstance(tensor, CodeTensor) else "float32"
 
 
@@ -38,15 +40,19 @@ def state_as_array(state: bytes | None) -> NDArray[np.uint8] | None:
 def update_in(
     trained: TrainedModel, base: NDArray[np.float32], tensors: Sequence[TrainableTensor], *, has_control: bool
 ) -> tuple[NDArray[np.float32], bytes | None]:
-    """Return the update and the new state, or raise OwnCodeError. The update overwrites ``trained.parameters``."""
+    """Return the update and the new state, or raise OwnCodeError. The update overwrites ``trained.parameters``.
+
+    With ``has_control``, the run uses SCAFFOLD, and the state is a control variate with a value for each parameter.
+    """
     delta = trained.parameters
     state = trained.state
     if has_control and state is not None and len(state) != len(delta):
         raise OwnCodeError(f"with scaffold, train must return a state of {len(delta)} values", problem="wrong_shape")
+    # ``check_update`` reports a NaN or an infinity later, with the name of its tensor.
     with np.errstate(all="ignore"):
         delta -= base
     for tensor in tensors:
-        # A thousand steps would exceed the limit of an update's values.
+        # A step counter is left unchanged. It grows by 1 with each step, and would soon exceed the bound on values.
         if _counts_steps(tensor):
             delta[tensor.span] = 0
     return delta, None if state is None else state.tobytes()

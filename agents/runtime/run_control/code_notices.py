@@ -1,8 +1,10 @@
-"""Warn before a run with own code of the ways in which that code may not do what its author expects.
+"""Warn before a run of the ways in which a user's training code may not do what its author expects.
 
-A plain Python file may ignore a param. Of a Flower app, fedbus runs only the ClientApp. So the sources of its ServerApp
-are read into a ``ServerPlan``, and each difference from the run becomes a sentence. ``COMPUTED`` stands for a value
-that only running the ServerApp would reveal.
+The code is a plain Python file, or a Flower app if ``source.app`` is set. Either may ignore a *param*, which is a value
+from ``--param``. Of a Flower app, fedbus runs only the ClientApp. So the sources of its ServerApp are read into a
+``ServerPlan``: its rounds, its strategies with their ``arguments``, and the ``configs`` that it sends to train and to
+evaluate. Each difference from the run becomes a sentence. ``COMPUTED`` stands for a value, or a whole config, that only
+running the ServerApp would reveal.
 """
 
 from __future__ import annotations
@@ -35,7 +37,8 @@ _COUNTERPARTS = {
 """The strategy of fedbus for each of Flower. With FedProx, only the client differs from FedAvg."""
 _TRAINING_FRACTIONS = ("fraction_train", "fraction_fit")
 _WITHOUT_EFFECT = re.compile(r"min_\w+_(nodes|clients)|initial_\w+|grid|strategy|(round_)?timeout|accept_failures")
-"""Arguments that leave the model of a run with all its clients as it is, or whose place ``--initial`` takes."""
+"""Arguments of Flower's strategies that need no warning. They do not change the model while all clients answer, or
+``--initial`` replaces them."""
 _ROUND_KEY = "server-round"
 
 
@@ -43,6 +46,7 @@ def code_notices(config: RunConfig, source: Source) -> list[str]:
     """Return the sentences that the start of a run with this code prints."""
     text = b"\n".join(source.files.values()).decode(errors="replace")
     if not source.app:
+        # A param counts as read if its name follows a quote or a dot, as a key or an attribute does.
         unread = [name for name in config.params if not re.search(rf"""["'.]{re.escape(name)}\b""", text)]
         return [f"{source.name} never names the param {name}, so it may have no effect." for name in unread]
     plan = read_server(source, config.params)
@@ -71,6 +75,7 @@ def _server_notices(config: RunConfig, source: Source, plan: ServerPlan) -> Iter
 
 
 def _strategy_notices(config: RunConfig, plan: ServerPlan) -> Iterator[str]:
+    """Compare the run's strategy with those of the ServerApp. Only plain averaging on both sides needs no warning."""
     uses = f"The run uses {config.strategy}"
     if not plan.strategies:
         yield f"{uses}, and the ServerApp has none of Flower's strategies, so it may combine the updates differently."
@@ -98,6 +103,7 @@ def _argument_notices(config: RunConfig, plan: ServerPlan) -> Iterator[str]:
     elif plan.strategies and not both_train_everybody:
         yield f"{trains}, and the ServerApp draws its own sample with the fraction {fraction:g}."
     if arguments.get("fraction_evaluate") == 1:
+        # The run evaluates at every client too, so this is no difference.
         del arguments["fraction_evaluate"]
     if arguments:
         listed = ", ".join(_setting(name, value) for name, value in arguments.items())
@@ -134,6 +140,7 @@ def _param_notices(config: RunConfig, source: Source, plan: ServerPlan, text: st
             continue
         is_quoted = re.search(rf"""["']{re.escape(name)}["']""", text)
         respelled = [key for key in config_keys if key.replace("_", "-") == name.replace("_", "-")]
+        # A key that differs only in hyphens and underscores suggests a typo, even if the code quotes the param's name.
         if respelled or not is_quoted:
             close = respelled or difflib.get_close_matches(name, config_keys, n=1)
             advice = f" Did you mean {close[0]}?" if close else ""
@@ -152,6 +159,7 @@ def _client_notices(config: RunConfig, text: str) -> Iterator[str]:
             "needs --node-config partition-id= to remove the key."
         )
     if "BatchNorm" in text:
+        # Updates must fit a fixed-point sum, and the running variance of a batch norm can change by a lot.
         bound = value_bound(config.selected_users, MAX_WEIGHT)
         yield f"Unlike Flower, a round may change a value, such as a running variance, by at most {bound:.0f}."
 

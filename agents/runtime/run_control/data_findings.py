@@ -1,7 +1,7 @@
-"""Select the findings about a dataset that a run repeats beside its scores.
+"""Select the warnings about a dataset that a run shows again beside its scores.
 
-Preparing data records *findings* in their manifest, such as a column that gives the label away. A *doubtful* one is a
-reason not to trust a model's score.
+``fedbus data prepare`` checks the data, and records *findings* in the dataset's manifest, such as a column that gives
+the label away. A *doubtful* finding is a reason not to trust a model's score.
 """
 
 from __future__ import annotations
@@ -16,16 +16,23 @@ _ABOUT_THE_SPLIT = ("copies", "persons", "users", "time")
 
 
 def doubtful_findings(config: RunConfig, users: DatasetManifest, held_out: DatasetManifest) -> tuple[str, ...]:
-    """Return a line for each doubtful finding, unless other held-out data or a labeller make it void."""
+    """Return a line for each doubtful finding that applies to this run.
+
+    Args:
+        users, held_out: the manifests of the training examples and of the held-out examples.
+    """
     void_kinds: list[str] = []
     if held_out.findings != users.findings:
-        # The two datasets were not prepared together.
+        # Datasets that were prepared together have the same findings. These were not, so the run does not use the split
+        # that was checked.
         void_kinds += _ABOUT_THE_SPLIT
     if config.labelling.provider != "truth":
+        # The run takes its labels from a model or a file, so faults in the dataset's own labels do not apply.
         void_kinds.append("labels")
     lines = []
     for finding in users.findings:
         if finding.doubtful and finding.kind not in void_kinds:
+            # If the finding's advice names options, say which command takes them.
             where = " (in fedbus data prepare)" if finding.options else ""
             lines.append(short(one_line(f"{finding}{where}"), MAX_FINDING_LENGTH))
     return tuple(lines)

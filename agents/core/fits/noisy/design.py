@@ -1,8 +1,13 @@
-"""Derive from the histograms all that the steps of a fit with noise need: its features, its start and its prior.
+"""Derive the features, the first model and the prior of a differentially private regression from noisy histograms.
 
-The fit is a regression whose sites add noise to their sums. Each row may add at most the norm 1 to a sum, which is its
-*bound*. The features are scaled so that a typical row nearly fills it. The classes lie at the *corners* of a simplex,
-and the *slopes* are the derivatives of the residuals by the outputs.
+Sites first send a histogram of each column, and then gradients and Hessians, all with noise. Each row may add at most
+the norm 1 to such a sum, which is its *bound*. A longer row is weighted down, and a shorter one adds less signal
+against the same noise. So the features are scaled until a typical row nearly fills the bound. The Hessian is measured
+twice: the *first* one at the first model, and the *second* one near the optimum.
+
+The label is a class (it then has ``levels``) or a number, called a *quantity*. k classes are coded as the *corners* of
+a simplex with k - 1 dimensions and edges of length 1, so no residual is longer than 1. The model has one *output* for
+each dimension. The *slopes* are the derivatives of the residuals by the outputs: p(1 - p) for two classes.
 """
 
 from __future__ import annotations
@@ -31,6 +36,7 @@ _RAREST_CLASS = 0.02
 _QUANTITY_EFFECT = 0.5
 """The effect on a quantity, in its standard deviations, that is about as likely as an effect of 1 on log-odds."""
 _INTERCEPT_PRIOR = 10.0
+"""The prior standard deviation of the intercept, which is wide enough to leave it nearly free."""
 _HESSIAN_ROOM = 0.7
 """The part of its bound that a typical row fills in the second Hessian. Few rows then lose weight for its sake."""
 _EVEN_VARIANCE = 0.25
@@ -38,9 +44,10 @@ _EVEN_VARIANCE = 0.25
 _NOISE_CUT = 0.75
 """An additive model shortens each eigenvalue of the unexpected part of a Hessian by this share of the noise's."""
 _EXPECTED_FLOOR = 0.05
-"""It also adds this share of the expected diagonal, so that no effect rests on columns that nearly cancel."""
+"""An additive model adds this share of the expected Hessian's diagonal, so that no effect rests on columns that nearly
+cancel. It is also the smallest factor by which the expected Hessian is scaled to the measured one."""
 _HIDDEN_OVERLAP = 0.1
-"""Its intervals take this share off the diagonal."""
+"""The intervals of an additive model take this share off the Hessian's diagonal, which widens them."""
 _CAUTION = 0.5
 """The intervals of a linear model lower each eigenvalue of the Hessian by this share of the noise's largest one."""
 _TOTAL_EFFECT = 1.8
@@ -50,10 +57,11 @@ _WEAK_PRIOR = 2.5
 
 
 class Design(ABC):
-    """The features of a study. Raise FitFailedError if the histograms allow none.
+    """The features of a study's inputs. The constructor raises FitFailedError if the histograms allow none.
 
     Attributes:
-        reach: the deviations of a quantity beyond which a residual is cut off.
+        basis: the usual columns of the design matrix, in which the result is reported.
+        reach: the number of standard deviations at which the residual of a quantity is cut off.
         interval_prior: how many times as wide the prior of the intervals is as that of the estimates.
         method: the part of a paper's methods that depends on the model.
     """
@@ -64,7 +72,7 @@ class Design(ABC):
 
     def __init__(self, study: Study, state: NoisyState) -> None:
         self.study = study
-        *of_inputs, self._label = state.histograms
+        *of_inputs, self._label_histogram = state.histograms
         found = map(self._encoding, range(len(of_inputs)), study.inputs, of_inputs)
         self._encodings = [encoding for encoding in found if encoding is not None]
         if not self._encodings:
@@ -72,7 +80,9 @@ class Design(ABC):
         self.basis = Basis(has_intercept=True, terms=tuple(encoding.term for encoding in self._encodings))
         failures.check_size(study, self.basis.width * study.outputs)
         self._moments = _along_diagonal([encoding.covariance for encoding in self._encodings])
+        """The second moments of the unscaled features if the inputs were independent. Index 0 is the intercept."""
         self._scale = math.sqrt(_SQUARED_LENGTH / math.fsum(self._moments.diagonal()))
+        """The factor for all features. The trace of the moments is a row's mean squared length without it."""
 
     @abstractmethod
     def _encoding(self, index: int, variable: Variable, histogram: Histogram) -> Encoding | None:
@@ -84,7 +94,10 @@ class Design(ABC):
 
     @abstractmethod
     def cleaned(self, hessian: Floats, noise: float, rows: float) -> Floats:
-        """Return a positive definite estimate of a Hessian. ``noise`` is the largest eigenvalue of its noise."""
+        """Return a positive definite estimate of the true Hessian of ``rows`` rows, from the sites' noisy one.
+
+        ``noise`` is the largest eigenvalue of the noise in ``hessian``.
+        """
 
     @abstractmethod
     def cautious(self, hessian: Floats, noise: float) -> Floats:
@@ -98,9 +111,11 @@ class Design(ABC):
         if classes := len(self.study.label.levels):
             # Unlike that of a float, the logarithm of a decimal has the same digits on every machine.
             logits = np.array([float(Decimal(share).ln()) for share in self._class_shares()])
+            # ``applied`` multiplies a matrix by a vector. As ``corners.T @ corners`` is half the identity, twice the
+            # transpose turns logits into outputs.
             coefficients[:, 0] = 2 * applied(corners_of(classes).T, logits) / self._scale
         else:
-            centre, deviation = moments_of(self._label)
+            centre, deviation = moments_of(self._label_histogram)
         return Predictor(
             constant=self._scale,
             features=tuple(map(self._features, self._encodings)),
@@ -115,7 +130,10 @@ class Design(ABC):
         return Features(input=encoding.term.input, knots=encoding.knots, values=values)
 
     def _class_shares(self) -> Floats:
-        return shares_of(shares_of(self._label.counts[:-1]).clip(min=_RAREST_CLASS).tolist())
+        """Return the share of each class, after raising those below ``_RAREST_CLASS``."""
+        class_counts = self._label_histogram.counts[:-1]  # The last count is that of missing values.
+        raised = shares_of(class_counts).clip(min=_RAREST_CLASS)
+        return shares_of(raised.tolist())
 
     def _first_slopes(self) -> Floats:
         """Return the slopes of the residuals [outputs, outputs] at the first model."""
@@ -123,11 +141,16 @@ class Design(ABC):
             return np.ones((1, 1))
         shares = self._class_shares()
         corners = corners_of(len(shares)).T
+        # For a softmax, the slopes equal the covariance of the corners under the predicted probabilities.
         residuals = corners - applied(corners, shares)[:, None]
         return product(residuals * shares, residuals.T)
 
     def second_hessian_scale(self) -> float:
-        """Return the scale near the optimum. The rows that tell most about a rare class are then near even odds."""
+        """Return the factor by which sites multiply the second Hessian, so that a typical row nearly fills its bound.
+
+        Near the optimum, the rows that tell most about a rare class have almost even odds, and so larger slopes than at
+        first. The typical slope is taken as the geometric mean of the first one and the one at even odds.
+        """
         first = _norm(self._first_slopes())
         return _HESSIAN_ROOM / math.sqrt(first * max(first, _EVEN_VARIANCE))
 
@@ -140,21 +163,26 @@ class Design(ABC):
         """Return the prior deviation of each coefficient."""
         deviations = np.full((self.study.outputs, len(self._moments)), self._usual_effect())
         deviations[:, 0] = _INTERCEPT_PRIOR
+        # The model measures a quantity in units of ``reach`` standard deviations.
         unit = 1.0 if self.study.label.levels else _QUANTITY_EFFECT / self.reach
         return deviations.ravel() * (unit / self._scale)
 
     def to_basis(self, predictor: Predictor) -> Floats:
         """Return the matrix that turns the predictor's coefficients into those of ``basis``, in the label's unit."""
         of_one_output = _along_diagonal([encoding.columns.T for encoding in self._encodings])
+        # Each feature is a combination of the basis's columns plus an offset. The offsets go into the intercept.
         of_one_output[0, 1:] = np.concatenate([encoding.offsets for encoding in self._encodings])
         between_outputs = np.array([[predictor.reach]])
         if classes := len(self.study.label.levels):
             corners = corners_of(classes)
+            # The basis has the log-odds of each class against the first.
             between_outputs = corners[1:] - corners[0]
         return np.kron(between_outputs, of_one_output * self._scale).astype(np.float64)
 
 
 class _AdditiveDesign(Design):
+    """The design with a curve for each numeric input."""
+
     reach = 2.5
     interval_prior = 2.0
     method = (
@@ -171,6 +199,8 @@ class _AdditiveDesign(Design):
     def cleaned(self, hessian: Floats, noise: float, rows: float) -> Floats:
         """Keep only those differences from the expected Hessian that stand out from the noise."""
         expected = self.expected_hessian(rows)
+        # Scale the expectation to the measurement by least squares. Then shrink the eigenvalues of their difference
+        # towards 0 from both sides. ``positive_part`` sets the negative eigenvalues of a matrix to 0.
         expected *= max(dot(hessian, expected) / dot(expected, expected), _EXPECTED_FLOOR)
         cut = _NOISE_CUT * noise * np.eye(len(hessian))
         above = positive_part(hessian - expected - cut)
@@ -183,6 +213,8 @@ class _AdditiveDesign(Design):
 
 
 class _LinearDesign(Design):
+    """The design with a single coefficient for each numeric input."""
+
     reach = 3.0
     interval_prior = 1.0
     method = "It uses complete rows. A weak normal prior keeps those estimates finite that the noise hides."
@@ -194,7 +226,7 @@ class _LinearDesign(Design):
         return _WEAK_PRIOR
 
     def cleaned(self, hessian: Floats, noise: float, rows: float) -> Floats:
-        """Assume nothing about the inputs. Those that nearly repeat each other need wide intervals."""
+        """Only remove negative eigenvalues. Assuming independence would give correlated inputs too narrow intervals."""
         return positive_part(hessian)
 
     def cautious(self, hessian: Floats, noise: float) -> Floats:

@@ -2,6 +2,9 @@
 
 A fit with noise is a regression with differential privacy. It works with its own scaled features, which its ``Design``
 defines. Reports and exports need the usual terms, in the units of the columns.
+
+A variable's noisy histogram has a count for each *knot*, which is a category or a point on the axis of a number. Its
+last count is that of the *gaps* (missing values).
 """
 
 from __future__ import annotations
@@ -26,17 +29,29 @@ from fedbus.agents.core.schemas.fits import Characteristic, FitResult, RowsDescr
 from fedbus.data.wording import quoted, some_of
 
 _SHOWN_NAMES = 20
+"""Most sites or columns that a note names."""
 
 
 def finished(fit: TableFit, design: Design, state: NoisyState, covariance: Floats, privacy: str) -> Solved:
-    """Return the result. ``covariance`` is that of the state's coefficients, and ``privacy`` describes the noise."""
+    """Return the final model with its result.
+
+    Args:
+        fit: the exact fit of the same kind, linear or additive.
+        covariance: the covariance of the state's coefficients.
+        privacy: the report's sentences about the noise.
+    """
     assert state.predictor is not None
     study = design.study
+    # ``applied`` and ``product`` multiply a matrix by a vector and by a matrix.
     conversion = design.to_basis(state.predictor)
     coefficients = applied(conversion, np.array(state.predictor.coefficients))
+    # A numeric label was measured from this centre, which now joins the intercept. For classes, it is 0.
     coefficients[0] += state.predictor.centre
-    estimates = Estimates(coefficients, product(conversion, product(covariance, conversion.T)), fit.is_for_estimates)
+    converted_covariance = product(conversion, product(covariance, conversion.T))
+    has_p_values = fit.is_for_estimates  # Only the linear model has them.
+    estimates = Estimates(coefficients, converted_covariance, has_p_values)
 
+    # The report uses the label's own unit, but a stored model predicts the standardised label.
     standardised = coefficients / study.label.spread
     standardised[0] -= study.label.centre / study.label.spread
     model = TableModel(
@@ -47,6 +62,7 @@ def finished(fit: TableFit, design: Design, state: NoisyState, covariance: Float
         has_converged=True,
         noisy=state.model_copy(update={"curvature": None}),
     )
+    # A flag is a variable whose only values are 0 and 1.
     are_flags = [histogram.knots == (0, 1) for histogram in state.histograms]
     result = FitResult(
         title=f"{fit.title(study)} of {study.label.name}",
@@ -63,6 +79,7 @@ def finished(fit: TableFit, design: Design, state: NoisyState, covariance: Float
 
 
 def _method(design: Design, reach: float, privacy: str) -> str:
+    """Return the sentences for the methods of a paper. Residuals of a numeric label were cut off at ``reach``."""
     classes = design.study.label.levels
     if classes:
         model = f"Logistic regression on the training rows, with the reference class {quoted(classes[0])}."
@@ -75,6 +92,7 @@ def _lines(study: Study, state: NoisyState) -> Iterator[Characteristic]:
     """Yield the counts of categories and of gaps. The histograms are too rough for the mean of a number."""
     *inputs, label = zip(study.variables, state.histograms, strict=True)
     for variable, histogram in (label, *inputs):
+        # Only categories and yes/no columns have fixed knots. For any other column, just the gaps are listed.
         names = map(variable.text, histogram.knots) if fixed_knots(variable) else ()
         counts = [*zip(names, histogram.counts, strict=False), (MISSING, histogram.counts[-1])]
         for level, count in counts:
@@ -83,6 +101,7 @@ def _lines(study: Study, state: NoisyState) -> Iterator[Characteristic]:
 
 
 def _notes(design: Design, state: NoisyState) -> Iterator[str]:
+    """Yield the report's caveats: the noise, the sites that have missed a round, and the unused columns."""
     yield (
         "All counts have noise, so they do not add up, and small ones are missing. Noise can move a site's score by "
         "0.1 or more, so do not rank the sites by it. Each site's log has its exact score, and that of its model alone."

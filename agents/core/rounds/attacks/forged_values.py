@@ -54,6 +54,7 @@ def forged_blocks(spec: AttackSpec, updates: StoredUpdates, seeds: Mapping[str, 
                     values[row] = strength * generator.standard_normal(values.shape[1])
                 yield where, values
         case _ if hostile.all():
+            # The remaining attacks need at least one honest update.
             yield from updates.blocks()
         case "fang":
             step = largest_step(updates, ~hostile)
@@ -62,6 +63,7 @@ def forged_blocks(spec: AttackSpec, updates: StoredUpdates, seeds: Mapping[str, 
                 values[hostile] = -step * np.sign(mean)
                 yield where, values
         case kind:
+            # Both min-max and little-is-enough shift the honest mean by some standard deviations.
             if kind == "min-max":
                 shift = largest_shift(updates, ~hostile)
             else:
@@ -80,6 +82,7 @@ def little_is_enough(users: int, hostile: int) -> float:
     0 if that is impossible for any shift.
     """
     honest = users - hostile
+    # The supporters are the honest users whom the hostile ones need for a majority.
     supporters = max(1, users // 2 + 1 - hostile)
     below = (honest - supporters) / honest
     return max(0.0, NormalDist().inv_cdf(below)) if below > 0 else 0.0
@@ -115,6 +118,7 @@ def largest_shift(updates: StoredUpdates, honest: NDArray[np.bool_]) -> float:
         squared_deviation += float(np.square(deviation).sum())
     if squared_deviation == 0:
         return 0.0
+    # For each honest update, solve |offset - shift * deviation|² = largest for its positive root.
     largest = squared_distances(updates)[np.ix_(honest, honest)].max()
     roots = np.sqrt(np.maximum(np.square(products) + squared_deviation * (largest - squares), 0.0))
     return float(((products + roots) / squared_deviation).min())
@@ -158,6 +162,7 @@ def largest_step(updates: StoredUpdates, honest: NDArray[np.bool_]) -> float:
     distances = np.zeros((users, users))
     distances[: len(between), : len(between)] = between
     while step > SMALLEST_STEP:
+        # The forged update is -step * direction, so its squared distance to an update u is |u + step * direction|².
         to_forged = np.maximum(squares + 2 * step * products + step * step * moving, 0)
         distances[: len(between), len(between) :] = to_forged[:, None]
         distances[len(between) :, : len(between)] = to_forged

@@ -1,7 +1,8 @@
-"""Call the ClientApp of a user's Flower app, in place of Flower's runtime, in the child process of own code.
+"""Call the ClientApp of a user's Flower app, in place of Flower's runtime.
 
-Each public method answers the call of the same name in ``messages``. It builds the Flower message that a ServerApp
-would send, and unpacks the app's reply. Each site is one of Flower's nodes.
+fedbus runs a user's code in a child process. Each public method here answers the parent's call of the same name in
+``messages``. It builds the Flower message that a ServerApp would send, and unpacks the app's reply. Each *site*, an
+institution with its own data, is one of Flower's nodes. ``WrongResult`` takes a message and a hint for the user.
 """
 
 from __future__ import annotations
@@ -42,14 +43,17 @@ class FlowerApp:
         self._code = code
         self._run = run
         self._app = pkgutil.resolve_name(code.app)
+        # Flower sets the private ``_call`` only for an app that was created with a ``client_fn``.
         self._has_client_fn = self._app._call is not None
         self._node_config: Params = {}
+        # Flower's mods for secure aggregation need the workflow of the ServerApp, which fedbus does not run.
         if any(getattr(mod, "__name__", "") in SECURE_MODS for mod in self._app._mods):
             raise WrongResult(*SECURE_AGGREGATION)
         if not self._handles("train"):
             raise WrongResult(*NO_TRAINING)
 
     def _handles(self, call: str) -> bool:
+        """Return whether the app may implement "train" or "evaluate". With a ``client_fn``, only its reply tells."""
         return self._has_client_fn or f"{call}.default" in self._app._registered_funcs
 
     def describe(self) -> Described:
@@ -69,10 +73,11 @@ class FlowerApp:
             **call.node_config,
         }
         self._node_config = {name: value for name, value in config.items() if value != ""}
+        # The numbers of examples are unknown, because a Flower app reports them only with its results.
         return Loaded(training=None, held_out=None)
 
     def _content(self, call: Train | Evaluate) -> Any:
-        """Return the content of the message to the app. It has a copy of the parameters, so the call's are freed."""
+        """Return the content of the message to the app. Delete ``call.parameters`` once copied, to save memory."""
         arrays = split(call.parameters, self._run.layout.shapes, self._run.layout.dtypes)
         del call.parameters
         config = {"server-round": call.round, **self._run.params}
@@ -86,7 +91,7 @@ class FlowerApp:
 
     def _context(self, call: Train | Evaluate, node: int) -> Any:
         """Return Flower's Context of the site, with the state that its previous training left."""
-        # A state can come from the server, so it must never be a pickle.
+        # The state is stored as protobuf. It can come from the server, which could run code here if it were a pickle.
         saved = b"" if call.state is None else call.state.tobytes()
         state = serde.recorddict_from_proto(recorddict_pb2.RecordDict.FromString(saved))
         run_config = {**self._code.app_config, **self._run.params}
@@ -191,9 +196,10 @@ def _numeric(metrics: Mapping[str, object]) -> Metrics:
 
 @contextlib.contextmanager
 def _measured_loaders() -> Iterator[dict[int, int]]:
-    """Yield a dict that gets the rows of each DataLoader whose length the app takes, by that number of batches.
+    """Patch torch's DataLoader, and yield a dict from each ``len(loader)`` that the app takes to the loader's rows.
 
-    Many apps report ``len(loader)`` as their number of examples.
+    Many apps report that number of batches as their number of examples, which gives the site a wrong weight. If the
+    reported number is in the dict, the parent warns of this mistake.
     """
     rows_by_batches: dict[int, int] = {}
     if "torch.utils.data" not in sys.modules:
@@ -204,6 +210,7 @@ def _measured_loaders() -> Iterator[dict[int, int]]:
 
     def measured(loader: Any) -> int:
         batches: int = length_of(loader)
+        # An iterable dataset may have no length.
         with contextlib.suppress(TypeError):
             rows_by_batches[batches] = len(loader.dataset)
         return batches

@@ -1,7 +1,8 @@
 """Seed the global generators of Python, numpy and torch before each call of the user's code.
 
-A simulation passes a seed of 32 bits. A live site also passes ``entropy``, because its code may draw privacy noise, and
-the coordinator could try all 2**32 seeds in a few hours.
+A simulation passes a seed of 32 bits. A live site, such as a hospital, also passes ``entropy``, a much longer secret
+number that replaces the seed. Its code may draw privacy noise, and the server's operator could otherwise try all 2**32
+seeds in a few hours, and subtract that noise.
 """
 
 from __future__ import annotations
@@ -13,6 +14,7 @@ from typing import Any
 import numpy as np
 
 _TORCH_STATE_BYTES = 5056
+"""The size of the CPU generator's state in the layout that ``_TORCH_WORDS`` assumes. Any other state is left alone."""
 _TORCH_WORDS = slice(3, 3 + 624)
 """The place of the Mersenne Twister's words in the state of torch's CPU generator, if that is read as uint64."""
 
@@ -38,12 +40,12 @@ class Seeder:
             self.seed_torch(sys.modules["torch"])
 
     def seed_torch(self, torch: Any) -> None:
-        """Seed the generators of torch on all devices."""
+        """Seed the generators of torch on all devices. Call this too when the user's code first imports torch."""
         if self._entropy is None:
             torch.manual_seed(self._seed)
             return
         torch.manual_seed(int(self._words("torch", 2).view(np.uint64)[0]))
-        # The generator of a GPU uses all 64 bits of that seed. The one of the CPU uses only 32, so it gets a state.
+        # A GPU's generator uses all 64 bits of that seed. The CPU's uses only 32, so its whole state is overwritten.
         state = torch.get_rng_state()
         if len(state) == _TORCH_STATE_BYTES:
             content = np.array(state.tolist(), np.uint8)
@@ -51,6 +53,6 @@ class Seeder:
             torch.set_rng_state(torch.tensor(content.tolist(), dtype=torch.uint8, device="cpu"))
 
     def _words(self, generator: str, count: int) -> Any:
-        """Return random uint32 values that differ between the generators."""
+        """Derive ``count`` uint32 values from the entropy. Each name of a generator gives independent ones."""
         assert self._entropy is not None
         return np.random.SeedSequence([self._entropy, *generator.encode()]).generate_state(count)

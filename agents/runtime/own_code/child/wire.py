@@ -1,4 +1,4 @@
-"""Carry the messages of ``messages.py`` over a socket, between fedbus and the child process of own code.
+"""Carry the messages of ``messages.py`` over a socket, between fedbus and the child process that runs a user's code.
 
 A message travels as the length of its head (8 bytes, little-endian), the head as JSON, and the raw bytes of its arrays.
 Unlike a pickle, this works between any two versions of Python and numpy, and does not copy a model.
@@ -18,6 +18,7 @@ if TYPE_CHECKING:
 
 _LENGTH_BYTES = 8
 _MESSAGE_TYPES: dict[str, type[Message]] = {}
+"""Every subclass of ``Message`` by its name, so that the receiver can rebuild a message from its head."""
 
 
 class Message:
@@ -60,7 +61,12 @@ def _taken_apart(message: Message) -> tuple[_Head, list[NDArray[Any]]]:
 
 
 class Wire:
-    """One end of a connection. It calls ``check`` before each transfer, and after each timeout of the socket."""
+    """One end of a connection.
+
+    Args:
+        check: called before each transfer, and after each timeout of the socket. A timeout alone ends nothing, so
+            ``check`` has to raise an error to stop the wait, for example at a time limit.
+    """
 
     def __init__(self, connection: socket.socket, check: Callable[[], None] = lambda: None) -> None:
         self._socket = connection
