@@ -24,7 +24,9 @@ def unpack_lists(table: Table) -> Table:
     A list is an image if its length is a square, and it has only whole numbers from 0 to 255. Rows with an empty or
     unreadable list are skipped. Lists of unequal length stay text. The table's notes report all this to the user.
     """
-    for name, column in table.columns.items():
+    for name in list(table.columns):
+        # An earlier column of lists may have removed rows from the table.
+        column = table.columns[name]
         if column.dtype != object:
             continue
         # Only the first filled cell decides whether a column of text is parsed as lists.
