@@ -22,6 +22,7 @@ import numpy as np
 from websockets.asyncio.client import connect
 
 from benchmarks.common import report
+from fedbus.agents.core.client_protocol.frames import encode_chunk, parse_server_message
 from fedbus.agents.core.client_protocol.messages import (
     MAX_CHUNK_BYTES,
     Assignment,
@@ -31,8 +32,6 @@ from fedbus.agents.core.client_protocol.messages import (
     UploadBegin,
     UploadCommit,
     UploadOffset,
-    encode_chunk,
-    parse_server_message,
 )
 from fedbus.agents.core.learning.augment import default_augmentation
 from fedbus.agents.core.schemas.events import RoundPlanned, RunStarted, TaskAssigned

@@ -7,11 +7,10 @@ from __future__ import annotations
 
 import codecs
 import re
-import tomllib
 from contextlib import suppress
 from itertools import islice
 from pathlib import Path
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
 _MARKS = (
     # The mark of UTF-32 begins with that of UTF-16.
@@ -30,8 +29,6 @@ _SHOWN_LENGTH = 40
 """Maximum characters of examples in a note."""
 MAX_DESCRIPTION_BYTES = 64 << 20
 """Largest schema, and largest list of class names. A schema with 100,000 columns has about 25 MB."""
-MAX_TOML_DEPTH = 50
-"""Most levels of tables and lists in a TOML file. Settings have about five."""
 ENCODING_HINT = "name its encoding, such as --encoding cp1250, or save it as UTF-8 in an editor"
 """Hint for a text in an unknown encoding."""
 
@@ -77,22 +74,6 @@ def read_limited_text(path: Path) -> str:
     if len(content) > MAX_DESCRIPTION_BYTES:
         raise ValueError(f"it has more than {MAX_DESCRIPTION_BYTES >> 20} MiB, the maximum for such a file")
     return decode(content).text
-
-
-def parse_toml(text: str) -> dict[str, Any]:
-    """Return the content of a TOML text. Raise ValueError if it is invalid, or too deeply nested for Python's stack."""
-    with suppress(RecursionError):
-        content = tomllib.loads(text)
-        # Descend one level at a time, until no table or list is left.
-        level: list[Any] = [content]
-        for _ in range(MAX_TOML_DEPTH):
-            values: list[Any] = []
-            for outer in level:
-                values += outer.values() if isinstance(outer, dict) else outer
-            level = [value for value in values if isinstance(value, dict | list)]
-            if not level:
-                return content
-    raise ValueError(f"it has more than {MAX_TOML_DEPTH} levels of tables and lists")
 
 
 def read_short_text(path: Path, most_bytes: int) -> str:

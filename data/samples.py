@@ -21,7 +21,7 @@ from fedbus.data.errors import SourceMissingError
 from fedbus.data.examples import Examples, with_classes
 from fedbus.data.fashion_mnist import DEFAULT_SOURCE, HELD_OUT, NOTICE, USERS, split_examples
 from fedbus.data.formats.text_files import Texts
-from fedbus.data.preparing.text_examples import hold_out_ends, windows
+from fedbus.data.preparing.text_windows import hold_out_ends, windows
 from fedbus.data.tokens import open_tokenizer
 
 _TOKENS = 64

@@ -20,8 +20,8 @@ from fedbus.agents.runtime.run_control.data_preparation import prepare_data
 from fedbus.agents.runtime.run_control.data_summary import DataSummary, summarise
 from fedbus.agents.runtime.run_control.default_model import ensure_artifacts
 from fedbus.artifacts.manifest import SUGGESTED_KEY, load_manifest
-from fedbus.bus.process.files import temporary_folder
 from fedbus.bus.process.logs import escaped
+from fedbus.bus.process.temporary_folders import temporary_folder
 from fedbus.data.dataset import USERS
 from fedbus.data.findings import Finding
 from fedbus.data.preparing.in_memory import with_tables

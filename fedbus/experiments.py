@@ -42,7 +42,7 @@ from fedbus.agents.tools.experiments.sides import RUNS
 from fedbus.agents.tools.experiments.sweep_file import read_sweep_file, sweep_of, with_changes
 from fedbus.agents.tools.starting.listener import PreparationListener
 from fedbus.agents.tools.starting.preparer import RunPreparer
-from fedbus.bus.process.files import temporary_folder
+from fedbus.bus.process.temporary_folders import temporary_folder
 from fedbus.results import RunFailedError
 from fedbus.run_settings import Settings, log_doubts, prepared_run, request_of, warn_of
 

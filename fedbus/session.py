@@ -35,8 +35,8 @@ from fedbus.agents.tools.system.processes import ProcessFailedError
 from fedbus.bus.broker.settings import BusSettings
 from fedbus.bus.client import Bus
 from fedbus.bus.errors import FedbusError
-from fedbus.bus.process.files import temporary_folder
 from fedbus.bus.process.tasks import raise_first
+from fedbus.bus.process.temporary_folders import temporary_folder
 from fedbus.bus.recording.files import record
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.payload import OPERATOR

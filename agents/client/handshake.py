@@ -16,6 +16,7 @@ from typing import Protocol
 from websockets import InvalidStatus
 from websockets.asyncio.client import ClientConnection, connect
 
+from fedbus.agents.core.client_protocol.frames import parse_server_message
 from fedbus.agents.core.client_protocol.messages import (
     MAX_TEXT_BYTES,
     PROTOCOL_VERSION,
@@ -24,7 +25,6 @@ from fedbus.agents.core.client_protocol.messages import (
     Leave,
     ProtocolError,
     Welcome,
-    parse_server_message,
 )
 from fedbus.agents.runtime.address import Address, process_headers
 from fedbus.agents.runtime.network import websocket_proxy

@@ -21,6 +21,7 @@ from fedbus.agents.client.handshake import CLOSE_S, Socket, UpgradeRefusedError,
 from fedbus.agents.client.settings import REFUSED_RUN
 from fedbus.agents.client.trainer import TaskGivenUpError, Trainer
 from fedbus.agents.client.uploader import Uploader
+from fedbus.agents.core.client_protocol.frames import parse_server_messages
 from fedbus.agents.core.client_protocol.messages import (
     MAX_CHUNK_BYTES,
     MAX_SLOTS,
@@ -41,7 +42,6 @@ from fedbus.agents.core.client_protocol.messages import (
     UploadOffset,
     UploadRejected,
     Welcome,
-    parse_server_messages,
 )
 from fedbus.agents.core.learning.task import TaskProgress
 from fedbus.agents.core.privacy.client_rules import ProtectionRefusedError

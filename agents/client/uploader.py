@@ -13,6 +13,7 @@ import time
 from collections.abc import Callable
 
 from fedbus.agents.client.handshake import ANSWER_S, Socket
+from fedbus.agents.core.client_protocol.frames import encode_chunk, encode_whole
 from fedbus.agents.core.client_protocol.messages import (
     ErrorMessage,
     ProgressMessage,
@@ -23,8 +24,6 @@ from fedbus.agents.core.client_protocol.messages import (
     UploadOffset,
     UploadRejected,
     WholeUpdate,
-    encode_chunk,
-    encode_whole,
 )
 from fedbus.agents.core.privacy.client_uploads import TaskUpload
 from fedbus.bus.process.crash_points import crash_point

@@ -39,8 +39,8 @@ from fedbus.bus.client import Bus
 from fedbus.bus.errors import ConflictingEventError, FedbusError, ObjectCorruptError, ObjectMissingError
 from fedbus.bus.interface import put_document
 from fedbus.bus.process.crash_points import crash_point
-from fedbus.bus.process.files import temporary_folder
 from fedbus.bus.process.tasks import run_until
+from fedbus.bus.process.temporary_folders import temporary_folder
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.problems import describe_error
 from fedbus.bus.schemas.subjects import event_subject, events_of_type, filter_of

@@ -14,7 +14,7 @@ from starlette.websockets import WebSocket, WebSocketDisconnect
 
 from fedbus.agents.core.client_protocol.connections import ClientSession
 from fedbus.agents.core.client_protocol.error_codes import CROWDED, CloseReason
-from fedbus.agents.core.client_protocol.messages import frames_of
+from fedbus.agents.core.client_protocol.frames import frames_of
 from fedbus.agents.core.client_protocol.vocabulary import first_vocabulary
 from fedbus.agents.gateway.access import address_of, process_of
 from fedbus.agents.gateway.client_outbox import Outbox

@@ -32,7 +32,8 @@ from fedbus.agents.core.schemas.events import RunStarted
 from fedbus.agents.core.schemas.protection import SignedStatement
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.process.crash_points import crash_point
-from fedbus.bus.process.files import remove_half_written, replacing, try_lock
+from fedbus.bus.process.file_locks import try_lock
+from fedbus.bus.process.files import remove_half_written, replacing
 from fedbus.bus.schemas.values import Frozen, Sha256
 
 MAX_STORED_RUNS = 256

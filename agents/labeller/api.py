@@ -35,7 +35,8 @@ from fedbus.agents.labeller.api_errors import (
 )
 from fedbus.agents.labeller.command_context import CommandContext
 from fedbus.agents.labeller.completions import NoReply, Reply, read_reply
-from fedbus.agents.labeller.costs import CostBudget, Estimate, Hold, estimate, read_models
+from fedbus.agents.labeller.cost_budget import CostBudget, Hold
+from fedbus.agents.labeller.costs import Estimate, estimate, read_models
 from fedbus.agents.labeller.http_client import ReplyTooLongError, size_limited_client
 from fedbus.agents.labeller.prompt import Prompt
 from fedbus.agents.labeller.request_form import STORE, RequestForm

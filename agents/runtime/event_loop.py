@@ -13,19 +13,16 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import logging
-from abc import abstractmethod
 from collections import deque
 from collections.abc import AsyncIterator, Sequence
 from datetime import UTC, datetime
 from typing import Protocol
 
-from fedbus.agents.runtime.driver import Driver
-from fedbus.agents.runtime.metric_values import MetricSource, MetricValue, expose
 from fedbus.agents.runtime.start_position import StartPosition, find_start_position
 from fedbus.bus.client import Bus, CaughtUp, Published
 from fedbus.bus.errors import ConflictingEventError
 from fedbus.bus.process.crash_points import crash_point
-from fedbus.bus.process.tasks import background, run_until
+from fedbus.bus.process.tasks import background
 from fedbus.bus.schemas.envelope import Event, Stored
 from fedbus.bus.schemas.payload import Payload
 from fedbus.bus.schemas.subjects import EVENTS, event_subject
@@ -147,49 +144,6 @@ class Follower:
         """Queue published events for ``_take_own``, and hold back decisions until the handler has them."""
         self._last_published = max(self._last_published, *(item.sequence for item in events))
         self._own += [Stored(item.sequence, item.event.time or datetime.now(UTC), item.event) for item in events]
-
-
-class LiveAgent(Driver, EventHandler):
-    """The base class of the dispatcher and the aggregator, which connects their state machines to a broker.
-
-    ``Driver`` carries out the decisions of these state machines, also for simulations and replays. It calls ``now`` for
-    the time, and ``reached`` at each point where a test may kill the process.
-
-    Args:
-        agent: name of the agent, see ``Follower``.
-    """
-
-    def __init__(self, bus: Bus, agent: str) -> None:
-        super().__init__(bus.objects, uses_broker=True)
-        self._bus = bus
-        self._follower = Follower(bus, agent)
-
-    async def serve(self) -> None:
-        """Process events until cancelled."""
-        await self._follower.serve(self)
-
-    async def serve_until(self, stop: asyncio.Event) -> None:
-        """Process events and offer metrics until ``stop`` is set."""
-        # Before the first await, so that the agent is not reported as ready until it has read the stream.
-        expose(MetricSource(self.figures, lambda: self.is_live))
-        await run_until(stop, self.serve())
-
-    @property
-    def is_live(self) -> bool:
-        """Whether all events that existed at the start have been read."""
-        return self._follower.is_live
-
-    @abstractmethod
-    def figures(self) -> list[MetricValue]:
-        """Return metrics about the rounds of unfinished runs."""
-
-    def now(self) -> datetime:
-        """Return the present time."""
-        return datetime.now(UTC)
-
-    def reached(self, point: str) -> None:
-        """Kill the process if a test has selected this crash point."""
-        crash_point(point)
 
 
 async def _fill(queue: EventQueue, items: AsyncIterator[Stored | CaughtUp]) -> None:

@@ -35,7 +35,7 @@ from fedbus.agents.core.views.predictions import (
     predictions_of,
     varied,
 )
-from fedbus.agents.runtime.run_control.run_lookup import RunModels, find_models
+from fedbus.agents.runtime.run_control.run_models import RunModels, find_models
 from fedbus.artifacts.manifest import ArtifactManifest
 from fedbus.artifacts.model_specs import ImageSpec
 from fedbus.bus.errors import ObjectMissingError

@@ -30,7 +30,7 @@ from fedbus.artifacts.engines.sessions import (
 from fedbus.artifacts.errors import EngineError
 from fedbus.artifacts.graph_names import ANCHOR, FEATURES, INPUTS, PARAMETERS, RATE, STATE, STEP, TARGETS
 from fedbus.artifacts.manifest import VIT_PREFIX, WEIGHTS_FILE, ArtifactManifest, StepSpec
-from fedbus.bus.process.files import temporary_folder
+from fedbus.bus.process.temporary_folders import temporary_folder
 
 
 class StepEngine(SessionEngine):

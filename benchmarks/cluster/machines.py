@@ -15,7 +15,7 @@ from pathlib import Path
 import psutil
 
 from benchmarks.peers.environments import BUILD, environment, python_of
-from fedbus.bus.process.files import temporary_folder
+from fedbus.bus.process.temporary_folders import temporary_folder
 
 CALLER = "10.9.0.1"
 BRIDGE = "bridge0"

@@ -11,7 +11,6 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import logging
-import re
 import ssl
 import time
 from collections.abc import Awaitable, Callable
@@ -26,7 +25,7 @@ from nats.js.errors import APIError
 from fedbus.bus.broker.nats_client import NatsClient, TlsMissingError, error_text, refusal_hint
 from fedbus.bus.broker.permissions import unknown_role_hint
 from fedbus.bus.broker.settings import BusSettings
-from fedbus.bus.errors import BrokerUnavailableError, PermissionDeniedError, ServerTooOldError
+from fedbus.bus.errors import BrokerUnavailableError, PermissionDeniedError
 from fedbus.bus.process.logs import REMIND_S, ThrottledLog
 
 CANCEL_AGAIN_S = 0.1
@@ -39,12 +38,6 @@ _PAUSE_S = 0.1
 _ATTEMPT_EVERY_S = 0.25
 """Seconds between attempts to connect, and so between checks of their result. A local broker restarts quickly."""
 log = logging.getLogger(__name__)
-OLDEST_VERSION = (2, 10, 0)
-"""The oldest version that completes a run."""
-RELIABLE_VERSION = (2, 12, 5)
-"""The oldest version that passes ``tests/broker/bus``. Servers before 2.12 lack atomic batches, and those before 2.11
-batched direct get. Earlier releases of 2.12 can stall if objects or consumers are deleted while they are in use."""
-UPGRADE_HINT = f"upgrade it to {'.'.join(map(str, RELIABLE_VERSION))} or later, or use the bundled one: `fedbus broker`"
 
 
 class Connector:
@@ -252,26 +245,3 @@ async def is_same_stream(get_info: Callable[[], Awaitable[StreamInfo]], created:
         if time.monotonic() > deadline:
             return False
         await asyncio.sleep(_PAUSE_S)
-
-
-def check_server_version(text: str, place: str) -> str:
-    """Check the version in a server's greeting or in ``nats-server --version``. Return a warning, or an empty text.
-
-    Args:
-        place: address or path of the server, for the message.
-
-    Raises:
-        ServerTooOldError: the version is older than ``OLDEST_VERSION``. A text without a version is accepted.
-    """
-    found = re.search(r"(\d+)\.(\d+)\.(\d+)", text)
-    if found is None:
-        return ""
-    version = tuple(map(int, found.groups()))
-    if version >= RELIABLE_VERSION:
-        return ""
-    if version < OLDEST_VERSION:
-        raise ServerTooOldError(
-            f"nats-server {found[0]} at {place} is too old, fedbus needs {OLDEST_VERSION[0]}.{OLDEST_VERSION[1]}",
-            hint=UPGRADE_HINT,
-        )
-    return f"nats-server {found[0]} at {place} completes runs, but agents can stall with it after a fault"

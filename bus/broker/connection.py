@@ -22,7 +22,7 @@ import nats.js.errors
 from nats.js import JetStreamContext
 from nats.js.api import PubAck, RawStreamMsg, StreamInfo
 
-from fedbus.bus.broker.connect import UPGRADE_HINT, BrokerLocator, Connector, check_server_version, is_same_stream
+from fedbus.bus.broker.connect import BrokerLocator, Connector, is_same_stream
 from fedbus.bus.broker.inboxes import Inboxes
 from fedbus.bus.broker.nats_client import (
     OUTAGES,
@@ -37,6 +37,7 @@ from fedbus.bus.broker.nats_client import (
     refusal_hint,
 )
 from fedbus.bus.broker.permissions import is_own_inbox, outdated_error, should_allow
+from fedbus.bus.broker.server_version import UPGRADE_HINT, check_server_version
 from fedbus.bus.broker.settings import BusSettings
 from fedbus.bus.broker.stalled_writes import StalledWrites
 from fedbus.bus.errors import BrokerOutdatedError, BrokerReplacedError, BrokerUnavailableError, PermissionDeniedError

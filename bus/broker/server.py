@@ -32,7 +32,8 @@ from fedbus.bus.broker.store_upgrade import allow_deletions
 from fedbus.bus.errors import ServerStartError, StoreLockedError, listen_error
 from fedbus.bus.process.children import die_with_parent
 from fedbus.bus.process.disks import is_full, until_room
-from fedbus.bus.process.files import remove_half_written, try_lock, write_private
+from fedbus.bus.process.file_locks import try_lock
+from fedbus.bus.process.files import remove_half_written, write_private
 from fedbus.bus.process.installation import install_command
 from fedbus.bus.process.tasks import background
 from fedbus.bus.schemas.payload import OPERATOR

@@ -1,19 +1,14 @@
 """Write files safely, even if the process crashes or a path is mistyped.
 
 ``replacing`` replaces a file atomically. Commands call ``check_output`` first, so that they overwrite only files that
-fedbus wrote. Temporary files and folders of killed processes are deleted by the next process.
+fedbus wrote.
 """
 
 from __future__ import annotations
 
 import contextlib
-import errno
-import fcntl
-import logging
 import os
 import re
-import shutil
-import tempfile
 import time
 import zlib
 from collections.abc import Iterator
@@ -26,13 +21,11 @@ _START_TIME = time.time()
 """About when this process started, in seconds since the epoch."""
 _TEMPORARY_NAME = re.compile(r"\..+\.(\d{1,9})\.tmp")
 """The name of a temporary file, which contains the id of the process that writes it."""
-_PREFIX = "fedbus-tmp-"
 HEAD_BYTES = 1 << 16
 """Bytes at the beginning of a file that are read to recognise it."""
 NO_CONTENT = r"(?!)"
 """A regular expression that matches no content. With it, ``check_output`` accepts only missing and empty files."""
 _GZIP_MAGIC = b"\x1f\x8b"
-log = logging.getLogger(__name__)
 
 
 class OutputTakenError(FedbusError):
@@ -88,34 +81,6 @@ def files_below(folder: Path) -> dict[str, Path]:
     return {path.relative_to(folder).as_posix(): path for path in sorted(paths) if path.is_file()}
 
 
-def try_lock(handle: int, *, byte: int | None = None, required: bool = False) -> bool:
-    """Lock an open file or folder without waiting, and return False if another process has the lock.
-
-    The kernel releases the lock when the handle is closed or the process ends, however it ends.
-
-    Args:
-        byte: lock only the byte at this position, so that one file can hold many locks.
-        required: raise OSError on a file system without locks. By default, every process gets the lock there.
-    """
-    try:
-        if byte is None:
-            fcntl.flock(handle, fcntl.LOCK_EX | fcntl.LOCK_NB)
-        else:
-            fcntl.lockf(handle, fcntl.LOCK_EX | fcntl.LOCK_NB, 1, byte)
-    except OSError as error:
-        if error.errno in (errno.EACCES, errno.EAGAIN):
-            return False
-        if required:
-            raise
-    return True
-
-
-def unlock_byte(handle: int, byte: int) -> None:
-    """Release a byte that ``try_lock`` has locked."""
-    with contextlib.suppress(OSError):
-        fcntl.lockf(handle, fcntl.LOCK_UN, 1, byte)
-
-
 def remove_half_written(folder: Path) -> None:
     """Delete temporary files that killed processes left in ``folder`` while writing."""
     for path in folder.glob(".*.tmp"):
@@ -166,52 +131,3 @@ def check_output(path: Path, ours: str) -> None:
         raise OutputTakenError(
             f"{path} exists, and fedbus did not write it", hint="write to another place with -o, or move the file away"
         )
-
-
-@contextlib.contextmanager
-def temporary_folder(purpose: str) -> Iterator[Path]:
-    """Create a temporary folder and delete it at the end of the block.
-
-    The process holds a lock on the folder. The kernel releases the lock when the process ends, however it ends, and the
-    next call of this function in any process deletes folders without a lock.
-    """
-    remove_left_behind()
-    while True:
-        folder = Path(tempfile.mkdtemp(prefix=f"{_PREFIX}{purpose}-"))
-        with contextlib.ExitStack() as stack:
-            # Before the folder is locked, another process may delete it as a leftover.
-            try:
-                is_locked = stack.enter_context(_locked(folder))
-            except FileNotFoundError:
-                continue
-            if is_locked and folder.exists():
-                stack.callback(shutil.rmtree, folder, ignore_errors=True)
-                yield folder
-                return
-
-
-def remove_left_behind() -> int:
-    """Delete this account's temporary folders whose process has ended, and return their number."""
-    removed = 0
-    for folder in Path(tempfile.gettempdir()).glob(f"{_PREFIX}*"):
-        with contextlib.suppress(OSError):
-            # A folder of another account is not opened, and a link is not followed.
-            if folder.lstat().st_uid != os.getuid():
-                continue
-            with _locked(folder, required=True) as has_ended:
-                if has_ended:
-                    shutil.rmtree(folder, ignore_errors=True)
-                    removed += 1
-    if removed:
-        log.info("removed %d temporary folders of processes that have ended", removed)
-    return removed
-
-
-@contextlib.contextmanager
-def _locked(folder: Path, *, required: bool = False) -> Iterator[bool]:
-    """Try to lock a folder for the block, and yield whether that worked. Raise OSError if it is missing or a link."""
-    handle = os.open(folder, os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW | os.O_CLOEXEC)
-    try:
-        yield try_lock(handle, required=required)
-    finally:
-        os.close(handle)

@@ -18,7 +18,7 @@ from fedbus.bus.process.files import check_output, write_atomically
 from fedbus.data.dataset import Dataset
 from fedbus.data.encodings import read_text
 from fedbus.data.errors import ExchangeError, ImageFileError, reading
-from fedbus.data.images.writing import ImageSource
+from fedbus.data.images.image_sources import ImageSource
 from fedbus.data.wording import printable, some_of
 
 LABELS_NAME = "train.json"

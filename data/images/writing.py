@@ -10,19 +10,17 @@ values that become black and white, so that equal values give equal pixels.
 from __future__ import annotations
 
 import re
-import stat
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from itertools import count
 from pathlib import Path
-from typing import IO
 
 import numpy as np
 from numpy.typing import NDArray
 
 from fedbus.bus.schemas.values import MAX_CLASS_NAME
-from fedbus.data.class_names import ClassLookup, labels_in
+from fedbus.data.class_names import labels_in
 from fedbus.data.dataset import (
     JOURNAL_NAME,
     MANIFEST_NAME,
@@ -39,7 +37,7 @@ from fedbus.data.dataset import (
 from fedbus.data.errors import ImageFileError, PreparationError
 from fedbus.data.image_format import GreyRange, ImageFormat, Resizing
 from fedbus.data.images.decoding import Levels, read_image, read_levels
-from fedbus.data.tables.origin import Origin
+from fedbus.data.images.image_sources import ImageSource
 from fedbus.data.wording import OTHER_DATA, Progress, some_of
 
 FLUSH_BYTES = 16 * 1024 * 1024
@@ -47,35 +45,6 @@ FLUSH_BYTES = 16 * 1024 * 1024
 _JOURNAL_GROWTH = 1.05
 """Growth of the number of images after which the journal is written again. Writing it with every file would take most
 of the time for 100,000 images. A crash loses a twentieth of the images, or `FLUSH_BYTES` if these are more."""
-
-
-@dataclass(frozen=True)
-class ImageSource:
-    """An image to prepare: its unique name, and its class and user if known.
-
-    `open` returns its file or its bytes, or raises ImageFileError. If a table lists the image, `origin` is that table,
-    and `row` is the image's index there.
-    """
-
-    name: str
-    label: str | None
-    open: Callable[[], Path | IO[bytes]]
-    user: str | None = None
-    row: int = field(default=0, compare=False)
-    origin: Origin | None = field(default=None, compare=False, repr=False)
-
-
-def origin_of(sources: Sequence[ImageSource], written: DatasetManifest | None = None) -> Origin | None:
-    """Return the table that lists these images, with their rows in it, or None if no table does.
-
-    With `written`, the rows are those of the images in that dataset, which lacks the unreadable ones.
-    """
-    if written is not None:
-        by_name = {source.name: source for source in sources}
-        sources = [by_name[entry.source] for entry in written.images]
-    if not sources or sources[0].origin is None:
-        return None
-    return sources[0].origin.at([source.row for source in sources])
 
 
 @dataclass(frozen=True)
@@ -142,41 +111,6 @@ def prepare(
         (directory / path).unlink(missing_ok=True)
     (directory / JOURNAL_NAME).unlink(missing_ok=True)
     return manifest
-
-
-def labelled_as(
-    sources: Iterable[ImageSource], classes: Sequence[str]
-) -> tuple[list[ImageSource], dict[str, tuple[str, ...]]]:
-    """Replace the labels of the sources by the matching names in `classes`, ignoring case if necessary.
-
-    Return the sources, and the labels that match no class or several, each with its matches. Sources with such a label
-    become unlabelled.
-    """
-    lookup = ClassLookup(classes)
-    labelled = []
-    unclear = {}
-    for source in sources:
-        matches = () if source.label is None else lookup.find(source.label)
-        if source.label is not None and len(matches) != 1:
-            unclear[source.label] = matches
-        labelled.append(replace(source, label=matches[0] if len(matches) == 1 else None))
-    return labelled, dict(sorted(unclear.items()))
-
-
-def image_file(path: Path, problem: str = "") -> Path:
-    """Return the path of an image file, or raise ImageFileError with `problem` or with why it cannot be read."""
-    if problem:
-        raise ImageFileError(problem)
-    try:
-        status = path.stat()
-    except OSError as error:
-        raise ImageFileError(f"cannot be read: {error.strerror}") from error
-    # Reading a pipe or a device could block forever.
-    if not stat.S_ISREG(status.st_mode):
-        raise ImageFileError("not a regular file")
-    if status.st_size == 0:
-        raise ImageFileError("empty file")
-    return path
 
 
 def check_readable(sources: Sequence[ImageSource], target: Target) -> None:

@@ -14,7 +14,7 @@ from pathlib import Path
 
 from fedbus.data.errors import PreparationError
 from fedbus.data.images.decoding import image_suffixes
-from fedbus.data.images.writing import ImageSource
+from fedbus.data.images.image_sources import ImageSource
 from fedbus.data.preparing.unlearned import OWN_CODE_HINT
 from fedbus.data.wording import Note, printable
 

@@ -18,7 +18,7 @@ from fedbus.data.errors import PreparationError, QuestionError
 from fedbus.data.file_access import files_below
 from fedbus.data.formats.part_names import WHOLE
 from fedbus.data.formats.table_files import read_table
-from fedbus.data.images.writing import ImageSource, image_file
+from fedbus.data.images.image_sources import ImageSource, image_file
 from fedbus.data.preparing.boxes import check_boxes, find_boxes
 from fedbus.data.preparing.folder_layout import find_parts, folder_roles
 from fedbus.data.preparing.options import SourceOptions

@@ -19,7 +19,8 @@ from fedbus.data.formats.text_files import Texts
 from fedbus.data.preparing.earlier import EarlierDataset
 from fedbus.data.preparing.options import SourceOptions
 from fedbus.data.preparing.table_rows import vectors_like, vectors_of
-from fedbus.data.preparing.text_examples import LabelledTexts, classified_parts, split_windows, without_labels
+from fedbus.data.preparing.text_examples import LabelledTexts, classified_parts, without_labels
+from fedbus.data.preparing.text_windows import split_windows
 from fedbus.data.splits import Splitter
 from fedbus.data.tables.schema import QuantityLabel
 from fedbus.data.tables.table import Table

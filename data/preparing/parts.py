@@ -16,7 +16,7 @@ from fedbus.data.errors import PreparationError
 from fedbus.data.examples import Examples
 from fedbus.data.formats.part_names import TEST, TRAIN, VALIDATION, WHOLE
 from fedbus.data.formats.text_files import Texts
-from fedbus.data.images.writing import ImageSource
+from fedbus.data.images.image_sources import ImageSource
 from fedbus.data.preparing.joined_tables import join_tables
 from fedbus.data.preparing.options import SourceOptions
 from fedbus.data.preparing.text_examples import LabelledTexts

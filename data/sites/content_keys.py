@@ -20,7 +20,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from fedbus.data.errors import ImageFileError
-from fedbus.data.images.writing import ImageSource
+from fedbus.data.images.image_sources import ImageSource
 from fedbus.data.sites.column_kinds import is_counter, is_id_column, whole_numbers
 from fedbus.data.tables.content import Contents
 from fedbus.data.tables.marks import NO, NONE, YES

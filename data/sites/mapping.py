@@ -16,7 +16,7 @@ from collections.abc import Collection, Iterable, Sequence
 from dataclasses import dataclass, field, replace
 
 from fedbus.data.errors import PreparationError
-from fedbus.data.images.writing import ImageSource
+from fedbus.data.images.image_sources import ImageSource
 from fedbus.data.preparing.table_use import TEXT_COLUMN
 from fedbus.data.sites.column_kinds import is_id_column
 from fedbus.data.sites.source import SitePart, SiteSource

@@ -13,7 +13,7 @@ from pathlib import Path
 
 import numpy as np
 
-from fedbus.bus.process.files import temporary_folder
+from fedbus.bus.process.temporary_folders import temporary_folder
 from fedbus.data.dataset import HELD_OUT, MANIFEST_NAME, USERS, load_dataset, read_manifest
 from fedbus.data.errors import QuestionError
 from fedbus.data.examples import Examples

@@ -20,7 +20,7 @@ from fedbus.data.errors import PreparationError
 from fedbus.data.examples import Examples
 from fedbus.data.findings import Finding
 from fedbus.data.formats.text_files import Texts
-from fedbus.data.images.writing import ImageSource
+from fedbus.data.images.image_sources import ImageSource
 from fedbus.data.sites.content_keys import Keys, image_keys, key_columns, key_of, row_keys, text_keys, value_keys
 from fedbus.data.sites.split import (
     FIFTH,

@@ -16,7 +16,7 @@ from numpy.typing import NDArray
 
 from fedbus.data.formats.text_files import Texts
 from fedbus.data.preparing.options import HELD_OUT_SHARE
-from fedbus.data.preparing.text_examples import hold_out_ends
+from fedbus.data.preparing.text_windows import hold_out_ends
 from fedbus.data.sites.content_keys import Keys, text_keys
 from fedbus.data.sites.split_rule import Split
 

@@ -20,7 +20,7 @@ from fedbus.data.errors import TableError
 from fedbus.data.examples import Examples
 from fedbus.data.image_format import ImageFormat, as_size
 from fedbus.data.images.choosing_format import oblong_format, photo_format
-from fedbus.data.images.writing import ImageSource
+from fedbus.data.images.image_sources import ImageSource
 from fedbus.data.preparing.table_use import TEXT_COLUMN
 from fedbus.data.sites.column_kinds import is_free_text, is_id_column
 from fedbus.data.sites.source import SiteSource

@@ -13,7 +13,7 @@ from fedbus.agents.runtime.run_control.data_checks import DataMismatchError
 from fedbus.agents.runtime.run_control.from_run import successor_of
 from fedbus.agents.runtime.run_control.parsing import RunFileError
 from fedbus.agents.runtime.run_control.run_commands import begin_run, cancel_run
-from fedbus.agents.runtime.run_control.run_lookup import BEST
+from fedbus.agents.runtime.run_control.run_models import BEST
 from fedbus.agents.runtime.run_control.run_sources import DataForModel
 from fedbus.bus.client import Bus
 from fedbus.data.tables.schema import Scaling

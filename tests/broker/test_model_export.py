@@ -14,7 +14,7 @@ from typer.testing import CliRunner
 from fedbus.agents.core.schemas.events import ModelEvaluated, ModelPublished, RunStarted
 from fedbus.agents.core.schemas.results import Halves, Score
 from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS
-from fedbus.agents.runtime.run_control.run_lookup import ModelUnknownError, listed
+from fedbus.agents.runtime.run_control.run_models import ModelUnknownError, listed
 from fedbus.agents.runtime.run_control.run_setup import start_run
 from fedbus.agents.tools.analysis.model_comparison import compare_models
 from fedbus.agents.tools.analysis.model_export import ExportFolderError, check_folder, write_model

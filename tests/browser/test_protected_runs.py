@@ -14,7 +14,7 @@ import pytest
 import pytest_asyncio
 from playwright.async_api import Browser, BrowserContext, Page, WebSocket, expect
 
-from fedbus.agents.core.client_protocol.messages import parse_whole
+from fedbus.agents.core.client_protocol.frames import parse_whole
 from fedbus.agents.core.privacy.masks import blank_metrics
 from fedbus.agents.core.schemas.events import ModelPublished, RoundStarted, RunFinished, UpdateSubmitted
 from fedbus.agents.core.schemas.run_config import RunConfig

@@ -12,8 +12,8 @@ from fedbus.agents.gateway.settings import GatewaySettings
 from fedbus.agents.tools.cli.nats_config import write_logins
 from fedbus.agents.tools.system import AGENTS
 from fedbus.bus.broker.cluster import free_ports
-from fedbus.bus.broker.connect import check_server_version
 from fedbus.bus.broker.server import embedded_server, find_nats_server
+from fedbus.bus.broker.server_version import check_server_version
 from fedbus.bus.client import Bus
 from fedbus.bus.errors import ServerTooOldError
 from tests.commands.conftest import ROOT, Shell

@@ -13,6 +13,7 @@ from pathlib import Path
 import numpy as np
 from PIL import Image
 
+from fedbus.agents.core.client_protocol.frames import encode_chunk
 from fedbus.agents.core.client_protocol.messages import (
     Assignment,
     ErrorMessage,
@@ -29,7 +30,6 @@ from fedbus.agents.core.client_protocol.messages import (
     UploadOffset,
     UploadRejected,
     Welcome,
-    encode_chunk,
 )
 from fedbus.agents.core.learning.encodings import encode_update
 from fedbus.agents.core.schemas.events import (

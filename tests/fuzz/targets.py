@@ -17,14 +17,13 @@ from pathlib import Path
 
 import numpy as np
 
-from fedbus.agents.core.client_protocol.messages import (
-    MAX_CHUNK_BYTES,
-    UploadCommit,
+from fedbus.agents.core.client_protocol.frames import (
     encode_chunk,
     parse_chunk,
     parse_client_message,
     parse_server_message,
 )
+from fedbus.agents.core.client_protocol.messages import MAX_CHUNK_BYTES, UploadCommit
 from fedbus.agents.core.client_protocol.upload_rules import Progression
 from fedbus.agents.core.labels.label_file import match_answers
 from fedbus.agents.core.labels.matching import LabelMatcher

@@ -19,6 +19,7 @@ from hypothesis.stateful import (
 
 from fedbus.agents.core.client_protocol import effects, updates
 from fedbus.agents.core.client_protocol.declined_tasks import MIN_DECLINES
+from fedbus.agents.core.client_protocol.frames import encode_chunk, encode_whole
 from fedbus.agents.core.client_protocol.grants import Grant
 from fedbus.agents.core.client_protocol.leases import MOST_HOLDERS, TaskKey, key_of
 from fedbus.agents.core.client_protocol.messages import (
@@ -29,8 +30,6 @@ from fedbus.agents.core.client_protocol.messages import (
     UploadBegin,
     UploadCommit,
     WholeUpdate,
-    encode_chunk,
-    encode_whole,
 )
 from fedbus.agents.core.client_protocol.pool import ACK_WAIT_S
 from fedbus.agents.core.schemas.events import RoundClosed, RunFinished, UpdateSubmitted

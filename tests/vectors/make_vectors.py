@@ -15,6 +15,7 @@ import onnx
 from numpy.typing import NDArray
 
 from fedbus.agents.client.device_speed import MATRIX_SIZE
+from fedbus.agents.core.client_protocol.frames import encode_chunk, encode_whole
 from fedbus.agents.core.client_protocol.messages import (
     Assignment,
     ErrorMessage,
@@ -33,8 +34,6 @@ from fedbus.agents.core.client_protocol.messages import (
     UploadRejected,
     Welcome,
     WholeUpdate,
-    encode_chunk,
-    encode_whole,
 )
 from fedbus.agents.core.learning.augment import augment, default_augmentation
 from fedbus.agents.core.learning.encodings import encode_update

@@ -33,6 +33,7 @@ from fedbus.agents.core.client_protocol.effects import (
     WriteChunk,
 )
 from fedbus.agents.core.client_protocol.error_codes import GOODBYE
+from fedbus.agents.core.client_protocol.frames import parse_chunk, parse_client_message, parse_whole
 from fedbus.agents.core.client_protocol.limits import Limits
 from fedbus.agents.core.client_protocol.messages import (
     ClientMessage,
@@ -47,9 +48,6 @@ from fedbus.agents.core.client_protocol.messages import (
     UploadBegin,
     UploadCommit,
     WholeUpdate,
-    parse_chunk,
-    parse_client_message,
-    parse_whole,
 )
 from fedbus.agents.core.client_protocol.pool import SignLease, TaskPool
 from fedbus.agents.core.client_protocol.presence import Presence

@@ -91,11 +91,6 @@ class OpenRunState:
     rounds: defaultdict[int, RoundUpdates] = field(default_factory=lambda: defaultdict(RoundUpdates))
 
     @property
-    def statements(self) -> dict[str, SignedStatement | None] | None:
-        """Each helper's statement, which is None until it joins. A run without helpers has None instead of a dict."""
-        return {name: self.joined.get(name) for name in self.protection.helpers} or None
-
-    @property
     def has_open_round(self) -> bool:
         """Whether the newest planned round still accepts updates."""
         return self.planned > 0 and not self.rounds[self.planned].over

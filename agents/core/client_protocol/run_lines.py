@@ -127,8 +127,13 @@ def line_as_json(
         further_value=further.value(score) if further and score else None,
         is_protected=run.has.budget,  # Exactly the protected runs have a privacy budget.
         **best,  # best_round, best_accuracy and best_is_independent
-        helpers=opened.statements if opened else None,
+        helpers=_statements(opened) if opened else None,
         artifacts=opened.artifacts if opened else None,
         **vars(facts),
     )
     return dict(_LINE.dump_python(line, mode="json", exclude_defaults=True))
+
+
+def _statements(run: OpenRunState) -> dict[str, SignedStatement | None] | None:
+    """Return each helper's statement, which is None until it joins. Return None for a run without helpers."""
+    return {name: run.joined.get(name) for name in run.protection.helpers} or None

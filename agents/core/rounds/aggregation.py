@@ -17,6 +17,7 @@ from itertools import islice
 
 from fedbus.agents.core.learning.encodings import Buffer
 from fedbus.agents.core.rounds.attacks.forging import under_attack
+from fedbus.agents.core.rounds.defences import rejects_outliers
 from fedbus.agents.core.rounds.integer_sum import IntegerSum
 from fedbus.agents.core.rounds.round_states import round_state
 from fedbus.agents.core.rounds.round_sum import RoundSum
@@ -29,7 +30,6 @@ from fedbus.agents.core.rounds.server_update import (
     in_memory,
     server_update,
 )
-from fedbus.agents.core.rounds.settings import rejects_outliers
 from fedbus.agents.core.rounds.submissions import PendingUpdate, Rejection, code_of
 from fedbus.agents.core.rounds.unmasking import UnusableSumError
 from fedbus.agents.core.rounds.user_selection import round_since_origin

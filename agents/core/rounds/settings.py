@@ -37,8 +37,7 @@ from fedbus.agents.core.schemas.run_config import (
     RunConfig,
     TrainingSpec,
 )
-from fedbus.agents.core.strategies.accumulators import StoringStrategy
-from fedbus.agents.core.strategies.registry import built_in, create_strategy
+from fedbus.agents.core.strategies.registry import create_strategy
 from fedbus.agents.core.strategies.whitened import MAX_FEATURES, Whitened
 from fedbus.artifacts.manifest import VIT_PREFIX, ArtifactManifest
 from fedbus.artifacts.task_type_names import DEFAULT_TASK_TYPE, OWN_CODE, SURVIVAL
@@ -234,30 +233,6 @@ def _check_asynchronous(config: RunConfig, spec: AsynchronousSpec) -> None:
             f"a buffer of {number_of(spec.buffer, 'updates')} never fills: {number_of(busy, 'users')} train at a time",
             hint="use a smaller `asynchronous.buffer`, more `users` or a larger `fraction`",
         )
-
-
-def is_defended(config: RunConfig) -> bool:
-    """Return whether a run limits the influence of one client, with a norm or with a built-in strategy."""
-    if config.max_update_norm or config.clip_norm or config.has_class_sums:
-        return True
-    strategy = built_in().get(config.strategy)
-    if strategy is None:
-        return False
-    clips_to_median = strategy.CLIPS and bool(config.clip_to_median)
-    # Robust strategies, such as the median and Krum, are recognised by the fact that they store every single update.
-    return issubclass(strategy, StoringStrategy) or clips_to_median
-
-
-def rejects_outliers(config: RunConfig) -> bool:
-    """Return whether a round leaves out updates that are absurdly larger than its others.
-
-    This guards against a broken client among many similar ones. The honest updates of a few sites can differ by any
-    factor. The same holds for own code, because its parameters have no known scale.
-    """
-    if config.sites or config.code_digest or config.sends_sums:
-        return False
-    # An experiment with an attack measures only the defences that its operator chose.
-    return config.attack is None and not is_defended(config)
 
 
 def uses_methods(config: RunConfig) -> bool:

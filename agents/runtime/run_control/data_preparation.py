@@ -26,7 +26,7 @@ from fedbus.agents.runtime.run_control.prepared_data import (
 from fedbus.artifacts.manifest import TOKENIZER, load_manifest
 from fedbus.artifacts.model_input import form_of
 from fedbus.bus.errors import FedbusError
-from fedbus.bus.process.files import temporary_folder
+from fedbus.bus.process.temporary_folders import temporary_folder
 from fedbus.data.checks.check import check_examples
 from fedbus.data.errors import PreparationError
 from fedbus.data.examples import Examples, standardise, write_examples

@@ -33,7 +33,8 @@ from fedbus.agents.core.schemas.setting_tables import Settings
 from fedbus.agents.runtime.run_control.from_run import Successor, check_on_server, successor_with, with_sites_of
 from fedbus.agents.runtime.run_control.parsing import RunFileError, parse_draft
 from fedbus.agents.runtime.run_control.resolving import PreparedRun
-from fedbus.agents.runtime.run_control.run_lookup import RoundChoice, events_so_far
+from fedbus.agents.runtime.run_control.run_lookup import events_so_far
+from fedbus.agents.runtime.run_control.run_models import RoundChoice
 from fedbus.agents.runtime.run_control.run_sources import RunObjects
 from fedbus.agents.runtime.run_control.stored_sources import put_with_states
 from fedbus.bus.interface import EventBus, Objects

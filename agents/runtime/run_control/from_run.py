@@ -30,7 +30,7 @@ from fedbus.agents.runtime.run_control.data_defaults import PARTITION_PATHS
 from fedbus.agents.runtime.run_control.lineage import withdrawn_sites_in
 from fedbus.agents.runtime.run_control.parsing import RunFileError, config_names
 from fedbus.agents.runtime.run_control.resolving import STORED_OBJECTS, PreparedRun, resolve_and_check
-from fedbus.agents.runtime.run_control.run_lookup import RoundChoice, find_models
+from fedbus.agents.runtime.run_control.run_models import RoundChoice, find_models
 from fedbus.agents.runtime.run_control.run_sources import DataForModel, objects_of
 from fedbus.agents.runtime.run_control.site_lookup import SiteDirectory, with_invited
 from fedbus.agents.runtime.run_control.site_restart import what_begins_anew, withdrawal_warning

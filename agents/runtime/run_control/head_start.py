@@ -29,7 +29,7 @@ from fedbus.artifacts.class_texts import class_texts
 from fedbus.artifacts.manifest import FROM_NAMES_KEY, TOKENIZER, ArtifactManifest, artifact_paths
 from fedbus.artifacts.model_specs import TextClassifierSpec
 from fedbus.bus.interface import Objects
-from fedbus.bus.process.files import temporary_folder
+from fedbus.bus.process.temporary_folders import temporary_folder
 from fedbus.data.tokens import open_tokenizer
 
 

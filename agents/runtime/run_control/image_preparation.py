@@ -26,7 +26,8 @@ from fedbus.data.examples import Examples
 from fedbus.data.image_format import GreyRange, ImageFormat, Resizing
 from fedbus.data.images.choosing_format import is_larger, oblong_format, photo_format
 from fedbus.data.images.decoding import read_image
-from fedbus.data.images.writing import ImageSource, Target, check_readable, labelled_as, origin_of, prepare
+from fedbus.data.images.image_sources import ImageSource, labelled_as, origin_of
+from fedbus.data.images.writing import Target, check_readable, prepare
 from fedbus.data.preparing.earlier import EarlierDataset
 from fedbus.data.preparing.options import Preparation
 from fedbus.data.splits import Splitter, distinct_indices

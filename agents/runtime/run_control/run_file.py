@@ -16,7 +16,8 @@ from fedbus.agents.runtime.run_control.resolving import (
     resolve,
     resolve_and_check,
 )
-from fedbus.data.encodings import parse_toml, read_text
+from fedbus.data.encodings import read_text
+from fedbus.data.toml_text import parse_toml
 
 
 def read_toml(path: Path) -> dict[str, Any]:

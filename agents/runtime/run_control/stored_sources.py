@@ -43,7 +43,7 @@ from fedbus.artifacts.task_type_names import OWN_CODE
 from fedbus.bus.errors import ObjectMissingError
 from fedbus.bus.interface import JSON_TYPE, EventBus, Objects, put_document
 from fedbus.bus.objects.store import SHORT_BYTES
-from fedbus.bus.process.files import temporary_folder
+from fedbus.bus.process.temporary_folders import temporary_folder
 from fedbus.bus.schemas.problems import describe_error
 from fedbus.bus.schemas.tokens import holder_of
 from fedbus.bus.schemas.values import Ref

@@ -24,7 +24,8 @@ from fedbus.agents.core.views.best import name_of
 from fedbus.agents.runtime.retention import KEPT_ROUNDS
 from fedbus.agents.runtime.run_control.accountability import local_user
 from fedbus.agents.runtime.run_control.run_commands import RoundRefusedError, check_round
-from fedbus.agents.runtime.run_control.run_lookup import RoundChoice, end_of, events_so_far, find_models, find_run
+from fedbus.agents.runtime.run_control.run_lookup import end_of, events_so_far, find_run
+from fedbus.agents.runtime.run_control.run_models import RoundChoice, find_models
 from fedbus.bus.broker.audit import AuditTrail
 from fedbus.bus.client import Bus
 from fedbus.bus.errors import ConflictingEventError, ObjectMissingError

@@ -19,7 +19,7 @@ from fedbus.agents.tools.analysis.replay.recorded import Objects, first_start
 from fedbus.artifacts.fit_manifest import FitManifest
 from fedbus.artifacts.manifest import ArtifactManifest
 from fedbus.bus.errors import MalformedRecordingError
-from fedbus.bus.process.files import temporary_folder
+from fedbus.bus.process.temporary_folders import temporary_folder
 from fedbus.bus.recording.files import RecordingContent
 from fedbus.bus.schemas.problems import describe_error
 

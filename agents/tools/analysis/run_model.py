@@ -25,7 +25,8 @@ from fedbus.agents.core.views.best import ScoredRound
 from fedbus.agents.core.views.contents import contents_of
 from fedbus.agents.core.views.privacy import model_privacy_in_words
 from fedbus.agents.core.views.wording import wording_of
-from fedbus.agents.runtime.run_control.run_lookup import RoundChoice, events_so_far, find_models
+from fedbus.agents.runtime.run_control.run_lookup import events_so_far
+from fedbus.agents.runtime.run_control.run_models import RoundChoice, find_models
 from fedbus.agents.runtime.run_control.stored_doubts import find_doubts
 from fedbus.agents.tools.analysis.fit_tables import read_result
 from fedbus.artifacts.code_manifest import AnyManifest, CodeManifest, parse_manifest
@@ -34,7 +35,7 @@ from fedbus.artifacts.manifest import ArtifactManifest, load_manifest
 from fedbus.artifacts.weights import Weights, read_weights, whole_model_roles
 from fedbus.bus.interface import EventBus
 from fedbus.bus.process.digests import sha256_of
-from fedbus.bus.process.files import temporary_folder
+from fedbus.bus.process.temporary_folders import temporary_folder
 from fedbus.bus.schemas.problems import describe_error
 from fedbus.data.tables.schema import Scaling, TableSchema
 

@@ -14,7 +14,8 @@ from typing import Literal
 from fedbus.agents.core.schemas.events import ModelEvaluated, RoundPlanned, SiteWithdrawn, UserEvaluated
 from fedbus.agents.core.schemas.run_dataset import RunDataset
 from fedbus.agents.runtime.retention import expired_in
-from fedbus.agents.runtime.run_control.run_lookup import events_so_far, find_models
+from fedbus.agents.runtime.run_control.run_lookup import events_so_far
+from fedbus.agents.runtime.run_control.run_models import find_models
 from fedbus.agents.tools.analysis.fit_tables import result_in
 from fedbus.agents.tools.analysis.replay.recorded import first_start
 from fedbus.artifacts.errors import ModelExportError

@@ -54,7 +54,7 @@ from fedbus.agents.tools.simulation.workers import Elastic
 from fedbus.artifacts.manifest import ArtifactManifest
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.interface import EventBus
-from fedbus.bus.process.files import temporary_folder
+from fedbus.bus.process.temporary_folders import temporary_folder
 from fedbus.bus.recording.files import read_document
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.payload import Payload

@@ -36,7 +36,7 @@ from fedbus.agents.core.views.contents import contents_of
 from fedbus.agents.core.views.metric import metric_of
 from fedbus.agents.runtime.retention import first_kept_round
 from fedbus.agents.runtime.run_control.bundled_objects import examples_and_model
-from fedbus.agents.runtime.run_control.run_lookup import ModelUnknownError, listed
+from fedbus.agents.runtime.run_control.run_models import ModelUnknownError, listed
 from fedbus.agents.tools.analysis.replay import HeldOut
 from fedbus.agents.tools.analysis.replay.recorded import Objects, find_object, parameters_of, recorded_start
 from fedbus.agents.tools.analysis.replay_evaluation import opened_held_out

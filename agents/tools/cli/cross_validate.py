@@ -26,7 +26,7 @@ from fedbus.agents.tools.experiments.recordings import RunRecordings
 from fedbus.agents.tools.experiments.result_files import check_tables, write_files
 from fedbus.agents.tools.experiments.shown import choose_measure
 from fedbus.agents.tools.experiments.sides import EXPERIMENTS, RUNS
-from fedbus.bus.process.files import temporary_folder
+from fedbus.bus.process.temporary_folders import temporary_folder
 
 
 @with_settings(has_code=True, without=["sources.sites"])

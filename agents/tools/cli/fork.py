@@ -21,7 +21,7 @@ from fedbus.agents.runtime.run_control.bundled_objects import examples_and_model
 from fedbus.agents.runtime.run_control.forking import Fork, fork_of, put_fork_sources
 from fedbus.agents.runtime.run_control.resolving import PreparedRun
 from fedbus.agents.runtime.run_control.run_commands import begin_run, new_run_name
-from fedbus.agents.runtime.run_control.run_lookup import RoundChoice
+from fedbus.agents.runtime.run_control.run_models import RoundChoice
 from fedbus.agents.runtime.run_control.start_notices import start_notices
 from fedbus.agents.tools.cli.console import console
 from fedbus.agents.tools.cli.run_options import print_notices
@@ -40,7 +40,7 @@ from fedbus.agents.tools.simulation.copied_sources import CopiedSources, copy_so
 from fedbus.agents.tools.simulation.simulate import SimulationOptions
 from fedbus.bus.client import Bus
 from fedbus.bus.memory.bus import MemoryBus
-from fedbus.bus.process.files import temporary_folder
+from fedbus.bus.process.temporary_folders import temporary_folder
 from fedbus.bus.schemas.subjects import valid_token
 
 

@@ -11,7 +11,7 @@ import typer
 from fedbus.agents.core.views.best import name_of
 from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS
 from fedbus.agents.runtime.run_control.pretrained_artifacts import all_pretrained
-from fedbus.agents.runtime.run_control.run_lookup import BEST
+from fedbus.agents.runtime.run_control.run_models import BEST
 from fedbus.agents.tools.analysis.model_description import describe_best
 from fedbus.agents.tools.analysis.model_export import check_folder, possible_formats, write_model
 from fedbus.agents.tools.analysis.run_model import ExportFormat, fetched_model

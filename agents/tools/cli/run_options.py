@@ -24,7 +24,7 @@ from fedbus.agents.runtime.run_control.counts import convert_counts
 from fedbus.agents.runtime.run_control.from_run import Successor, successor_with, with_sites_of
 from fedbus.agents.runtime.run_control.parsing import with_masks_expanded
 from fedbus.agents.runtime.run_control.resolving import PreparedRun
-from fedbus.agents.runtime.run_control.run_lookup import RoundChoice
+from fedbus.agents.runtime.run_control.run_models import RoundChoice
 from fedbus.agents.tools.cli.command_groups import spelled
 from fedbus.agents.tools.cli.console import console, print_notice, print_progress
 from fedbus.agents.tools.cli.options import given_options, given_settings

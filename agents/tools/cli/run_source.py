@@ -11,7 +11,8 @@ from typing import Annotated
 import typer
 
 from fedbus.agents.core.schemas.events import RunStarted
-from fedbus.agents.runtime.run_control.run_lookup import BEST, RoundChoice, find_run
+from fedbus.agents.runtime.run_control.run_lookup import find_run
+from fedbus.agents.runtime.run_control.run_models import BEST, RoundChoice
 from fedbus.agents.tools.cli.bus_commands import reached
 from fedbus.bus.errors import MalformedRecordingError
 from fedbus.bus.interface import EventBus

@@ -24,7 +24,8 @@ from fedbus.agents.runtime.location import EDGE_FILE
 from fedbus.agents.runtime.run_control.from_run import Successor
 from fedbus.agents.runtime.run_control.resolving import PreparedRun
 from fedbus.agents.runtime.run_control.run_commands import begin_round, begin_run, check_free, new_run_name
-from fedbus.agents.runtime.run_control.run_lookup import RoundChoice, end_of, find_run, users_at_edges
+from fedbus.agents.runtime.run_control.run_lookup import end_of, find_run, users_at_edges
+from fedbus.agents.runtime.run_control.run_models import RoundChoice
 from fedbus.agents.runtime.run_control.site_noise import with_needed_noise
 from fedbus.agents.runtime.run_control.start_notices import start_notices
 from fedbus.agents.runtime.run_control.undo import go_back, take_out

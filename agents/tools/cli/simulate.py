@@ -28,7 +28,7 @@ from fedbus.agents.runtime.machine import available_cores
 from fedbus.agents.runtime.run_control.from_run import check_on_server
 from fedbus.agents.runtime.run_control.resolving import PreparedRun
 from fedbus.agents.runtime.run_control.run_commands import new_run_name
-from fedbus.agents.runtime.run_control.run_lookup import BEST, RoundChoice
+from fedbus.agents.runtime.run_control.run_models import BEST, RoundChoice
 from fedbus.agents.runtime.run_control.run_sources import RunSources, SiteSources
 from fedbus.agents.runtime.run_control.start_notices import start_notices
 from fedbus.agents.tools.analysis.fit_tables import COEFFICIENTS
@@ -61,7 +61,7 @@ from fedbus.agents.tools.simulation.engine_choice import named_device, torch_dev
 from fedbus.agents.tools.simulation.simulate import SimulatedBus, SimulationOptions, reason_for_predictions, simulate
 from fedbus.artifacts.progress import repeating
 from fedbus.bus.errors import ObjectMissingError
-from fedbus.bus.process.files import temporary_folder
+from fedbus.bus.process.temporary_folders import temporary_folder
 from fedbus.bus.recording.files import check_recording_name, check_recording_output
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.subjects import valid_token

@@ -175,7 +175,7 @@ async def create(
 def _explain(token: str, record: TokenRecord, first_of_run: object) -> None:
     """Print how to use a new token, and its risks. ``first_of_run`` is the first event of its run, or None."""
     # Imported here, because they need numpy, which loads slowly.
-    from fedbus.agents.core.rounds.settings import is_defended
+    from fedbus.agents.core.rounds.defences import is_defended
     from fedbus.agents.core.views.contents import contents_of
 
     run = record.run

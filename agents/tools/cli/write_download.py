@@ -12,7 +12,8 @@ import sys
 from pathlib import Path
 from zipfile import ZipFile
 
-from fedbus.agents.runtime.run_control.run_lookup import CONNECT_S, ModelUnknownError, RunUnknownError, find_run
+from fedbus.agents.runtime.run_control.run_lookup import CONNECT_S, RunUnknownError, find_run
+from fedbus.agents.runtime.run_control.run_models import ModelUnknownError
 from fedbus.agents.tools.analysis.model_export import write_model
 from fedbus.agents.tools.analysis.run_model import fetched_model
 from fedbus.agents.tools.cli.saved_report import rounds_csv, save_report

@@ -20,7 +20,7 @@ from fedbus.agents.core.client_protocol.site_data import SiteData
 from fedbus.agents.gateway.access import GRANT
 from fedbus.agents.gateway.core_driver import CoreDriver
 from fedbus.agents.tools.dashboard.data_jobs import NICENESS
-from fedbus.bus.process.files import temporary_folder
+from fedbus.bus.process.temporary_folders import temporary_folder
 
 FileName = Literal["model.zip", "rounds.csv", "report.html", "report-with-photos.html"]
 WRITER = "fedbus.agents.tools.cli.write_download"

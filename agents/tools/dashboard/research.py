@@ -27,7 +27,7 @@ from fedbus.agents.tools.dashboard.run_control import RunControl
 from fedbus.agents.tools.dashboard.study_upload import StudyUpload
 from fedbus.bus.client import Bus
 from fedbus.bus.interface import JSON_TYPE
-from fedbus.bus.process.files import temporary_folder
+from fedbus.bus.process.temporary_folders import temporary_folder
 
 MAX_OPEN_RUNS = 8
 """Most open runs of a researcher. A site takes part in at most 16 at a time, so one person cannot block it."""

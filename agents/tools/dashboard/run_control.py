@@ -27,7 +27,8 @@ from fedbus.agents.gateway.request_body import Body, InvalidRequestError, read_b
 from fedbus.agents.runtime.run_control.from_run import check_held_back, check_on_server
 from fedbus.agents.runtime.run_control.parsing import RunFileError
 from fedbus.agents.runtime.run_control.run_commands import begin_round, begin_run, cancel_run, new_run_name
-from fedbus.agents.runtime.run_control.run_lookup import CONNECT_S, find_models, find_run
+from fedbus.agents.runtime.run_control.run_lookup import CONNECT_S, find_run
+from fedbus.agents.runtime.run_control.run_models import find_models
 from fedbus.agents.runtime.run_control.start_notices import start_notices
 from fedbus.agents.tools.dashboard.data_folder import DataFolder
 from fedbus.agents.tools.dashboard.settings_form import (

@@ -32,7 +32,7 @@ from fedbus.agents.runtime.run_control.data_defaults import PARTITION_PATHS, Use
 from fedbus.agents.runtime.run_control.manifest_cache import manifest_in
 from fedbus.agents.runtime.run_control.parsing import RunFileError
 from fedbus.agents.runtime.run_control.resolving import STORED_OBJECTS, PreparedRun, resolve_and_check
-from fedbus.agents.runtime.run_control.run_lookup import BEST, RoundChoice
+from fedbus.agents.runtime.run_control.run_models import BEST, RoundChoice
 from fedbus.agents.runtime.run_control.run_sources import RunObjects, RunSources, objects_of
 from fedbus.agents.runtime.run_control.run_toml import settings_toml
 from fedbus.agents.runtime.run_control.unused_examples import unused_in

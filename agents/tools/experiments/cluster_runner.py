@@ -32,7 +32,8 @@ from fedbus.bus.errors import FedbusError
 from fedbus.bus.memory.bus import MemoryBus
 from fedbus.bus.memory.log import EventLog
 from fedbus.bus.memory.objects import MemoryObjects
-from fedbus.bus.process.files import temporary_folder, write_atomically
+from fedbus.bus.process.files import write_atomically
+from fedbus.bus.process.temporary_folders import temporary_folder
 from fedbus.bus.schemas.payload import Payload
 
 _News = Step | str | Future[Any]

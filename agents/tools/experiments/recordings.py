@@ -14,7 +14,7 @@ from fedbus.agents.tools.experiments.run_scores import RunScores
 from fedbus.agents.tools.experiments.scores import read_scores
 from fedbus.agents.tools.experiments.user_scores import users_file
 from fedbus.bus.errors import MalformedRecordingError
-from fedbus.bus.process.files import try_lock, unlock_byte
+from fedbus.bus.process.file_locks import try_lock, unlock_byte
 
 ENDING = ".jsonl.gz"
 CLAIMS = ".claims"

@@ -26,8 +26,8 @@ from fedbus.agents.tools.lesson.routes import PAGE, LessonRoutes
 from fedbus.agents.tools.system.local_system import running_system
 from fedbus.bus.broker.permissions import new_passwords
 from fedbus.bus.client import Bus
-from fedbus.bus.process.files import temporary_folder
 from fedbus.bus.process.tasks import run_until
+from fedbus.bus.process.temporary_folders import temporary_folder
 from fedbus.bus.schemas.payload import GATEWAY, OPERATOR
 
 GOODBYE_S = 1.0

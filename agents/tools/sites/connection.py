@@ -22,7 +22,8 @@ import httpx
 from pydantic import BaseModel
 
 from fedbus.agents.client.handshake import Socket
-from fedbus.agents.core.client_protocol.messages import WholeUpdate, encode_whole, parse_whole
+from fedbus.agents.core.client_protocol.frames import encode_whole, parse_whole
+from fedbus.agents.core.client_protocol.messages import WholeUpdate
 from fedbus.agents.core.client_protocol.vocabulary import (
     FIRST_REVISION,
     REVISION,

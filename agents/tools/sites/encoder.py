@@ -30,10 +30,12 @@ from fedbus.data.example_schema import ExampleSchema
 from fedbus.data.examples import Examples, standardise
 from fedbus.data.formats.text_files import Texts, join_texts
 from fedbus.data.image_format import ImageFormat, Resizing
-from fedbus.data.images.writing import ImageSource, Target, origin_of, prepare
+from fedbus.data.images.image_sources import ImageSource, origin_of
+from fedbus.data.images.writing import Target, prepare
 from fedbus.data.preparing.options import SourceOptions
 from fedbus.data.preparing.table_rows import labels_of, vectors_like
-from fedbus.data.preparing.text_examples import texts_of, texts_to_classify, windows
+from fedbus.data.preparing.text_examples import texts_of, texts_to_classify
+from fedbus.data.preparing.text_windows import windows
 from fedbus.data.sites.source import SitePart, SiteSource
 from fedbus.data.tables.content import Contents
 from fedbus.data.tables.notation import find_notation

@@ -39,7 +39,7 @@ from fedbus.bus.interface import JSON_TYPE
 from fedbus.bus.memory.bus import MemoryBus
 from fedbus.bus.memory.log import EventLog
 from fedbus.bus.memory.objects import MemoryObjects
-from fedbus.bus.process.files import temporary_folder
+from fedbus.bus.process.temporary_folders import temporary_folder
 from fedbus.bus.schemas.payload import Payload
 from fedbus.bus.schemas.values import Ref
 

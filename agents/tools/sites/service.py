@@ -44,7 +44,7 @@ from fedbus.agents.tools.sites.site_client import SiteClient
 from fedbus.agents.tools.sites.study_book import OPEN, StudyBook, operator
 from fedbus.agents.tools.sites.summary_offer import SummaryOffer
 from fedbus.bus.broker.tokens import POLL_S
-from fedbus.bus.process.files import try_lock
+from fedbus.bus.process.file_locks import try_lock
 from fedbus.bus.process.logs import without_login
 from fedbus.bus.process.tasks import raise_first
 

@@ -113,7 +113,7 @@ class SiteClient(Client):
         except PausedError as pause:
             self._return_task(work.assignment, ProtectionRefusedError(pause.message))
 
-    def _report(self, work: Work, now: TaskProgress) -> None:
+    def _report(self, work: Work, report: TaskProgress) -> None:
         """Reduce a task's progress reports to one at its start. No deadline depends on a site's progress."""
         if self._reported_lease != work.assignment.lease:
             self._reported_lease = work.assignment.lease

@@ -21,7 +21,7 @@ from fedbus.agents.runtime.run_control.data_preparation import prepare_data
 from fedbus.agents.runtime.run_control.prepared_data import PreparedData
 from fedbus.agents.runtime.run_control.pretrained_artifacts import DEFAULT_MODEL, build_pretrained, check_input
 from fedbus.agents.tools.starting.listener import PreparationListener
-from fedbus.bus.process.files import temporary_folder
+from fedbus.bus.process.temporary_folders import temporary_folder
 from fedbus.data.class_names import labels_in, sorted_names
 from fedbus.data.dataset import JOURNAL_NAME, MANIFEST_NAME, USERS, DatasetManifest, load_dataset
 from fedbus.data.errors import PreparationError

@@ -8,7 +8,7 @@ from contextlib import ExitStack
 from pathlib import Path
 
 from fedbus.agents.tools.starting.listener import PreparationListener
-from fedbus.bus.process.files import temporary_folder
+from fedbus.bus.process.temporary_folders import temporary_folder
 
 
 class Workspace:

@@ -27,7 +27,8 @@ from fedbus.agents.tools.system.client_mix import ClientMix
 from fedbus.agents.tools.system.processes import Command, last_line
 from fedbus.agents.tools.system.settings import SystemSettings
 from fedbus.bus.errors import FedbusError
-from fedbus.bus.process.files import temporary_folder, write_private
+from fedbus.bus.process.files import write_private
+from fedbus.bus.process.temporary_folders import temporary_folder
 
 START_PAGE = "start.html"
 MOST_TABS = 16

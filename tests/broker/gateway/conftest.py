@@ -16,6 +16,7 @@ import numpy as np
 import pytest_asyncio
 from websockets.asyncio.client import ClientConnection, connect
 
+from fedbus.agents.core.client_protocol.frames import encode_chunk, parse_server_message
 from fedbus.agents.core.client_protocol.messages import (
     Assignment,
     ErrorMessage,
@@ -24,8 +25,6 @@ from fedbus.agents.core.client_protocol.messages import (
     UploadBegin,
     UploadCommit,
     UploadOffset,
-    encode_chunk,
-    parse_server_message,
 )
 from fedbus.agents.core.learning.encodings import encode_update
 from fedbus.agents.core.rounds.state import RoundState

@@ -10,6 +10,7 @@ from typing import Literal
 import websockets
 from websockets.asyncio.client import connect
 
+from fedbus.agents.core.client_protocol.frames import encode_chunk
 from fedbus.agents.core.client_protocol.messages import (
     MAX_SLOTS,
     Assignment,
@@ -20,7 +21,6 @@ from fedbus.agents.core.client_protocol.messages import (
     TaskRevoked,
     UploadBegin,
     UploadOffset,
-    encode_chunk,
 )
 from fedbus.bus.process.tasks import background
 from tests.broker.gateway.conftest import Talk

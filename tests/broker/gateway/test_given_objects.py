@@ -11,15 +11,8 @@ from typing import Any
 from websockets.asyncio.client import ClientConnection, connect
 
 from fedbus.agents.core.client_protocol.connections import PUSHED_REMEMBERED, ClientSession
-from fedbus.agents.core.client_protocol.messages import (
-    MAX_GIVEN_BYTES,
-    Assignment,
-    Hello,
-    Ready,
-    Welcome,
-    frames_of,
-    parse_server_message,
-)
+from fedbus.agents.core.client_protocol.frames import frames_of, parse_server_message
+from fedbus.agents.core.client_protocol.messages import MAX_GIVEN_BYTES, Assignment, Hello, Ready, Welcome
 from fedbus.bus.client import Bus
 from fedbus.bus.schemas.values import Ref
 from tests.broker.gateway.conftest import DEADLINE_S, Gateway, serving

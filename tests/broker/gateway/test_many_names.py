@@ -9,6 +9,7 @@ from pathlib import Path
 import numpy as np
 import pytest
 
+from fedbus.agents.core.client_protocol.frames import encode_chunk
 from fedbus.agents.core.client_protocol.messages import (
     Assignment,
     Ready,
@@ -17,7 +18,6 @@ from fedbus.agents.core.client_protocol.messages import (
     UploadBegin,
     UploadCommit,
     UploadRejected,
-    encode_chunk,
 )
 from fedbus.agents.core.learning.encodings import encode_update
 from fedbus.agents.core.schemas.events import RoundClosed, UpdateRejected, UpdateSubmitted

@@ -13,6 +13,7 @@ from pathlib import Path
 import pytest
 from websockets.asyncio.client import connect
 
+from fedbus.agents.core.client_protocol.frames import encode_chunk
 from fedbus.agents.core.client_protocol.messages import (
     CHUNK_HEADER,
     MAX_CHUNK_BYTES,
@@ -20,7 +21,6 @@ from fedbus.agents.core.client_protocol.messages import (
     MAX_TEXT_BYTES,
     ErrorMessage,
     Ping,
-    encode_chunk,
 )
 from fedbus.agents.core.client_protocol.rate_limits import BURST_S
 from fedbus.agents.gateway.connection_limits import FRAMES_PER_S, MAX_FRAGMENTS, MAX_UNREAD_BYTES

@@ -10,6 +10,7 @@ import pytest
 from websockets.asyncio.client import connect
 
 from fedbus.agents.core.client_protocol import presence
+from fedbus.agents.core.client_protocol.frames import encode_chunk
 from fedbus.agents.core.client_protocol.messages import (
     MAX_SLOTS,
     Assignment,
@@ -26,7 +27,6 @@ from fedbus.agents.core.client_protocol.messages import (
     UploadCommit,
     UploadOffset,
     UploadRejected,
-    encode_chunk,
 )
 from fedbus.agents.core.schemas.events import RoundClosed, UpdateRejected, UpdateSubmitted
 from fedbus.agents.core.schemas.results import UpdateMetrics

@@ -35,7 +35,7 @@ from fedbus.agents.runtime.run_control.accountability import audit_entries
 from fedbus.agents.runtime.run_control.from_run import successor_of
 from fedbus.agents.runtime.run_control.parsing import RunFileError
 from fedbus.agents.runtime.run_control.run_commands import RoundRefusedError, cancel_run
-from fedbus.agents.runtime.run_control.run_lookup import find_models
+from fedbus.agents.runtime.run_control.run_models import find_models
 from fedbus.agents.runtime.run_control.undo import go_back, take_out
 from fedbus.agents.tools.analysis.what_if import OtherAggregation, WhatIf
 from fedbus.agents.tools.cli.event_lines import log_line

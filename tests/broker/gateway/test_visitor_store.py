@@ -21,7 +21,7 @@ from fedbus.agents.helper.folder import HelperFolder
 from fedbus.agents.helper.service import Helper
 from fedbus.agents.runtime import retention
 from fedbus.agents.runtime.address import Address
-from fedbus.agents.runtime.run_control.run_lookup import ModelUnknownError, find_models
+from fedbus.agents.runtime.run_control.run_models import ModelUnknownError, find_models
 from fedbus.agents.runtime.run_control.undo import go_back
 from fedbus.agents.tools.analysis.replay import replay_run
 from fedbus.agents.tools.analysis.replay.recorded import recorded_start

@@ -25,7 +25,7 @@ from fedbus.agents.helper.folder import HelperFolder
 from fedbus.agents.helper.service import Helper
 from fedbus.agents.runtime.address import Address
 from fedbus.agents.runtime.bundled_files import DEFAULT_HELD_OUT_DATA
-from fedbus.agents.runtime.run_control.run_lookup import ModelUnknownError
+from fedbus.agents.runtime.run_control.run_models import ModelUnknownError
 from fedbus.agents.runtime.run_control.undo import go_back
 from fedbus.agents.tools.analysis.verify import verify_run
 from fedbus.bus.process.tasks import background

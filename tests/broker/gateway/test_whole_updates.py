@@ -12,6 +12,7 @@ import pytest
 import pytest_asyncio
 from websockets.asyncio.client import connect
 
+from fedbus.agents.core.client_protocol.frames import encode_whole, parse_server_messages
 from fedbus.agents.core.client_protocol.messages import (
     CHUNK_HEADER,
     MAX_CHUNK_BYTES,
@@ -25,8 +26,6 @@ from fedbus.agents.core.client_protocol.messages import (
     UploadRejected,
     Welcome,
     WholeUpdate,
-    encode_whole,
-    parse_server_messages,
 )
 from fedbus.agents.core.learning.encodings import encode_update
 from fedbus.agents.core.schemas.events import UpdateSubmitted

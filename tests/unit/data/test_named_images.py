@@ -9,7 +9,8 @@ import pytest
 from fedbus.data.errors import QuestionError, TableError
 from fedbus.data.file_access import ListedPath, files_below
 from fedbus.data.image_format import ImageFormat, Resizing
-from fedbus.data.images.writing import ImageSource, Target, prepare
+from fedbus.data.images.image_sources import ImageSource
+from fedbus.data.images.writing import Target, prepare
 from fedbus.data.preparing.class_folders import folder_sources
 from fedbus.data.preparing.options import SourceOptions
 from fedbus.data.preparing.sources import read_source

@@ -14,7 +14,8 @@ from fedbus.data.errors import DatasetError, PreparationError
 from fedbus.data.image_format import ImageFormat, Resizing
 from fedbus.data.images import writing as prepare_module
 from fedbus.data.images.decoding import read_image
-from fedbus.data.images.writing import ImageSource, Target, labelled_as, prepare
+from fedbus.data.images.image_sources import ImageSource, labelled_as
+from fedbus.data.images.writing import Target, prepare
 from fedbus.data.preparing.class_folders import folder_sources
 from tests.unit.data.pictures import picture, save
 

@@ -12,7 +12,7 @@ import pytest
 
 from fedbus.data.errors import PreparationError, SourceMissingError, TableError
 from fedbus.data.fashion_mnist import CLASSES
-from fedbus.data.images.writing import ImageSource
+from fedbus.data.images.image_sources import ImageSource
 from fedbus.data.preparing.conversion import examples_of
 from fedbus.data.preparing.options import SourceOptions
 from fedbus.data.preparing.sources import read_source, read_sources

@@ -12,7 +12,7 @@ from fedbus.data.encodings import is_text
 from fedbus.data.errors import PreparationError, TextError
 from fedbus.data.examples import with_classes, write_examples
 from fedbus.data.formats.text_files import read_texts
-from fedbus.data.preparing.text_examples import hold_out_ends, windows
+from fedbus.data.preparing.text_windows import hold_out_ends, windows
 from fedbus.data.tokens import BYTES, open_tokenizer
 
 PLAY = "A play\n\nROMEO:\nIs the day so young?\n\nBENVOLIO:\nBut new struck nine.\n\nROMEO:\nAy me!\n"

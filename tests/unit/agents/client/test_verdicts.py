@@ -9,7 +9,8 @@ from websockets.asyncio.server import ServerConnection, serve
 
 from fedbus.agents.client.runner import Client
 from fedbus.agents.client.trainer import Progress
-from fedbus.agents.core.client_protocol.messages import Assignment, UploadRejected, Welcome, parse_whole
+from fedbus.agents.core.client_protocol.frames import parse_whole
+from fedbus.agents.core.client_protocol.messages import Assignment, UploadRejected, Welcome
 from fedbus.agents.core.privacy.client_uploads import TaskUpload
 from fedbus.agents.core.schemas.events import TaskAssigned
 from fedbus.agents.core.schemas.results import UpdateMetrics

@@ -11,13 +11,8 @@ from pathlib import Path
 
 import pytest
 
-from fedbus.bus.process.files import (
-    remove_half_written,
-    remove_left_behind,
-    temporary_folder,
-    write_atomically,
-    write_private,
-)
+from fedbus.bus.process.files import remove_half_written, write_atomically, write_private
+from fedbus.bus.process.temporary_folders import remove_left_behind, temporary_folder
 
 HOLDER = """
 import sys

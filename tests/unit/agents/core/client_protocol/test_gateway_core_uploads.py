@@ -7,6 +7,7 @@ import pytest
 from fedbus.agents.core.client_protocol import declined_tasks, effects
 from fedbus.agents.core.client_protocol.connections import ClientSession
 from fedbus.agents.core.client_protocol.declined_tasks import MIN_DECLINES
+from fedbus.agents.core.client_protocol.frames import encode_chunk
 from fedbus.agents.core.client_protocol.leases import LeaseRecord
 from fedbus.agents.core.client_protocol.messages import (
     Assignment,
@@ -16,7 +17,6 @@ from fedbus.agents.core.client_protocol.messages import (
     UploadCommit,
     UploadOffset,
     UploadRejected,
-    encode_chunk,
 )
 from fedbus.agents.core.client_protocol.runs import MAX_REJECTIONS
 from fedbus.agents.core.rounds.update_checks import UpdateRefusedError

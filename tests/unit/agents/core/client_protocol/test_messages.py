@@ -6,6 +6,13 @@ import json
 
 import pytest
 
+from fedbus.agents.core.client_protocol.frames import (
+    encode_whole,
+    frames_of,
+    parse_client_message,
+    parse_server_messages,
+    parse_whole,
+)
 from fedbus.agents.core.client_protocol.messages import (
     MAX_SLOTS,
     Assignment,
@@ -14,11 +21,6 @@ from fedbus.agents.core.client_protocol.messages import (
     TaskFailed,
     UploadCommit,
     WholeUpdate,
-    encode_whole,
-    frames_of,
-    parse_client_message,
-    parse_server_messages,
-    parse_whole,
 )
 from fedbus.agents.core.schemas.results import LARGEST_COUNT, LARGEST_FLOAT, LONGEST_S, MAX_LOSSES, UpdateMetrics
 from fedbus.bus.schemas.values import MAX_CLASSES, MAX_IMAGES_PER_USER

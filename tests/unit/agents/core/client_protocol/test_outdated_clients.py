@@ -6,7 +6,8 @@ import json
 
 import pytest
 
-from fedbus.agents.core.client_protocol.messages import Assignment, ErrorMessage, Hello, Ready, parse_client_message
+from fedbus.agents.core.client_protocol.frames import parse_client_message
+from fedbus.agents.core.client_protocol.messages import Assignment, ErrorMessage, Hello, Ready
 from fedbus.agents.core.client_protocol.outdated_clients import why_outdated
 from fedbus.agents.core.client_protocol.runs import needs_new_clients
 from fedbus.agents.core.schemas.events import RunFinished

@@ -5,15 +5,9 @@ from __future__ import annotations
 import pytest
 
 from fedbus.agents.core.client_protocol import effects
+from fedbus.agents.core.client_protocol.frames import encode_whole
 from fedbus.agents.core.client_protocol.kept_tasks import RETURN_EVERY_S
-from fedbus.agents.core.client_protocol.messages import (
-    Assignment,
-    ProgressMessage,
-    Ready,
-    TaskFailed,
-    WholeUpdate,
-    encode_whole,
-)
+from fedbus.agents.core.client_protocol.messages import Assignment, ProgressMessage, Ready, TaskFailed, WholeUpdate
 from fedbus.agents.core.client_protocol.upload_rules import validate_upload
 from fedbus.agents.core.privacy.masks import blank_metrics
 from fedbus.agents.core.rounds.update_checks import UpdateRefusedError

@@ -6,7 +6,8 @@ import pytest
 from hypothesis import example, given
 from hypothesis import strategies as st
 
-from fedbus.agents.core.labels.matching import Ambiguous, LabelMatcher, Matched, Rejected, plurals_of_word
+from fedbus.agents.core.labels.matching import Ambiguous, LabelMatcher, Matched, Rejected
+from fedbus.agents.core.labels.plurals import plurals_of_word
 from fedbus.data.class_names import make_unique
 from tests.imagenet_names import CRANES, imagenet_like_names
 

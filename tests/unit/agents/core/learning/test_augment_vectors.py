@@ -8,12 +8,8 @@ from typing import Any, get_args
 
 import pytest
 
-from fedbus.agents.core.client_protocol.messages import (
-    ClientMessage,
-    ServerMessage,
-    parse_client_message,
-    parse_server_message,
-)
+from fedbus.agents.core.client_protocol.frames import parse_client_message, parse_server_message
+from fedbus.agents.core.client_protocol.messages import ClientMessage, ServerMessage
 from tests.vectors.make_vectors import FOLDER, all_vectors
 
 NAMES = sorted(all_vectors())

@@ -11,7 +11,7 @@ from PIL import Image
 from fedbus.agents.runtime.run_control.data_preparation import prepare_data
 from fedbus.data.image_format import ImageFormat
 from fedbus.data.images.choosing_format import oblong_format, photo_format
-from fedbus.data.images.writing import ImageSource, image_file
+from fedbus.data.images.image_sources import ImageSource, image_file
 from fedbus.data.preparing.options import Preparation
 
 

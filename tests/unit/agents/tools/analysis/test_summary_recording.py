@@ -13,7 +13,7 @@ import pytest
 from typer.testing import CliRunner
 
 from fedbus.agents.core.schemas.events import ModelPublished, UpdateSubmitted
-from fedbus.agents.runtime.run_control.run_lookup import find_models
+from fedbus.agents.runtime.run_control.run_models import find_models
 from fedbus.agents.tools.analysis.replay import replay_run
 from fedbus.agents.tools.analysis.run_model import fetched_model
 from fedbus.agents.tools.analysis.summary_recording import record_run

@@ -26,7 +26,7 @@ PAGE = {"address": "shop.example", "owner": "x" * MAX_OWNER, "gateway": "https:/
 def test_command_and_request_have_the_classes_that_were_typed(typed: str, option: str) -> None:
     form = VisitorForm(examples="texts", classes=typed)
     assert form.problems() == {}
-    assert form.request().draft.as_tables()["sources"]["classes"] == [option]
+    assert form.request().draft.as_tables()["sources"]["classes"] == (option,)
     assert option in shlex.split(form.command())
 
 

@@ -1,0 +1,26 @@
+"""Parse TOML that a user has written, within a limit on its nesting."""
+
+from __future__ import annotations
+
+import tomllib
+from contextlib import suppress
+from typing import Any
+
+MAX_TOML_DEPTH = 50
+"""Most levels of tables and lists in a TOML file. Settings have about five."""
+
+
+def parse_toml(text: str) -> dict[str, Any]:
+    """Return the content of a TOML text. Raise ValueError if it is invalid, or too deeply nested for Python's stack."""
+    with suppress(RecursionError):
+        content = tomllib.loads(text)
+        # Descend one level at a time, until no table or list is left.
+        level: list[Any] = [content]
+        for _ in range(MAX_TOML_DEPTH):
+            values: list[Any] = []
+            for outer in level:
+                values += outer.values() if isinstance(outer, dict) else outer
+            level = [value for value in values if isinstance(value, dict | list)]
+            if not level:
+                return content
+    raise ValueError(f"it has more than {MAX_TOML_DEPTH} levels of tables and lists")
