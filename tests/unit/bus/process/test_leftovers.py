@@ -16,7 +16,7 @@ from fedbus.bus.process.temporary_folders import remove_left_behind, temporary_f
 
 HOLDER = """
 import sys
-from fedbus.bus.process.files import temporary_folder
+from fedbus.bus.process.temporary_folders import temporary_folder
 with temporary_folder("test") as folder:
     (folder / "file").write_bytes(b"x")
     print(folder, flush=True)
