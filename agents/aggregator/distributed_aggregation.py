@@ -3,7 +3,9 @@
 Each aggregator adds its share of the updates. After the round has closed, one of them merges the sums of the others.
 ``SplitRound`` chooses an aggregator's next step without doing I/O, and this module performs the steps on the bus.
 
-To decide on a round means to close, extend or fail it, or to make its model.
+A ``RoundAggregation`` holds a round's ``state`` and this aggregator's running ``sum``. Its ``wanted()`` returns the
+updates that count and are not in that sum yet. ``SplitRound.wanted()`` narrows them to this aggregator's share.
+To *decide* on a round means to close, extend or fail it, or to make its model. The caller does that after ``add_all``.
 """
 
 from __future__ import annotations
@@ -132,6 +134,7 @@ class DistributedAggregation:
                 case "wait":
                     return False
                 case "store_sum":
+                    # The next report refers to the stored sum, so that another aggregator can merge it.
                     split.sum_stored(await self._bus.objects.put(aggregation.sum.total()))
                     crash_point("aggregator.sum_put")
                 case Merge() as merge:
@@ -139,7 +142,10 @@ class DistributedAggregation:
         return False
 
     async def _report(self, split: SplitRound, through: int | None = None) -> None:
-        """Publish this aggregator's progress, unless the same report was published within ``REPORT_INTERVAL``."""
+        """Publish this aggregator's progress, unless the same report was published within ``REPORT_INTERVAL``.
+
+        While updates are still being added, ``through`` is the stream sequence of the latest one in the sum.
+        """
         if (report := split.report(through)) is None:
             return
         key = (report.run, report.round)

@@ -3,6 +3,9 @@
 Training runs for the client's whole life, and continues while the connection is lost. Each connection has its own
 asyncio tasks, which read, write, upload and send signs of life. The gateway assigns each task under a *lease*. After
 reconnecting, the client names its leases, and keeps those that the gateway confirms.
+
+A task is to train the model on one user's examples. Its *objects* are the files that it needs, such as the model. In a
+*protected* run, the trainer masks each update, and separate parties, the *helpers*, unmask only the round's sum.
 """
 
 from __future__ import annotations
@@ -238,7 +241,8 @@ class Client:
     async def _join_gateway(self, socket: Socket) -> Welcome:
         """Send ``hello``, and forget what belonged to the previous connection."""
         # ``several`` allows frames with several messages, and ``objects`` allows objects that were not requested.
-        # ``methods``, ``protection`` and ``class_sums`` announce the kinds of training that this client supports.
+        # The other flags announce support for methods such as SCAFFOLD, for masked updates, and for tasks that sum the
+        # features of each class instead of training.
         hello = Hello(
             protocol=PROTOCOL_VERSION,
             token=self._gateway.token,
@@ -388,7 +392,7 @@ class Client:
                 loop.call_soon_threadsafe(self._report, work, report)
 
         # The first report of the training can take minutes. The gateway must know earlier that the task has begun.
-        progress(TaskProgress("predict", 0))
+        progress(TaskProgress("predict", images_seen=0))
         work.prepared = True
         following = [other for other in self._held.values() if not other.prepared]
         downloading = background(self._prepare(following)) if following else contextlib.nullcontext()

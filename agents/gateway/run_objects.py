@@ -3,6 +3,9 @@
 Objects are named by their content, and several runs can share one. So an object belongs to a run if an event of the run
 names it. The events are read from the stream on demand, which works alike for open and finished runs, and after a
 restart. A user's *state* is what a run keeps for that user between two tasks, such as a personal model.
+
+A *site* is an institution that trains as one user. The *artifacts* are a manifest with the model's files, a *spec* has
+the settings of a round's tasks, and a *shard* has one user's examples. A *sequence* is a position in the stream.
 """
 
 from __future__ import annotations

@@ -4,6 +4,9 @@ Several labellers can work on one run. Each skips the users whose ``images.label
 
 A *provider* is the source of the labels: the dataset's truth, a file, a local model or an API. A labeller's *location*
 is either the central *hub*, or an *edge* site, which keeps its users' examples in a local folder.
+
+The run's dataset lists its users, each with a *shard*: a reference to the user's images. ``bus.follow`` yields the
+stored events, then the marker ``CaughtUp``, and then new events. A ``crash_point`` lets tests end the process there.
 """
 
 from __future__ import annotations
@@ -204,6 +207,7 @@ class Labeller:
 
     @contextlib.asynccontextmanager
     async def _provider(self, started: RunStarted, dataset: RunDataset) -> AsyncIterator[Provider]:
+        """Open the provider that the run's settings name."""
         spec = started.config.labelling
         if spec.provider == "truth":
             truth = await self._truth(dataset)
@@ -236,6 +240,7 @@ class Labeller:
                 yield provider
 
     async def _truth(self, dataset: RunDataset) -> bytes:
+        """Return the file with the true labels of this location's users."""
         if self._location.edge:
             # The true labels of an edge site's users are in a file that stays there.
             with contextlib.suppress(FileNotFoundError):

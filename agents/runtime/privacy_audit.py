@@ -10,6 +10,10 @@ place of its task's. In a plain run, the audit leaves those updates out of its s
 In a *protected* run, updates are masked, and *helpers* unmask only the whole sum. Masked updates do not reveal whether
 a client used own examples. So the audit shows pictures from that sum only if fedbus's native engines trained all its
 updates, because these take no own examples.
+
+A *plain* run has no masks. The attack itself is ``audit_of``. This module collects its ``Evidence``, in which each
+``Source`` has a title, a text on its origin, and the values to attack, or None if there are none. Sums are added in
+fixed point, so dividing them by ``2**FRACTION_BITS`` gives the values of an update.
 """
 
 from __future__ import annotations
@@ -138,7 +142,8 @@ async def audit_user(
 
 def _check_run(started: RunStarted, noise: float | None) -> None:
     """Refuse a run whose examples are not on the bus, or whose updates do not come from training a network."""
-    if not contents_of(started).labels:
+    server_has_examples = contents_of(started).labels
+    if not server_has_examples:
         raise AuditRefusedError(f"the users of {started.run} keep their examples", hint=_ONLY_SIMULATED_HINT)
     if noise is not None and started.config.protection is not None:
         raise AuditRefusedError(f"{started.run} is protected, so its sums have their noise", hint="omit --noise")
@@ -217,6 +222,7 @@ class _Reader:
     """Reads the objects of a round that has its model.
 
     Attributes:
+        state: the round, with its plan, its published model, and by user the updates in that model (``counted``).
         update: the audited update.
         simulated: the round's updates, without those from edge sites and those that report own examples.
     """
@@ -238,9 +244,9 @@ class _Reader:
         assert isinstance(task, TaskAssigned)
         spec = await read_document(self.bus, task.spec, TaskSpec)
         images = await self._images(on_server(task.shard))
-        most = max(2, min(MAX_SCORED_IMAGES, MAX_SCORED_VALUES // images[0].size))
+        most_images = max(2, min(MAX_SCORED_IMAGES, MAX_SCORED_VALUES // images[0].size))
         labels = {index: label for index, label in enumerate(task.labels) if label is not None}
-        scored = list(labels)[:most]
+        scored = list(labels)[:most_images]
         if not scored:
             raise AuditRefusedError(f"{update.user} has no labelled images", hint="choose another user")
         upload = await asyncio.to_thread(self._decoded, update, await self._object(update.update))
@@ -257,6 +263,8 @@ class _Reader:
             notes.append(f"Only the first {len(scored)} of the user's {len(labels)} labelled images are scored.")
         # Without a batch size, a step is one image with its augmented copies.
         per_step = spec.batch_size or 1 + spec.augmentations
+        steps = math.ceil(update.metrics.trained_images / per_step)
+        summed_rates = spec.learning_rate * steps
         batches = f"batches of {spec.batch_size}" if spec.batch_size else f"{spec.augmentations} augmented copies"
         training = (
             f"{number_of(len(labels), 'images')}{'' if spec.select == 'all' else ' (trains on misclassified ones)'}, "
@@ -272,8 +280,8 @@ class _Reader:
             sources=(single, total, noisy),
             images=images[scored],
             labels=[labels[index] for index in scored],
-            strangers=(await self._images(held_out))[:most].copy(),
-            rates=spec.learning_rate * math.ceil(update.metrics.trained_images / per_step),
+            strangers=(await self._images(held_out))[:most_images].copy(),
+            rates=summed_rates,
             settings=[("user", training), ("protection", protection)],
             notes=notes,
         )
@@ -282,7 +290,8 @@ class _Reader:
         """Return the sums that a protected run with one helper would reveal."""
         clip_norm = min(max(self.started.config.clip_norm or DEFAULT_CLIP_NORM, MIN_CLIP_NORM), MAX_CLIP_NORM)
         if (skipped := self._skipped_sums()) is not None:
-            return _Sums(*skipped, "off", [])
+            total_placeholder, noisy_placeholder = skipped
+            return _Sums(total_placeholder, noisy_placeholder, protection="off", notes=[])
         total = np.zeros(self.manifest.trainable_count, np.int64)
 
         def add(update: UpdateSubmitted, data: bytes) -> None:

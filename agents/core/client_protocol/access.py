@@ -4,6 +4,10 @@ A ``TokenRecord`` is what the broker stores about a token, with a digest in plac
 the rights of a valid token, and is shared by all connections that use it. Besides the stored tokens, there are up to
 three fixed ones from the gateway's settings.
 
+A token's *role* limits what it may do: ``train`` is for ordinary clients, ``admin`` for the operator of the server,
+``site`` for an institution that trains on its own data, and ``help`` for a party that unmasks sums in secure
+aggregation. A site's *invitation* is its token. The text of a stored token contains its ID, which ``id_of`` extracts.
+
 An IP address that sends wrong tokens is not locked out, because honest clients can share it, such as behind a proxy.
 """
 
@@ -45,14 +49,15 @@ class AccessTable:
     def __init__(
         self, join_token: str, *, open_without: bool, operators_token: str = "", helpers_token: str = ""
     ) -> None:
-        self._helper = Grant(OWN_HELPER, "help", helper=OWN_HELPER)
+        self._helper = Grant(OWN_HELPER, role="help", helper=OWN_HELPER)
         self._helper_digest = digest_of(helpers_token) if helpers_token else ""
-        self._operator = Grant(OPERATOR, "admin")
+        self._operator = Grant(OPERATOR, role="admin")
         self._operator_digest = digest_of(operators_token) if operators_token else ""
-        self._join = Grant(JOIN, "train")
+        self._join = Grant(JOIN, role="train")
         self._join_digest = digest_of(join_token) if join_token else ""
         self._join_is_guessable = len(join_token) < UNGUESSABLE_LENGTH
-        self._open = Grant(OPEN, "admin") if open_without and not join_token else None
+        self._open = Grant(OPEN, role="admin") if open_without and not join_token else None
+        """The grant that everybody gets while ``is_open``, or None if a token is always required."""
         self._records: dict[str, TokenRecord] = {}
         self._learned: dict[str, TokenRecord] = {}
         """The records from ``learn`` that no ``update`` has contained yet, by token ID."""
@@ -93,7 +98,9 @@ class AccessTable:
         """Replace the token records, and end the grants of tokens that are not valid any more."""
         self._records = {record.id: record for record in records}
         # A record from ``learn`` may be newer than ``records``, and is kept until they contain it.
-        self._learned = {name: record for name, record in self._learned.items() if name not in self._records}
+        self._learned = {
+            token_id: record for token_id, record in self._learned.items() if token_id not in self._records
+        }
         self._records |= self._learned
         self._apply(now)
 
@@ -115,13 +122,13 @@ class AccessTable:
 
     def expire(self, now: datetime) -> None:
         """End the grants of expired tokens."""
-        for name, grant in list(self._grants.items()):
-            record = self._records.get(name)
-            ended = record.ended(now) if record is not None else "the token does not exist any more"
-            if ended is not None:
-                del self._grants[name]
-                grant.end_reason = ended
-                self._end(grant, ended)
+        for token_id, grant in list(self._grants.items()):
+            record = self._records.get(token_id)
+            end_reason = record.ended(now) if record is not None else "the token does not exist any more"
+            if end_reason is not None:
+                del self._grants[token_id]
+                grant.end_reason = end_reason
+                self._end(grant, end_reason)
 
     def _find(self, token: str, now: datetime, after_failures: bool) -> Grant:
         """Return the grant of a token, and create it on first use. Raise AccessRefusedError for an invalid token."""

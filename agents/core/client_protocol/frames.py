@@ -1,7 +1,13 @@
 """Convert between WebSocket frames and the messages of ``messages.py``.
 
-A text frame has JSON. A binary frame of a client has either one chunk of a large update, or a small update together
-with its JSON. Clients are not trusted, so sizes are checked before anything is parsed.
+A text frame has JSON: one message, or from the gateway also an array of them. A binary frame of a client begins with
+``CHUNK_HEADER``, a little-endian u32 and u64, and has one of two forms:
+
+- a *chunk* of a large update: the upload's number, the offset in bytes, and then the chunk's bytes;
+- a *whole* small update: ``WHOLE_UPDATE_NUMBER``, the size of the JSON, and then the JSON and the update's bytes.
+
+A binary frame of the gateway is an *object*, such as a model, without a header. Clients are not trusted, so sizes are
+checked before anything is parsed.
 """
 
 from __future__ import annotations
@@ -126,17 +132,17 @@ def parse_whole(frame: bytes) -> tuple[WholeUpdate, memoryview] | None:
     """
     if len(frame) < CHUNK_HEADER.size:
         return None
-    number, size = CHUNK_HEADER.unpack_from(frame)
+    number, json_size = CHUNK_HEADER.unpack_from(frame)
     if number != WHOLE_UPDATE_NUMBER:
         return None
     start = CHUNK_HEADER.size
-    if size > min(MAX_TEXT_BYTES, len(frame) - start):
+    if json_size > min(MAX_TEXT_BYTES, len(frame) - start):
         raise ProtocolError(
             "too_large", f"the JSON part of an update may have at most {MAX_TEXT_BYTES} bytes, and must be in its frame"
         )
-    text = frame[start : start + size]
-    data = memoryview(frame)[start + size :]
-    if size > _SHORT_TEXT:
+    text = frame[start : start + json_size]
+    data = memoryview(frame)[start + json_size :]
+    if json_size > _SHORT_TEXT:
         # Latin-1 decodes any bytes, and keeps the ASCII characters that the check counts.
         _reject_slow_json(text.decode("latin-1"))
     if len(data) > MAX_CHUNK_BYTES:

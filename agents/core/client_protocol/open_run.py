@@ -3,6 +3,8 @@
 A task belongs to a *user*, the owner of some examples, and any suitable *client* trains it. In a run with *visitors*,
 the clients are the browsers of a website's anonymous visitors. Its tasks are *places* that any visitor may fill with an
 update, so the gateway limits how many of them one visitor or one network gets.
+
+In an *asynchronous* run, a task outlives its round, and its update may be up to ``max_staleness`` rounds old.
 """
 
 from __future__ import annotations
@@ -122,6 +124,7 @@ class OpenRunState:
         return None
 
     def _open_round(self, plan: RoundPlanned) -> None:
+        """Store a round's first plan, its limits for visitors, and the objects that the plan refers to."""
         round_ = self.rounds[plan.round]
         round_.plan = round_.plan or plan
         if visitors := self.config.visitors:

@@ -8,7 +8,11 @@ in the background (``recall``). Until that is complete, only the objects that op
 
 Besides ordinary clients, there are *sites*, which are invited institutions with their own examples, and *visitors*, the
 browsers on a website. In some runs, clients send *class sums*, the summed features of each class, instead of training.
-A ``TaskKey`` is the run, round and user of a task.
+In a *protected* run, clients mask their updates, and separate parties, the *helpers*, unmask only the sum.
+
+A *user* owns some examples, and a *client* is the program that trains a user's task. A ``TaskKey`` is the run, round
+and user of a task. Each run is kept in up to three forms: a ``RunSummary`` with its status and scores, ``RunFacts``
+with what never changes, and until it finishes an ``OpenRunState`` with the ``RoundUpdates`` of each round.
 """
 
 from __future__ import annotations
@@ -96,6 +100,8 @@ class Runs:
     ) -> Ended | None:
         """Process the next event of the stream, and return the task, round or run that it ended.
 
+        The result is (run, round, user), (run, round) or (run,), or None if the event ends nothing.
+
         Args:
             dataset, manifest: the documents that a ``run.started`` names, if they can be read.
         """
@@ -104,16 +110,7 @@ class Runs:
         if isinstance(data, RunStarted) and data.run not in self:
             # Events of the run before its start have no effect.
             self._summaries.pop(data.run, None)
-            needed = {ref.sha256 for ref in _needed_in_all_rounds(data, dataset, manifest)}
-            classes = len(dataset.classes) if dataset else None
-            self._open[data.run] = OpenRunState(
-                data.config, protection_of(data.config), classes, needs_new_clients(data.config), needed, data.artifacts
-            )
-            self._mark_secret(data, dataset)
-            self._keep_facts(data, dataset)
-            self.models[data.run] = ModelInUse(data)
-            if data.config.sites:
-                self.attendance[data.run] = Attendance(data)
+            self._start_run(data, dataset, manifest)
         if isinstance(data, RunDeleted):
             self._deleted.add(data.run)
         if data.run in self.models:
@@ -131,6 +128,23 @@ class Runs:
             self.attendance.pop(data.run, None)
             return (data.run,)
         return run.fold(data)
+
+    def _start_run(self, started: RunStarted, dataset: RunDataset | None, manifest: ManifestFiles | None) -> None:
+        """Begin to track an open run."""
+        config = started.config
+        self._open[started.run] = OpenRunState(
+            config=config,
+            protection=protection_of(config),
+            classes=len(dataset.classes) if dataset else None,
+            has_methods=needs_new_clients(config),
+            needed={ref.sha256 for ref in _needed_in_all_rounds(started, dataset, manifest)},
+            artifacts=started.artifacts,
+        )
+        self._mark_secret(started, dataset)
+        self._keep_facts(started, dataset)
+        self.models[started.run] = ModelInUse(started)
+        if config.sites:
+            self.attendance[started.run] = Attendance(started)
 
     def recall(self, stored: Stored, dataset: RunDataset | None = None) -> None:
         """Process one of the ``RECALLED_EVENTS`` up to the sequence ``after``."""
@@ -329,8 +343,8 @@ class Runs:
     def may_reject(self, key: TaskKey, attempt: str) -> bool:
         """Return whether to publish a rejection, and count it if so.
 
-        One rejection is published for each attempt, and at most ``MAX_REJECTIONS`` for each task. None is published for
-        runs that are over or unknown.
+        An *attempt* is one client's try at the task. One rejection is published for each attempt, and at most
+        ``MAX_REJECTIONS`` for each task. None is published for runs that are over or unknown.
         """
         name, number, user = key
         if name not in self._open:

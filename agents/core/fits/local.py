@@ -6,6 +6,11 @@ have resulted without those (``without_held_out``). The model of the site's rows
 
 The *sums* of rows, or ``Derivatives``, are their deviance with the gradient and the negative Hessian of their
 log-likelihood. A model's *origin* contains the coefficients before its last Newton step, and the pooled sums there.
+The deviance is -2 times the log-likelihood, so a Newton step ``solve(hessian, gradient)`` is added to the coefficients,
+and is expected to lower the deviance by ``gradient @ step``.
+
+A *site* is an institution with its own rows. In a ``TableModel``, ``study`` lists the variables and determines the
+family (such as logistic), ``basis`` turns a row into features, and ``vector`` has the current coefficients.
 """
 
 from __future__ import annotations
@@ -53,7 +58,8 @@ def without_held_out(model: TableModel, training: Rows, held_out: Rows, sent: De
         # The held-out rows are fewer than the training rows, so subtracting them is faster.
         own = sent - derivatives_at(model, origin, held_out)
     # A model that has not converged is one step away from its origin, so its counterpart takes only one step too.
-    return _refitted(model, training, origin, own, others, _MOST_PASSES if model.has_converged else 0)
+    passes = _MOST_PASSES if model.has_converged else 0
+    return _refitted(model, training, origin, own, others, passes)
 
 
 def fitted_alone(model: TableModel, training: Rows) -> TableModel:
@@ -67,7 +73,9 @@ def fitted_alone(model: TableModel, training: Rows) -> TableModel:
     owner = fit.owner_of(training)
     solved = fit.start(model.study)
     while solved.result is None:
-        solved = fit.solve(fit.sums(owner, solved.model), solved.model, ())
+        # One round: the site computes its sums, and the server's part solves them for the next serialised model.
+        sums = fit.sums(owner, solved.model)
+        solved = fit.solve(sums, solved.model, ())
     return read_model(solved.model)
 
 
@@ -105,5 +113,6 @@ def _refitted(
 def _moved(quadratic: Derivatives, offset: Floats) -> Derivatives:
     """Return the derivatives of a quadratic function after its argument has moved by ``offset``."""
     gradient = quadratic.gradient - quadratic.hessian @ offset
+    # The log-likelihood rises by the mean of both gradients times the offset, and the deviance falls by twice that.
     deviance = quadratic.deviance - float((quadratic.gradient + gradient) @ offset)
     return Derivatives(deviance, gradient, quadratic.hessian)

@@ -3,6 +3,7 @@
 Such a fit is a regression whose sites add noise to their sums, for the differential privacy of each row. Its first
 rounds find a histogram of each variable. The later ones measure a Hessian, and then a series of gradients. A *gap* is a
 missing value, a *quantity* is a numeric label, and *knots* are the points between which a feature is linear.
+A *site* is an institution with its own rows. The ``Study`` lists the variables, which are the inputs and the label.
 
 Sites get this state from a server that they need not trust. So it is validated before they touch their rows: an
 overflow or an error that only certain rows cause would reveal these rows, in spite of the noise.
@@ -52,6 +53,7 @@ class Histogram(Frozen):
 class Features(Frozen):
     """The features of one input. Each has a value at each knot and a last one for gaps, and is straight in between."""
 
+    # The index in ``Study.inputs``. ``values`` is indexed by feature, and then by knot.
     input: NonNegativeInt
     knots: Knots
     values: tuple[tuple[Factor, ...], ...] = Field(min_length=1)
@@ -125,9 +127,12 @@ class NoisyState(Frozen):
 
     stage: int = Field(ge=0, le=ROUNDS)
     histograms: tuple[Histogram, ...]
+    # An estimate of the number of rows of all sites.
     rows: float = 0.0
     missed: tuple[str, ...] = ()
+    # None during the first ``COUNT_ROUNDS`` rounds, which find the histograms.
     predictor: Predictor | None = None
+    # None until the sites have sent a Hessian.
     curvature: Curvature | None = None
 
     def check(self, study: Study) -> None:

@@ -6,6 +6,8 @@ count and the summed features of each class, and the Gram matrix, which is the s
 The score of a class is the projection of an example onto the direction of that class, after both are centred and
 whitened by the scatter within the classes. The results have the same bits on every processor, so that a replay gives
 the recorded model. ``python -m benchmarks.heads`` measures their accuracy and calibration.
+That is why the code avoids BLAS: ``product`` multiplies two matrices, ``applied`` a matrix and a vector, and ``dot``
+adds the products of all entries of two arrays.
 """
 
 from __future__ import annotations
@@ -60,7 +62,8 @@ def solve_head(total: ClassSums, vectors: int, names: Floats | None) -> Floats:
     """Return the weights [classes, features] that give logits for features of length 1. They include the biases.
 
     Args:
-        total: the sums of all examples, with a Gram matrix.
+        total: the sums of all examples: ``counts`` [classes], ``by_class`` [classes, features], and ``gram``
+            [features, features].
         vectors: the number of examples or means of examples in that matrix.
         names: the features of the class names with length 1, if the encoder reads texts. Each counts as one example.
 
@@ -75,9 +78,11 @@ def solve_head(total: ClassSums, vectors: int, names: Floats | None) -> Floats:
     if names is not None:
         # Names differ from sentences in a common direction, so they are taken relative to their own centre.
         offsets += names - _mean_row(names)
+    # Removing the class means from the Gram matrix leaves the scatter within the classes.
     scatter = total.gram - product(means.T, total.by_class)
     directions = _whitened(offsets, scatter)
 
+    # Each class mean takes one degree of freedom from the scatter.
     freedom = vectors - int(np.count_nonzero(counts))
     scale = _scale(directions, scatter, counts, means - centre, freedom, has_names=names is not None)
     weights = scale * directions.weights
@@ -130,6 +135,7 @@ def _scale(
     # Estimate the variance of a new example's scores within its class. Only differences between the scores matter.
     contrasts = directions.weights - _mean_row(directions.weights)
     fitted_squares = max(dot(product(contrasts, scatter), contrasts), 0) / (classes - 1)
+    # The residual of a new example is larger than that of a fitted one, by the factor 1 / unfitted.
     squares = fitted_squares / (unfitted * unfitted)
     variance = (squares + _USUAL_VARIANCE_WEIGHT * _USUAL_VARIANCE) / (freedom + _USUAL_VARIANCE_WEIGHT)
 
@@ -149,6 +155,7 @@ def _scale(
 
 
 def _log_priors(counts: Floats) -> Floats:
+    """Return what each class's frequency adds to its logit: more than 0 for a class with more examples than average."""
     smoothed = counts + _PRIOR_COUNT
     logarithms: Floats = np.log(smoothed / smoothed.mean())
     return _PRIOR_WEIGHT * logarithms.round(_LOG_DECIMALS)

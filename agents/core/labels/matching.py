@@ -14,7 +14,10 @@ If a step finds several classes, the answer is ambiguous. Steps 4 and 5 are skip
 "lion"). Such classes are only returned as candidates.
 
 Plurals are derived from class names, and not by removing endings from answers: "skis" is a plural of "ski", but "lens"
-and "news" are not plurals.
+and "news" are not plurals. ``PLURAL_ONLY`` lists words whose singular means something else, such as "glasses".
+
+A *key* is a text after ``normalise``. If the labeller is a classifier, its possible answers are its own class names,
+and ``match_classes`` matches all of them at once.
 """
 
 from __future__ import annotations

@@ -22,7 +22,7 @@ model's manifest lists the parameters. All numbers are little-endian. There is n
     The same bytes, but it keeps whole rows of ``W`` consecutive values, for 1 <= W <= 99999. Each value counts with the
     largest magnitude in its row. The last row may be shorter.
 ``masked``
-    The encoding of protected runs, which ``fedbus.agents.core.privacy.masks`` writes. The server cannot decode a
+    The encoding with secure aggregation, which ``fedbus.agents.core.privacy.masks`` writes. The server cannot decode a
     single update. Size ``8 * (n + 3)``.
 ``sums``
     For statistics over examples that are sent without masks, such as the gradient of a regression: ``n`` int64, each a
@@ -142,9 +142,14 @@ def encoded_size(encoding: str, n: int) -> int:
         case "float16":
             return 2 * n
         case "int8":
-            return 4 * -(-n // BLOCK) + n
+            return 4 * _ceil_div(n, BLOCK) + n
         case _:
             return 8 * parsed.kept(n)
+
+
+def _ceil_div(count: int, size: int) -> int:
+    """Return how many pieces of this size hold ``count`` values."""
+    return -(-count // size)
 
 
 def encode_update(delta: NDArray[np.float32], encoding: str) -> bytes:
@@ -180,7 +185,7 @@ def _encode_half(delta: NDArray[np.float32]) -> bytes:
 
 
 def _encode_int8(delta: NDArray[np.float32]) -> bytes:
-    blocks = -(-len(delta) // BLOCK)
+    blocks = _ceil_div(len(delta), BLOCK)
     padded = np.zeros(blocks * BLOCK, np.float64)
     padded[: len(delta)] = delta
     rows = padded.reshape(blocks, BLOCK)
@@ -196,7 +201,8 @@ def _encode_topk(delta: NDArray[np.float32], kept: int, row: int) -> bytes:
         return b""
     magnitude = np.abs(delta)
     if row > 1:
-        magnitude = np.maximum.reduceat(magnitude, np.arange(0, len(delta), row)).repeat(row)[: len(delta)]
+        largest_of_rows = np.maximum.reduceat(magnitude, np.arange(0, len(delta), row))
+        magnitude = largest_of_rows.repeat(row)[: len(delta)]
     threshold = np.partition(magnitude, len(delta) - kept)[len(delta) - kept]
     above = np.flatnonzero(magnitude > threshold)
     ties = np.flatnonzero(magnitude == threshold)[: kept - len(above)]
@@ -288,7 +294,7 @@ class _Parts(LazyParts):
             )
         self._kind = parsed.kind
         self._count = parsed.kept(size) if parsed.kind == "topk" else size
-        self._scale_bytes = 4 * -(-size // BLOCK)
+        self._scale_bytes = 4 * _ceil_div(size, BLOCK)
         self._check = check
         self._largest = largest
         self.factor: np.float32 | None = None
@@ -297,7 +303,7 @@ class _Parts(LazyParts):
             _check_indices(self._raw[: 4 * self._count].view("<u4"), size)
 
     def __len__(self) -> int:
-        return -(-self._count // _PART)
+        return _ceil_div(self._count, _PART)
 
     def norm(self) -> float:
         """Return the L2 norm of all parts. This checks all values, so later reads of the parts skip their checks."""
@@ -343,10 +349,11 @@ class _Parts(LazyParts):
             case "float16":
                 return slice(start, stop), _decode_half(raw[2 * start : 2 * stop].view("<i2"))
             case "int8":
-                scales = raw[4 * (start // BLOCK) : 4 * -(-stop // BLOCK)].view("<f4")
+                scales = raw[4 * (start // BLOCK) : 4 * _ceil_div(stop, BLOCK)].view("<f4")
                 quantised = raw[self._scale_bytes + start : self._scale_bytes + stop].view(np.int8)
                 return slice(start, stop), _decode_int8(quantised, scales)
             case _:
+                # In ``topk``, the values follow all the indices.
                 values = raw[4 * self._count :]
                 return raw[4 * start : 4 * stop].view("<u4"), values[4 * start : 4 * stop].view("<f4")
 

@@ -1,5 +1,9 @@
 """A client's task: predict all examples, train on the selected ones, and return the delta of the parameters.
 
+A *user* owns the examples. The *task type*, such as image classification, turns them into inputs and batches, and the
+*engine* runs the model. The setting ``select`` chooses either "all" labelled examples or the "mismatched" ones, whose
+prediction differs from their label. ``encode_upload`` turns the task's result into the bytes that the client sends.
+
 A task that trains on misclassified images also *repeats* those that were predicted right, so that the model does not
 forget them. Repeated examples are not ``counted`` as trained. If the setting ``corrections`` is "fast" and the engine
 offers ``train_summed``, many repeated examples share one step, in which their gradients are added.
@@ -162,7 +166,12 @@ def run_task(
     if inputs.spec.sums:
         sums = _class_sums(inputs, predicted, engine)
         metrics = task_metrics(
-            inputs, predicted, [], len(predicted.chosen), predicted_at - started, clock() - predicted_at
+            inputs,
+            predicted,
+            losses=[],
+            trained=len(predicted.chosen),
+            predict_s=predicted_at - started,
+            train_s=clock() - predicted_at,
         )
         return TaskResult(NO_DELTA, metrics, sums=sums)
     trainer = method.trainer(engine)
@@ -180,11 +189,13 @@ def run_task(
             losses.append(trainer.train_step(features, targets))
         trained += counted
         progress(TaskProgress("train", count, predicted.mismatched, trained, _finite_or_none(losses[-1])))
-    delta, state = method.result(trainer.parameters() if losses else method.start, len(losses))
+    final_parameters = trainer.parameters() if losses else method.start
+    delta, state = method.result(final_parameters, len(losses))
     train_s = clock() - predicted_at
     if inputs.spec.ditto:
         # Ditto also trains a personal model. It takes as many steps as the shared one, on the same batches.
-        again = islice(training_steps(replace(inputs, is_over=_never), predicted, task_type), len(losses))
+        all_steps = training_steps(replace(inputs, is_over=_never), predicted, task_type)
+        again = islice(all_steps, len(losses))
         latest = TaskProgress("train", count, predicted.mismatched, trained)
         steps = ((features, targets) for features, targets, _ in _reporting(again, lambda: progress(latest)))
         state = method.train_personal_model(engine, steps)
@@ -196,7 +207,9 @@ def _class_sums(inputs: TaskInputs, predicted: Predicted, engine: Predictor) -> 
     """Return the class sums of the labelled examples. Raise TaskInputError if the task asks for other sums."""
     features = predicted.features.at(np.array(predicted.chosen, np.int64))
     labels = np.array([inputs.task.labels[index] for index in predicted.chosen], np.int64)
-    classes = engine.predict(predicted.features.at(slice(1))).shape[-1]
+    # The width of the logits for the first example is the number of classes.
+    first_features = predicted.features.at(slice(1))
+    classes = engine.predict(first_features).shape[-1]
     shape = HeadShape(classes, features.shape[-1])
     # The task states only the number of sums. That number shows whether it also wants the features' Gram matrix.
     with_gram = inputs.spec.sums == shape.sums(with_gram=True)
@@ -229,7 +242,7 @@ class Predicted:
     """The predictions for a user's examples, and the choice that follows from them.
 
     Attributes:
-        features: the inputs of the trainable layers.
+        features: the inputs of the trainable layers. ``at`` returns them for some examples, and ``of`` for a batch.
         labels: the predicted label of each example, int64 [n]. Empty if the task skips the predictions.
         mismatched: the number of examples whose label differs from the prediction.
         chosen: the indices of the examples to train on.
@@ -254,13 +267,15 @@ def predict_tasks(tasks: Sequence[TaskInputs], task_type: TaskType, engine: Pred
                 f"{task.examples.shape}"
             )
     features = [UserFeatures(task_type, engine, task.examples) for task in tasks]
-    none = np.zeros(0, np.int64)
+    no_predictions = np.zeros(0, np.int64)
     if not any(task.predicts or task.spec.select != "all" for task in tasks):
         return [
-            Predicted(own_features, none, mismatched=0, chosen=choose(none, task.task.labels, "all"))
+            Predicted(
+                own_features, no_predictions, mismatched=0, chosen=choose(no_predictions, task.task.labels, "all")
+            )
             for task, own_features in zip(tasks, features, strict=True)
         ]
-    labels = np.concatenate([none, *_predictions(task_type, engine, features)])
+    labels = np.concatenate([no_predictions, *_predictions(task_type, engine, features)])
     ends = np.cumsum([len(task.examples) for task in tasks])
     return [
         Predicted(
@@ -305,7 +320,7 @@ def _with_joined_repetitions(steps: Iterable[StepBatch]) -> Iterator[StepBatch]:
             continue
         while part := list(islice(group, MAX_JOINED)):
             features, targets, _ = zip(*part, strict=True)
-            yield StepBatch(np.concatenate(features), np.concatenate(targets), 0)
+            yield StepBatch(np.concatenate(features), np.concatenate(targets), counted=0)
 
 
 def task_metrics(
@@ -313,7 +328,8 @@ def task_metrics(
 ) -> UpdateMetrics:
     """Return the metrics of a task from the loss of each step, the examples in all steps, and the times in seconds."""
     return UpdateMetrics(
-        # Without a shard, the examples are not the server's but the user's private ones, so no predictions are sent.
+        # The shard is the object with the user's examples on the server. Without one, the examples are private, and so
+        # are their predictions.
         predictions=tuple(predicted.labels.tolist()) if inputs.task.shard else (),
         examples=len(inputs.task.labels) - inputs.task.labels.count(None),
         mismatched_images=predicted.mismatched,
@@ -360,8 +376,8 @@ def _finite_or_none(loss: float) -> float | None:
 def _steps(features: UserFeatures, batches: Callable[[], Iterable[Batch]], epochs: int) -> Iterator[StepBatch]:
     """Yield the steps of all epochs. ``batches`` returns the batches of an epoch.
 
-    The features of augmented copies (``Batch.made``) are computed in the first epoch and kept for the others if those
-    of the user's own examples are kept, too.
+    If the features of the user's examples stay in memory (``are_kept``), so do the steps of the first epoch, including
+    those with augmented copies. Otherwise, each epoch computes its features again.
     """
 
     def step_of(batch: Batch) -> StepBatch:

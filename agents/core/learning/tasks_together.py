@@ -2,6 +2,10 @@
 
 Each user has its own copy of the parameters in one engine, and all take their next step together. The results are those
 of ``run_task`` for each user, except for rounding.
+
+A user's ``LocalMethod`` adapts the training to FedProx or SCAFFOLD. Its ``drift`` is SCAFFOLD's correction of each
+gradient, and its ``result`` turns the trained parameters into the update (``delta``) and the user's new ``state``.
+``Predicted.chosen`` has the indices of the examples that a user trains on.
 """
 
 from __future__ import annotations
@@ -124,9 +128,11 @@ def _run_group(
             [(tasks[index], predicted[index]) for index in indices], methods, task_type, engine
         )
         train_s = (clock() - began) / len(indices)
-        for user, index in enumerate(indices):
-            delta, state = methods[user].result(parameters[user], len(losses[user]))
-            metrics = task_metrics(tasks[index], predicted[index], losses[user], trained[user], predict_s, train_s)
+        for position, index in enumerate(indices):
+            delta, state = methods[position].result(parameters[position], len(losses[position]))
+            metrics = task_metrics(
+                tasks[index], predicted[index], losses[position], trained[position], predict_s, train_s
+            )
             results[index] = TaskResult(delta, metrics, state)
     return [results[index] for index in range(len(tasks))]
 
@@ -162,7 +168,8 @@ def _train(
         if correction and before is not None:
             # The correction covers all users, but those who have finished must keep their parameters. It also changes
             # their momentum, which does no harm, because they take no further step.
-            before[active] = correction.correct(before, engine.parameters())[active]
+            corrected = correction.correct(before, engine.parameters())
+            before[active] = corrected[active]
             engine.set_parameters(before)
     return engine.parameters(), losses, trained
 

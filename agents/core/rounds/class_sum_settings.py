@@ -3,6 +3,9 @@
 With this strategy, nothing is trained. Each user sends the sum of its examples' features for each class, and the server
 solves a linear head for a frozen encoder from them. Users with many examples, such as sites (institutions), also send
 the Gram matrix of their features. The *visitors* of a website have only a few examples each, and do not.
+
+The rules fill in the settings, list those that conflict, and check that the chosen model has a suitable head. The
+number of examples of a user is ``config.images_per_user``, which run files call ``examples_per_user``.
 """
 
 from __future__ import annotations

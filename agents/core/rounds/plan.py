@@ -11,6 +11,11 @@ labels. It is a site, such as a hospital, or a *place*: a task that any visitor 
 
 In two kinds of runs, users send sums over their examples instead of trained weights. A *fit* is a regression, which
 ends when it has converged. With *class sums*, the server solves for a linear head from the sums of all rounds so far.
+
+A *protected* run masks its updates, and *helpers* unmask only their sum. A *plain* run does not. In an *asynchronous*
+run, tasks outlive their round, and a user with such an open task is *busy*. The *server state* is what a strategy keeps
+beside the model, such as momentum. A *fork* continues another run, so its seeds and learning rates use the round's
+number in that run (``round_since_origin``). An ``Intent`` is an event to publish, or another action for the driver.
 """
 
 from __future__ import annotations
@@ -83,6 +88,8 @@ class RunState:
         users: the names of the users in the order of the dataset. Empty until the dataset is read.
         labelled: for each user, the event with their examples. Its labels are changed to those that tasks get: none for
             examples that are held back for scoring, and wrong ones for simulated attackers.
+        rounds: the events of each round so far, by number: its request (``started``), its plan, the users with a task
+            (``assigned``), and its model (``published``) or failure.
         problem: why the run has to fail; empty if it can go on.
         states: the state that each user's next task begins with, if the run keeps any.
         budget: the users' privacy budget, which decides who may take part in a round. A plain run's is unlimited.
@@ -202,7 +209,10 @@ class RunState:
         return self._next_round
 
     def _is_dropped(self, progress: RoundProgress) -> bool:
-        """Return whether a round has failed, and the run goes on from the model before it."""
+        """Return whether a round has failed, and the run goes on from the model before it.
+
+        Only a run with visitors does that, and only for some causes. Any other failed round ends its run.
+        """
         return self._has_places and progress.failed is not None and progress.failed.code in SURVIVED_FAILURES
 
     def decide(self) -> Intent | None:
@@ -291,6 +301,7 @@ class RunState:
         picked = self.picked(number, progress.started.fraction)
         if planned is None:
             return self._plan(number, progress.started, picked)
+        # Simulated stragglers train fewer epochs. Other users have no entry here.
         epochs = straggler_epochs(self.started.config, picked, round_since_origin(self.started, number))
         usable = (*filter(self._usable, picked), *further)
         waiting = (user for user in usable if self.name_in_round(user, number) not in progress.assigned)
@@ -313,9 +324,9 @@ class RunState:
         users = tuple(user for user in picked if self._usable(user))
         busy = self._busy_at(number)
         tasks = len(users) + len(busy)
-        terms = budget.plan(number, users, tasks, self._last_model)
-        if isinstance(terms, RoundFailed):
-            return terms
+        privacy_terms = budget.plan(number, users, tasks, self._last_model)
+        if isinstance(privacy_terms, RoundFailed):
+            return privacy_terms
         newest = self.newest_model(number)
         base = started.base_model or newest
         if config.fit and (base != newest or len(picked) < len(self.users)):
@@ -332,7 +343,7 @@ class RunState:
             deadline_s=started.deadline_s or config.quorum.deadline_s,
             server_state=self._server_state(number) if base == newest else self._state_for(base, number),
             largest_value=self._largest_value(users) if self._busy is None else self._largest_value_of_all,
-            terms=terms,
+            terms=privacy_terms,
             sums=self._fit.sums if self._fit else 0,
         )
         if started.without and allows_removals(config):
@@ -352,8 +363,10 @@ class RunState:
             published = self.rounds[earlier].published
             if published and published.model.sha256 == model.sha256:
                 return published.server_state
-        is_base = model.sha256 == self.started.base_model.sha256
-        return self._server_state(1 if is_base else number)
+        if model.sha256 == self.started.base_model.sha256:
+            # The base model belongs to the state with which the first round began.
+            return self._server_state(1)
+        return self._server_state(number)
 
     def _largest_value(self, users: tuple[str, ...]) -> float:
         """Return the largest magnitude in an update with which these users' weighted sum cannot overflow."""
@@ -415,6 +428,7 @@ class RunState:
             since = round_since_origin(self.started, number)
             generator = random_generator(config.seed, "users", since)
             selected = self.budget.select(free, count, generator, number)
+            # A run can drop its simulated stragglers, instead of giving them fewer epochs.
             self._selected = {(number, count): without_dropped(config, selected, since)}
         return self._selected[number, count]
 
@@ -449,6 +463,7 @@ class RunState:
     def _seed(self, user: str, number: int) -> int:
         """Return a task's seed. The special seed ``FROM_IMAGES`` gives an image the same augmented copies each time."""
         config = self.started.config
+        # Without a batch size, each step trains on one image together with its augmented copies.
         if config.training.augmentation.per_image and config.steps.batch_size is None:
             return FROM_IMAGES
         return derived_seed(config.seed, user, round_since_origin(self.started, number))

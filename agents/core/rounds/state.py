@@ -8,6 +8,11 @@ some private methods, such as ``_concerns``, ``_find_rejection`` and ``_may_cont
 
 A *protected* run masks its updates. Each update carries a *seal* for each *helper*, which is the encrypted seed of a
 mask. After the round has closed, the helpers check the seals, and then send the sums of the masks.
+
+The round's ``plan`` has the number of its ``users``, the ``quorum`` of updates that it needs, and its first deadline.
+A *period* is the planned time until that deadline, ``deadline_s``. The *gateway* can reject an upload before it is
+submitted to the stream, and the *aggregator* afterwards. ``refused`` holds only the second kind, and is unrelated to
+the rejection code "refused", which abandons a task.
 """
 
 from __future__ import annotations
@@ -64,6 +69,7 @@ class RoundState:
     """The state of one round, built from its events.
 
     Attributes:
+        quorum_spec: the run's grace period after the quorum, and its number of extensions without progress.
         equal_weights: whether every update has the weight 1.
         answers: the helpers' checks and sums so far; None unless the run is protected.
         rejects_outliers: whether the round closes without updates that are absurdly larger than the others.
@@ -375,11 +381,11 @@ class RoundState:
         send one to fail a round that needs all updates.
         """
         assert self.plan is not None
-        sizes = {
+        norms_and_examples = {
             pending.sequence: (pending.update.norm or 0, pending.update.metrics.examples)
             for pending in self.counted.values()
         }
-        outliers = outliers_among(sizes)[:MAX_OUTLIERS] if self.rejects_outliers else ()
+        outliers = outliers_among(norms_and_examples)[:MAX_OUTLIERS] if self.rejects_outliers else ()
         return RoundClosed(
             run=self.run,
             round=self.round,

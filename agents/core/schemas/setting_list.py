@@ -2,6 +2,7 @@
 
 Settings are given as tables in tables, as in a run file. A *path* names one by its fields, as events do:
 ``training.select``. A *key* names it as run files and Python do: ``training.train_on``.
+The last two functions use the list to translate a config, or its validation error, from paths to keys.
 """
 
 from __future__ import annotations
@@ -170,6 +171,7 @@ def _setting_of(schema: type[BaseModel], field_name: str, table: Setting | None)
     name = declared.name or field_name
     annotation = info.annotation
     if get_origin(annotation) in (Union, UnionType):
+        # A setting's only union is ``X | None``. Keep ``X``.
         (annotation,) = set(get_args(annotation)) - {NoneType}
     # A setting has no option of its own if one option sets its whole table, or if that table is barred from options.
     why_no_option = declared.why_no_option

@@ -4,6 +4,9 @@ In a *protected* run, clients mask their updates, and *helpers* remove the masks
 noise. The *operator* runs the server, and an *outside* helper is one that somebody else runs. The *terms* are the
 limits that the helpers enforce. A *plain* run has no masks, and no privacy ``budget``.
 
+A ``RunView`` is the state that follows from a run's events. ``view.has`` and ``contents_of`` give flags for what this
+kind of run contains. Of each round, ``rules.plan`` is its plan, and ``privacy`` is published with its model.
+
 ``browser_client/src/runs/privacy.ts`` selects the same sentences for the dashboard. ``tests/vectors/run_views.json``
 has the expected results for both.
 """

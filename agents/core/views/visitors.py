@@ -4,6 +4,9 @@ A visitor's browser counts the predictions that the visitor has *judged*, and th
 Each update has both totals, so the increase since the visitor's last update scores the model on examples that it had
 not seen. One round has too few of them for a useful figure, so neighbouring rounds are combined into *pools*.
 
+The *operator*, who runs the server, can *go back*: start a round from an earlier model. A *protected* run masks its
+updates with secure aggregation. In an update's event, ``client`` names the visitor.
+
 ``browser_client/src/runs/visitors.ts`` does the same for the dashboard.
 """
 
@@ -54,6 +57,7 @@ class VisitorsView:
         self.corrections = Counter[int]()
         self.choice = ModelChoice(started)
         self._has = contents_of(started)
+        """Flags for what this kind of run contains, such as ``classes`` for a classifier."""
         self._most_examples = started.config.images_per_user
         self._scores: dict[int, Pool] = {}
         """The score of each round, as a pool of that round alone."""
@@ -76,7 +80,7 @@ class VisitorsView:
                 self._count_new_examples(data)
             case ModelPublished() if data.privacy and data.privacy.accuracy is not None:
                 right = data.updates * data.privacy.accuracy
-                self._scores[data.round] = Pool(data.round, data.round, data.updates, right)
+                self._scores[data.round] = Pool(first=data.round, last=data.round, count=data.updates, right=right)
 
     def _count_new_examples(self, update: UpdateSubmitted) -> None:
         """Add the increase of a visitor's totals to its round, within limits, because a browser can report anything."""
@@ -90,7 +94,7 @@ class VisitorsView:
         self.examples[number] += new_examples
         self.corrections[number] += max(0, min(metrics.corrected - corrected_before, new_examples))
         right = self.examples[number] - self.corrections[number]
-        self._scores[number] = Pool(number, number, self.examples[number], right)
+        self._scores[number] = Pool(first=number, last=number, count=self.examples[number], right=right)
 
     @property
     def pools(self) -> list[Pool]:

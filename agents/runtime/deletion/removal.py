@@ -5,6 +5,9 @@ has to go, and an ``Eraser`` removes it. So an interrupted command is safe to re
 
 A *site* is an institution that trains on its own data. The broker stores events, larger *objects* to which events
 refer, and *dead letters*, which are copies of events that could not be processed.
+
+A run can start from another run's model. The *lineage* records that, with the sites that each model has learned from.
+``events_so_far(bus, "*", …)`` returns events of all runs.
 """
 
 from __future__ import annotations
@@ -60,7 +63,7 @@ async def open_runs(bus: Bus) -> set[str]:
 
 
 async def runs_with_data_of(bus: Bus, site: str) -> list[str]:
-    """Return the runs to which the site has sent more than a refusal, oldest first."""
+    """Return the runs to which the site has sent anything about its data, oldest first. Declining a run is not data."""
     events = stored_events(bus, [filter_of(kind, user=site) for kind in EVENTS_OF_SITES])
     runs = {stored.event.data.run async for stored in events if described_site(stored.event.data)}
     with_data = []
@@ -118,6 +121,7 @@ async def _shut_out(bus: Bus, site: str) -> None:
 async def _announce(bus: Bus, site: str, runs: list[str]) -> None:
     """Publish ``site.withdrawn`` in these runs, and in deleted ones whose models live on in others."""
     histories = (await read_lineage(bus)).runs
+    # ``first_round`` is the round of the site's first update, or 0 if it has sent none.
     events = [SiteWithdrawn(run=run, user=site, first_round=histories[run].first_rounds.get(site, 0)) for run in runs]
     # ``inherited`` names, by site, the deleted run through which a base model has learned from that site.
     deleted = {history.inherited[site] for history in histories.values() if site in history.inherited}

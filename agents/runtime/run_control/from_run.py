@@ -6,6 +6,10 @@ only the *changes* to the earlier run's settings. ``forking.py`` builds on this 
 A run's examples are on the server, at *sites* (institutions such as hospitals), or with the *visitors* of a website.
 ``has_real_users`` means one of the last two. Two kinds of models are solved from sums over the examples, and cannot be
 trained further: a *fit* is a statistical model of a table, and *class sums* give a linear head on frozen features.
+
+``started`` is always the earlier run's first event, and its round 0 is its base model. ``fields.X`` names a setting in
+a ``Draft`` of changes, and ``fields.X.to(value)`` is a draft that sets it. ``resolve_and_check`` completes the changes
+with the earlier settings. The ``check_…`` functions refuse what cannot be taken over from the earlier run.
 """
 
 from __future__ import annotations
@@ -160,7 +164,8 @@ def _check_new_sums(started: RunStarted, choice: RoundChoice) -> None:
     Such a successor always starts at round 0 with empty sums, so no later round can be chosen. Sites and simulated
     users send their sums again, and lose nothing. Visitors do not, so the operator has to ask for round 0 explicitly.
     """
-    if choice or (choice is None and started.config.visitors):
+    wants_later_round = choice not in (None, 0)
+    if wants_later_round or (choice is None and started.config.visitors):
         raise RunFileError(
             f"a run with class sums begins without any answer, so it cannot continue a model of {started.run}",
             hint="add --round 0 to start over with the same settings",

@@ -85,7 +85,7 @@ async def _run_names(bus: EventBus) -> list[str]:
 
 
 async def events_so_far(bus: EventBus, run: str, *types: type[Payload]) -> Sequence[Stored]:
-    """Return the stored events of a run, in order: those of these types, or else all."""
+    """Return the stored events of a run, or of all runs for "*", in order: those of these types, or else all."""
     subjects = [events_of_type(event.TYPE, run) for event in types] or events_of(run)
     return [stored async for stored in stored_events(bus, subjects)]
 

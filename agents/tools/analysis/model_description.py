@@ -2,6 +2,10 @@
 
 The *criterion* is the measure that selects a run's best round. If possible, the round is selected on one *half* of the
 held-out examples, so that its score on the other half is unbiased. ``Criterion()`` is the default: accuracy or R².
+
+A ``RunModel`` has the exported model's ``round`` and ``score``, and the run's ``best`` round. Of that round, ``score``
+is measured on all held-out examples, and ``reported`` on the unbiased half if the run has ``halves``. A *site* is an
+institution that keeps its examples, and ``best.users`` names the sites that have scored that round.
 """
 
 from __future__ import annotations

@@ -2,6 +2,10 @@
 
 The demo can first turn photos, a table or texts into a dataset, and build a model for them. If it is interrupted, its
 folder keeps the broker's data, and the same command continues the run.
+
+The options become a *request*, whose ``draft`` has only the chosen settings. ``RunPreparer`` completes it to a config
+and the files of data and model (``sources``). A *mix* is the number of browser clients and of native ones. The
+*labeller* gives the examples their labels, and its provider "truth" keeps those of the data.
 """
 
 from __future__ import annotations
@@ -128,18 +132,18 @@ def demo(
         # If a labeller replaces the true labels of unprepared data, it must label the held-out examples too.
         labels_held_out = is_raw(data) and labelling.provider != "truth"
 
-        def announce(file: PreparedRun) -> None:
+        def announce(prepared: PreparedRun) -> None:
             """Print defaults, notices and the expected time. ``prepare`` calls this once the settings are complete."""
-            print_defaults(file)
-            print_notices(without_waiting(start_notices(file)))
+            print_defaults(prepared)
+            print_notices(without_waiting(start_notices(prepared)))
             if continues:
                 return
-            if expected := expected_time(file.config, file.files, mix, labels_held_out=labels_held_out):
+            if expected := expected_time(prepared.config, prepared.files, mix, labels_held_out=labels_held_out):
                 _print(expected)
 
-        file = RunPreparer(TerminalListener(), out / DATA_FOLDER).prepare(request, announce)
-        config = file.config
-        sources = file.files
+        prepared = RunPreparer(TerminalListener(), out / DATA_FOLDER).prepare(request, announce)
+        config = prepared.config
+        sources = prepared.files
         # Find errors in the data before anything is started.
         read_sources(config, sources)
         work = _demo(
@@ -181,8 +185,8 @@ async def _demo(
     """Run the demo and return the run's final status."""
     _print(f"{run}: starting broker and agents; their logs are in {out / 'logs'}")
     # The folder keeps the logins and tokens, so that a tab that stayed open during an interruption can continue.
-    agreed = shared_connection(out / STATE_FOLDER)
-    async with running_system(out / STATE_FOLDER, out / "logs", gateway_port=port, agreed=agreed) as system:
+    saved_connection = shared_connection(out / STATE_FOLDER)
+    async with running_system(out / STATE_FOLDER, out / "logs", gateway_port=port, agreed=saved_connection) as system:
         console.print(f"clients {mix}; dashboard: {system.connection.page(f'runs/{run}')}", soft_wrap=True)
         system.start_clients(mix, threads=threads)
         started_clients = StartedClients(mix, out / "logs", none_started=NO_CLIENT)

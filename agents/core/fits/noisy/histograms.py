@@ -7,6 +7,8 @@ whose knots the server sent to the sites. A count is *clear* if it is too large 
 
 A variable with categories keeps one knot for each, and its counts are ``averaged`` over the rounds. For a number, a
 round drops the empty knots (``clear_knots``), and then chooses those of the next round (``refined``).
+A value between two knots counts partly for each. The *schema* is what is public about a ``Variable`` beforehand: its
+categories (``levels``), or its rough mean and standard deviation (``centre`` and ``spread``).
 """
 
 from __future__ import annotations
@@ -94,16 +96,16 @@ def _clear_gaps(count: float, noise: float) -> float:
 
 def clear_knots(asked: Histogram, counts: Floats, noise: float) -> Histogram:
     """Keep the knots of a number that clearly have rows, and at least two."""
-    filled = counts[:-1]
-    fullest = int(filled.argmax())
-    is_kept = filled > _CLEAR_KNOT * noise
+    at_knots = counts[:-1]
+    fullest = int(at_knots.argmax())
+    is_kept = at_knots > _CLEAR_KNOT * noise
     is_kept[fullest] = True
     if np.count_nonzero(is_kept) == 1:
         # Interpolation needs a second knot, so the fuller neighbour stays too.
-        is_neighbour = np.abs(np.arange(len(filled)) - fullest) == 1
-        is_kept[np.where(is_neighbour, filled, -np.inf).argmax()] = True
-    # Noise can make a count negative, and the ranks of the knots must ascend strictly.
-    kept = filled[is_kept].clip(min=noise / 2)
+        is_neighbour = np.abs(np.arange(len(at_knots)) - fullest) == 1
+        is_kept[np.where(is_neighbour, at_knots, -np.inf).argmax()] = True
+    # Noise can make a count negative. A small positive floor keeps the ranks of the knots strictly ascending.
+    kept = at_knots[is_kept].clip(min=noise / 2)
     return Histogram(knots=tuple(np.array(asked.knots)[is_kept]), counts=(*kept, _clear_gaps(counts[-1], noise)))
 
 
@@ -116,6 +118,7 @@ def refined(histogram: Histogram, noise: float, most_knots: int) -> Histogram:
     count = min(max(affordable, _FEWEST_KNOTS), _MOST_QUANTILES, most_knots)
     even = np.arange(count) / (count - 1)
     ranks = ranks_of(histogram)
+    # ``smooth_step`` moves evenly spaced ranks towards 0 and 1. Their mean with the even ones goes half that way.
     wanted = ((even + smooth_step(even)) / 2).clip(ranks[0], ranks[-1])
     # Interpolate without ``np.interp``, whose last bits depend on the processor. All machines must get the same knots.
     above = ranks.searchsorted(wanted).clip(min=1)
@@ -133,6 +136,7 @@ def _beyond_ends(histogram: Histogram, noise: float) -> Iterator[float]:
     """
     _, deviation = moments_of(histogram)
     counts = histogram.counts[:-1]
+    # Look above the last knot, and then below the first one.
     for end, direction in ((-1, 1), (0, -1)):
         knot = histogram.knots[end]
         if counts[end] > _ROWS_PER_KNOT * noise and knot not in _COMMON_VALUES:
@@ -152,6 +156,7 @@ def _rounded(knots: Floats) -> tuple[float, ...]:
     if len(knots) < 2:
         return tuple(knots)
     distances = np.gradient(knots)
+    # ``adjusted`` is the exponent of the leading digit, such as -2 for 0.03.
     decimals = [-Decimal(distance * _ROUNDING_SHARE).adjusted() for distance in distances]
     # Adding 0.0 turns -0.0 into 0.0.
     return tuple(sorted({round(knot, digits) + 0.0 for knot, digits in zip(knots.tolist(), decimals, strict=True)}))

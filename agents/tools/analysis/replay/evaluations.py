@@ -3,6 +3,9 @@
 Counts must be equal, but losses and AUCs depend a little on the CPU. So the functions named ``…_to_expect`` return the
 recorded value if the replayed one is close enough, and the comparison itself is exact. The *halves* of the held-out
 examples are the one that selects the best round, and the one that reports its score.
+
+``ModelScores`` is the full result of evaluating one model, and a ``Score`` is the summary of it in an event. The
+``outcome`` collects the replay's differences: ``compare`` adds one if two values differ, and ``differ`` always does.
 """
 
 from __future__ import annotations

@@ -10,6 +10,11 @@ Figures that the server cannot know become null. These flags of ``view.has`` dec
 - ``user_figures``: updates report their counts and times. Those masked for secure aggregation do not.
 - ``user_counts``: both of these hold, so the number of trained examples is known.
 - ``user_predictions``: updates report what the model predicted for the user's examples.
+- ``classes``: the model is a classifier.
+
+The *base* model is that of round 0, and each evaluation scores it beside the round's ``updated`` model. The *own*
+accuracy is measured on the users' training examples. A round's ``rules`` are its state machine, which keeps the events
+that have ``closed`` it, ``published`` its model or ``failed`` it. Fields named ``images`` count examples of any kind.
 """
 
 from __future__ import annotations
@@ -143,14 +148,15 @@ def visitors_report(view: RunView) -> VisitorsReport | None:
     if (visitors := view.visitors) is None:
         return None
     choice = visitors.choice
-    # ``choice.round`` is the round of the shared model. ``held_back`` has the reason for each model that was withheld.
+    # ``choice.round`` is the round of the shared model. ``choice.held_back`` has, by round, why a model was not shared.
+    is_newest_worse = choice.held_back.get(choice.newest) == "worse"
     return VisitorsReport(
         count=len(visitors.totals),
         new_examples=visitors.examples.total() if view.has.user_figures else None,
         corrections=visitors.corrections.total() if view.has.user_figures and view.has.classes else None,
         pools=visitors.pools,
         shared_round=choice.round,
-        held_back=choice.newest if choice.held_back.get(choice.newest) == "worse" else None,
+        held_back=choice.newest if is_newest_worse else None,
         head=choice.models[choice.round].head,
     )
 
@@ -158,12 +164,12 @@ def visitors_report(view: RunView) -> VisitorsReport | None:
 def _real_user(user: RealUserView, criterion: Criterion, pooled: Score | None) -> RealUserReport:
     """Return the report of one site. ``pooled`` is the base model's score over all sites."""
     scores = user.scores
-    newest = max(scores, default=0)
+    newest_round = max(scores, default=0)
     best = None
     if scores:
         # For comparison, the site also trains a model on its data alone. Find that model's best round, by a measure
         # that the run's scores contain.
-        typical = pooled if pooled and pooled.measures() else scores[newest]
+        typical = pooled if pooled and pooled.measures() else scores[newest_round]
         best = user.best_alone(leading_measure(criterion, typical))
     return RealUserReport(
         user=user.user,
@@ -173,8 +179,8 @@ def _real_user(user: RealUserView, criterion: Criterion, pooled: Score | None) -
         why_no_scores=user.why_no_scores,
         excused=user.excused,
         base=scores.get(0),
-        round=newest or None,
-        together=scores[newest] if newest else None,
+        round=newest_round or None,
+        together=scores[newest_round] if newest_round else None,
         alone_round=best,
         alone=user.evaluations[best].alone if best else None,
     )

@@ -4,6 +4,10 @@ The *criterion* is the measure that selects the best round, and ``Criterion()`` 
 that can stop early decides on one half of the held-out examples, and reports an *independent* result on the other.
 A *protected* run masks its updates with secure aggregation. The private functions named ``…_line`` return "" if their
 line does not apply.
+
+Round 0 is the *base* model, before any training, and ``report.final`` is the newest one. ``report.kind`` is the task
+type, whose *metric* formats values. *Own code* is a researcher's training code, which can return any measures. *Sites*
+are institutions that score each model on their own held-out examples.
 """
 
 from __future__ import annotations
