@@ -42,6 +42,7 @@ from fedbus.bus.process.tasks import gather_or_cancel
 from fedbus.bus.schemas.problems import describe_error
 
 PLATFORM: Platform = "native"
+_FLOAT32_BYTES = 4
 INLINE_S = 0.01
 """Seconds. A task that is expected to take less is trained without a thread, which saves the time to hand it over. The
 connection can wait that long."""
@@ -176,13 +177,15 @@ class EngineTrainer(_BaseTrainer):
         await gather_or_cancel([self._objects.get(ref) for ref in refs if ref is not None])
 
     async def _train(self, task: TaskAssigned, uploads: RoundUploads, progress: Progress, began: float) -> TaskUpload:
+        """Download what the task needs, train on the user's examples, and encode the update."""
         spec = uploads.spec
         check_task_type(spec.kind)
         manifest, engine = await self._open(spec)
         task_type = open_task_type(spec.kind, manifest.model)
-        examples, _ = task_type.decode(await self._objects.get(on_server(task.shard)))
+        shard = on_server(task.shard)  # This raises an error if the server does not store the user's examples.
+        examples, _ = task_type.decode(await self._objects.get(shard))
         content = await self._objects.get(spec.base_model)
-        if len(content) % 4:
+        if len(content) % _FLOAT32_BYTES:
             raise MalformedObjectError(f"the base model has {len(content)} bytes, not whole float32 values")
         base = np.frombuffer(content, "<f4").astype(np.float32)
         vectors = await self._vectors(task, spec, manifest) if spec.keeps_user_state else NO_VECTORS
@@ -265,12 +268,13 @@ class SyntheticTrainer(_BaseTrainer):
     async def _train(self, task: TaskAssigned, uploads: RoundUploads, progress: Progress, began: float) -> TaskUpload:
         """Return an update of zeros, with metrics as if every prediction were right."""
         spec = uploads.spec
-        zeros = np.zeros(spec.base_model.size // 4, "<u4")
+        zeros = np.zeros(spec.base_model.size // _FLOAT32_BYTES, "<u4")
         # Bit i of the seed becomes the sign bit of value i.
         bits = np.arange(min(32, len(zeros)), dtype=np.uint32)
         zeros[: len(bits)] = (np.uint32(task.seed) >> bits) << np.uint32(31)
         state = np.zeros(len(zeros), np.float32) if spec.keeps_user_state else None
         predictions = tuple(label or 0 for label in task.labels)
+        # The gateway checks the counts in the metrics. ``account`` returns those that fit these predictions.
         counts = account(predictions, task.labels, spec.steps, task.epochs or spec.epochs)
         metrics = UpdateMetrics(
             predictions=predictions,

@@ -9,6 +9,11 @@ finished earlier in the background, which is called *recall*.
 
 A *lease* is the right of one client to work on one task. A gateway can also run at an *edge*, a location that stores
 the examples of some users itself and assigns only their tasks.
+A *site* is something else: an institution that connects as a client and trains on its own data. A *grant* contains the
+rights of a client's token.
+
+The core's ``presence`` starts and ends connections, ``clients`` lists the admitted ones, and ``pool`` holds the tasks
+and their leases. Calls into the core only queue effects, so ``_start_effects`` has to follow them.
 """
 
 from __future__ import annotations
@@ -124,7 +129,7 @@ class CoreDriver:
                     self.location.consumer(CONSUMER_NAME),
                     events_of_type("task.assigned"),
                     ack_wait_s=ACK_WAIT_S,
-                    max_deliver=-1,
+                    max_deliver=-1,  # The broker may deliver a task any number of times.
                     max_ack_pending=max(MIN_PENDING_TASKS, self.settings.max_clients * MAX_SLOTS),
                 )
             )
@@ -286,6 +291,7 @@ class CoreDriver:
     # Effects
 
     def _start_effects(self) -> None:
+        """Start all effects that the core has queued, and wake ``_tick`` if the next deadline is now earlier."""
         while (effect := self.core.effects.next()) is not None:
             self._start_effect(effect)
         if self.core.next_tick_at < self._ticks_at:
@@ -367,11 +373,13 @@ class CoreDriver:
         needed = defaultdict[str, list[Ref]](list)
         for delivery in await self._consumer.fetch(count, wait_s):
             task = delivery.stored.event.data
+            # ``task.shard`` refers to the user's examples, and ``task.state`` to what the user keeps between rounds.
             if isinstance(task, TaskAssigned) and self.location.has(task.shard):
                 here.append(delivery)
                 needed[task.run] += (ref for ref in (task.shard, task.state) if ref is not None)
             else:
                 elsewhere.append(delivery)
+        # With ``noted=False``, an acknowledgement does not wait for the broker's confirmation.
         await gather_or_cancel(delivery.ack(noted=False) for delivery in elsewhere)
         # Some clients accept a task's objects together with the task, which needs them in memory. Load them only for
         # the runs that a client is waiting for.
@@ -380,6 +388,7 @@ class CoreDriver:
                 async with asyncio.timeout(PREFETCH_S):
                     awaited = filter(self.core.pool.scheduler.is_awaited, needed)
                     await self.object_cache.prefetch([ref for run in awaited for ref in needed[run]])
+        # Tests of recovery can make the process crash at these two points.
         crash_point("gateway.delivered")
         self.core.lease_fetched(here, time.monotonic())
         crash_point("gateway.leased")
@@ -426,6 +435,7 @@ class CoreDriver:
 
 
 async def _answer_broker(effect: effects.AckTask | effects.ReturnTask | effects.ExtendAckWait) -> None:
+    """Report to the broker that a task is done, is to be delivered again, or is still being worked on."""
     match effect:
         case effects.AckTask(EventDelivery() as delivery):
             # This waits for no confirmation. If the acknowledgement is lost, the broker delivers the task again, and

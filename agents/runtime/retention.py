@@ -47,11 +47,15 @@ class _KeptRounds:
         self.models: dict[int, set[str]] = {}
         self._unevaluated: set[int] = set()
         self._best: ScoredRound | None = None
+        """The round with the best score so far, whose model is always kept."""
         self.choice = ModelChoice(started)
 
     @property
     def in_use(self) -> set[str]:
-        """The model that pages get, however old, and any class sums (its server state) needed to continue from it."""
+        """The digests of the model that pages get, however old, and of the state that is needed to continue from it.
+
+        Only a model that is solved from the summed embeddings of each class has such a state, namely these ``sums``.
+        """
         if self.choice.round == 0:
             # Pages get the base model, which the event ``run.started`` keeps forever.
             return set()
@@ -69,7 +73,8 @@ class _KeptRounds:
             self._unevaluated.discard(data.round)
         if isinstance(data, ModelEvaluated):
             self.models.get(data.round, set()).update(digests)
-            self._best = best_round(filter(None, (self._best, *rounds_in(data))))
+            base, evaluated = rounds_in(data)
+            self._best = best_round(filter(None, (self._best, base, evaluated)))
 
     def release(self, newest: int) -> set[str]:
         """Drop and return what the run no longer keeps once round ``newest`` is planned."""
@@ -83,7 +88,7 @@ class _KeptRounds:
             # Keep only the first model in each block of rounds. A block's length is the largest power of two within a
             # quarter of the model's age, which leaves about four models for each doubling of the age.
             age = newest - number
-            block = 1 << max(0, age.bit_length() - 3)
+            block = 1 << max(0, age.bit_length() - 3)  # This is 2 ** (floor(log2(age)) - 2).
             if number // block == previous // block and number not in needed:
                 dropped.append(self.models.pop(number))
             previous = number
@@ -112,6 +117,7 @@ class Retention:
         if (run := self._runs.get(data.run)) is None:
             return False
         run.choice.fold(data)
+        # Events about the whole run, and those about the base model in round 0, never expire.
         if not isinstance(data, RoundPayload) or not data.round:
             return False
         run.fold(data, digests)

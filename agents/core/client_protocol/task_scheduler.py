@@ -6,15 +6,20 @@ back it up (Dean and Ghemawat, MapReduce, OSDI 2004). A client is idle after it 
 open task existed that it takes.
 
 A *lease* is a client's right to do a task. It is ``shareable`` once it is overdue or has lasted long enough for a
-backup, and ``committing`` while the gateway stores its update.
+backup, and ``committing`` while the gateway stores its update. The ``holders`` of a task are its current leases, of
+which it has at most two (``MOST_HOLDERS``). A *fetch* is one batch of tasks that the gateway pulls from the broker.
 
 A client's capacity and rank depend on its faults and on the speed of its device. A client is *proven* if it has had an
 accepted update since it last exceeded a timeout.
 
-A client *takes* the tasks of a run unless its token is for another run, it has refused the run, or the run is
-protected and the client cannot mask. The server stores a task's examples as ``task.shard``. If they stay on a device,
-the task goes only to the token in ``task.holder``. The *visitors* of a website take only *places*, which are tasks that
-they fill with their own examples, in the order in which they have asked.
+A client *takes* the tasks of a run unless its token is for another run, it has refused the run, or the run uses secure
+aggregation and the client cannot mask. The location of a task's examples narrows the choice further:
+
+- If the server stores them, ``task.shard`` refers to them, and any client but a site or a visitor can download them.
+- If they stay with their owner, ``task.holder`` names the only token that may get the task. It is unrelated to the
+  ``holders`` above. Such an owner can be a *site*, which is an institution with its own data.
+- The *visitors* of a website take only *places*, which are tasks that they fill with their own examples. They get them
+  in the order in which they have asked, as far as ``PlaceRules`` allows.
 """
 
 from __future__ import annotations
@@ -137,6 +142,7 @@ class TaskScheduler:
         self._queue: dict[int, str] = {}
         """The client of each ticket in the queue, in order. A client has one ticket for each task that it waits for."""
         self._tickets: dict[str, deque[int]] = {}
+        """The same tickets by client, lowest first."""
         self._numbers = itertools.count()
         self._since: dict[str, float] = {}
         """When each waiting client began to wait, or when the gateway last got an open task that it takes."""
@@ -301,6 +307,7 @@ class TaskScheduler:
         if connection is None or client not in self._since or not self._has_capacity(client):
             return None
         faults = self._reputation.faults(client, connection.token)
+        # Speeds count only in factors of two below the usual one, so that similar devices have the same rank.
         slowness = self._speeds.halvings(connection.speed)
         return not self._is_proven(client), faults, len(self._leases.of_client(client)), slowness
 
@@ -339,11 +346,11 @@ class TaskScheduler:
             if eligibility < required or not self.may_join(task, client, required):
                 continue
             connection = self._clients.get(client)
-            usual = self._rank(client)
-            if connection is None or usual is None:
+            general_rank = self._rank(client)
+            if connection is None or general_rank is None:
                 continue
             shares_token = any(lease.record.token == connection.token for lease in holders)
-            is_unproven, faults, leases, slowness = usual
+            is_unproven, faults, leases, slowness = general_rank
             # Visitors are served in the order of their requests. Otherwise proven ones would crowd out newcomers.
             drawbacks = () if connection.is_visitor else (is_unproven, shares_token, faults, leases, slowness)
             rank = (self._declined.by(key, client), *drawbacks)

@@ -6,6 +6,11 @@ lists the inputs and the label, and the ``Description`` contains their pooled co
 
 The base class ``TableFit`` takes one Newton step in each round, from the gradients and Hessians that the sites send. It
 calls the private methods here. A site *refuses* a step whose sums would rest on so few rows that they reveal them.
+
+A ``TableModel`` is the state between two rounds. It contains the coefficients (``vector``), the weight of each
+roughness penalty (``smoothing``), and the numbers of ``steps`` and of ``refusals`` so far. An ``Origin`` contains the
+coefficients from which the last step began. Each of the study's ``outputs`` is a linear predictor with an intercept and
+all terms.
 """
 
 from __future__ import annotations
@@ -99,8 +104,10 @@ class AdditiveFit(TableFit):
         is_only_step = family_of(model.study).is_least_squares
         penalties = Penalties(model)
         weights = model.smoothing or penalties.first_weights
-        for _ in range(_SMOOTHING_UPDATES if is_only_step else _SMOOTHING_UPDATES // _SMOOTHING_STEPS):
+        updates = _SMOOTHING_UPDATES if is_only_step else _SMOOTHING_UPDATES // _SMOOTHING_STEPS
+        for _ in range(updates):
             step = newton_step(sums, model.vector, penalties.matrix(weights))
+            # Logistic regression has no variance to estimate, because its dispersion is always 1.
             variance = step.residual_variance(rows) if is_only_step else 1.0
             weights = penalties.updated(weights, model.vector + step.change, step.covariance, variance)
         return model.model_copy(update={"smoothing": weights})
@@ -146,5 +153,6 @@ def _terms_with(most_knots: int, description: Description) -> Iterator[Term]:
         else:
             knots, median = knots_of(grid_of(variable), tally.counts, most_knots)
             term = Curve(input=index, knots=knots, median=median, has_flag=has_gaps)
+        # A term with a single column is the same in all rows, and would only repeat the intercept.
         if term.width > 1:
             yield term

@@ -5,7 +5,12 @@ the cause has to be found in the sums. Each site merges or withholds values that
 have. A site also refuses a Newton step whose sums would be dominated by a few rows. These are the site's *rules*.
 
 A ``Description`` contains the pooled counts and moments, as one ``Tally`` for each column. ``Tally.merging`` counts the
-sites that may have merged values of that column. ``study.event`` is set only for a survival model.
+sites that may have merged values of that column. ``study.event`` is set only for a survival model. The ``levels`` of a
+variable are its categories, and a number has none.
+
+A ``TableModel`` is the state of the fit after ``steps`` rounds. Its ``vector`` contains the coefficients of each linear
+predictor (``study.outputs``) in turn. Its ``basis`` gives their order: any intercept, and then one *term* of ``width``
+coefficients for each input. ``refusals`` counts the steps that a site has refused.
 """
 
 from __future__ import annotations
@@ -64,7 +69,7 @@ def check_rows(description: Description) -> None:
 
 
 def too_few_rows(description: Description, problem: str) -> FitFailedError:
-    """Return an error that counts the incomplete rows and the sites without sums."""
+    """Return an error that counts the rows with missing values (*gaps*), and the sites that sent no sums."""
     parts = [problem]
     if description.totals.incomplete:
         parts.append(f"the fit leaves out {gaps_in_words(description)}")
@@ -164,7 +169,8 @@ def restless() -> FitFailedError:
 def strongest_column(model: TableModel, values: Floats) -> str:
     """Return the name of the column whose value has the largest magnitude. ``values`` has one for each coefficient."""
     named = [(abs(value), name) for value, name in zip(values.tolist(), _column_names(model), strict=True) if name]
-    return max(named, default=(0.0, ""))[1]
+    _, strongest = max(named, default=(0.0, ""))
+    return strongest
 
 
 def _column_names(model: TableModel) -> list[str]:

@@ -1,8 +1,10 @@
 """Compute the features of a user's examples, which are the inputs of the trainable layers.
 
 The results of frozen layers are remembered, because the same examples come again in every round. An *engine* is the
-library that runs the model. ``Copies`` stands for augmented examples that are the same in every task: its ``key``
-identifies them, and ``make`` computes them only if their features are not stored yet.
+library that runs the model. The *task type*, such as image classification, converts stored examples to its inputs.
+
+``Copies`` stands for augmented examples that are the same in every task: its ``key`` identifies them, and ``make``
+computes them only if their features are not stored yet.
 """
 
 from __future__ import annotations
@@ -71,7 +73,8 @@ class RememberedFeatures:
 
     def _of_example(self, example: Tensor) -> Tensor:
         """Return the features of one example, with the hash of its values as the key."""
-        return self.recall(Copies(hashlib.sha256(np.ascontiguousarray(example).data).digest(), lambda: example))
+        digest = hashlib.sha256(np.ascontiguousarray(example).data).digest()
+        return self.recall(Copies(digest, lambda: example))
 
     def recall(self, copies: Copies, /) -> Tensor:
         """Return the features of inputs that are always the same for their key. Make them only if none are stored."""
@@ -103,23 +106,28 @@ class UserFeatures:
         self._engine = engine
         self._examples = examples
         self.count = len(examples)
+        # Convert the examples in parts of limited size. The first part shows whether the model has frozen layers.
         part_size = max(1, _KEPT_VALUES // examples[0].size) if len(examples) else 1
         parts = (task_type.inputs(examples[start : start + part_size]) for start in range(0, len(examples), part_size))
         first = next(parts, np.zeros(0, np.float32))
         computed = engine.features(first) if len(examples) else first
         # An engine returns its argument if the model has no frozen layers.
-        self.are_kept = len(examples) <= part_size or computed is not first
+        has_frozen_layers = computed is not first
+        is_one_part = len(examples) <= part_size
+        self.are_kept = is_one_part or has_frozen_layers
         if self.are_kept:
-            self._kept = (
-                np.concatenate([computed, *map(engine.features, parts)]) if len(examples) > part_size else computed
-            )
+            self._kept = computed if is_one_part else np.concatenate([computed, *map(engine.features, parts)])
 
     def at(self, indices: NDArray[np.int64] | slice) -> Tensor:
         """Return the features of the examples at the indices."""
         return self._kept[indices] if self.are_kept else self._task_type.inputs(self._examples[indices])
 
     def of(self, batch: Batch) -> Tensor:
-        """Return the features of a batch: those of the user's own examples, then those of the augmented copies."""
+        """Return the features of a batch: those of the user's own examples, then those of the augmented copies.
+
+        ``batch.own`` contains the indices of the former. ``batch.made`` contains the model's inputs for the latter,
+        either as an array or as ``Copies``.
+        """
         own = self.at(batch.own)
         augmented = batch.made
         if isinstance(augmented, Copies):

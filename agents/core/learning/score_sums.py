@@ -2,9 +2,17 @@
 
 Pooled scores equal those on the joined examples. Only the AUC is approximate, because it comes from histograms.
 
-Each site is a *user* of the run. It sends its sums as one *part*, or as two for the *halves* of its examples: one half
-selects the best round, and the other reports that round's score. A part has named means, such as the loss, and can have
-a confusion matrix and histograms. A *quantity* is a numeric label, which is scored by R².
+Each site is a *user* of the run, and sends a ``UserSums``. That contains one *part*, or two for the *halves* of its
+examples: one half selects the best round, and the other reports that round's score. A part is a ``ScoreSums`` with:
+
+- ``means``: named means over its examples, such as the loss.
+- ``cells``: optionally, the confusion matrix as (true class, predicted class, count).
+- ``bins``: optionally, a histogram of each class's log-odds, as (class, bin, examples of the class, other examples).
+  ``parts_of_bins`` subdivides crowded bins, and its tuples also begin with the class.
+
+The result is a ``Score`` with overall figures, or ``ModelScores``, which add the figures of each class. ``CRITERIA``
+names the standard measures in a ``Score``. A *quantity* is a numeric label. Its R² and mean error are called its
+``fit``.
 """
 
 from __future__ import annotations
@@ -46,20 +54,21 @@ def classifier_sums(logits: NDArray[np.float32], labels: Indices) -> ScoreSums:
     """Return the sums of logits [n, classes] for labels [n], n >= 1."""
     classes = logits.shape[1]
     bins = list[Bin]()
-    parts = list[BinPart]()
+    finer_bins = list[BinPart]()
     if classes <= MAX_DENSE_CLASSES:
-        # Shift the log-odds so that 0 stands for the probability 1 / classes. A crowded bin is split into finer parts.
+        # Shift the log-odds so that 0 stands for the probability 1 / classes.
         above_guess = log_odds(logits) + math.log(classes - 1)
         for label in range(classes):
-            own_bins, own_parts = histogram(label, above_guess[:, label], labels == label)
-            bins += own_bins
-            parts += own_parts
+            class_bins, class_finer_bins = histogram(label, above_guess[:, label], labels == label)
+            bins += class_bins
+            finer_bins += class_finer_bins
+    predicted = np.where(np.isfinite(logits), logits, -np.inf).argmax(axis=1)
     return ScoreSums(
         examples=len(labels),
         means={"loss": float(losses(logits, labels).mean())},
-        cells=cells_of(labels, np.where(np.isfinite(logits), logits, -np.inf).argmax(axis=1)),
+        cells=cells_of(labels, predicted),
         bins=tuple(bins),
-        parts_of_bins=tuple(parts),
+        parts_of_bins=tuple(finer_bins),
     )
 
 

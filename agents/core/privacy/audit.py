@@ -4,6 +4,10 @@ The attack tries to rebuild the user's images from the change of the first linea
 from the bias of the last layer (the *head*). ``METHOD_NOTES`` explains how a picture is judged. In a *protected* run,
 the server has only masked updates and their sum. In a *plain* run, it has each update.
 
+The attack yields one *candidate* picture for each neuron. A ``Match`` is the candidate that is closest to a true image,
+with their correlation and a finding: ``rebuilt``, ``traces`` or ``no match``. Each attacked ``Source`` becomes one
+*column* of the audit's table of pictures, whose rows are the user's images.
+
 The command ``fedbus audit-privacy`` and the dashboard show the same ``Audit``, with the same words.
 """
 
@@ -142,7 +146,7 @@ def audit_of(evidence: Evidence) -> Audit:
     """Attack each source, and return the pictures, scores and verdict."""
     manifest = evidence.manifest
     images = evidence.images
-    spec = evidence.manifest.images
+    image_spec = evidence.manifest.images
     layer = first_layer(manifest)
     attacked = [_attack(source, evidence) for source in evidence.sources]
     scored = [of_user for of_user, _ in attacked if of_user]
@@ -156,9 +160,12 @@ def audit_of(evidence: Evidence) -> Audit:
     raised = None if evidence.is_protected or upload is None else raised_classes(upload, manifest, evidence.rates)
     # The verdict is about what the server has. In a plain run, that is the upload in the first column, and the sums are
     # only computed for comparison.
-    seen = columns if evidence.is_protected else columns[:1]
-    has_pixels = any(column.has_leak for column in seen)
-    verdict = [_pixels_verdict(evidence, seen) if layer else _NO_LAYER_VERDICT, _labels_verdict(evidence, raised)]
+    server_columns = columns if evidence.is_protected else columns[:1]
+    has_pixels = any(column.has_leak for column in server_columns)
+    verdict = [
+        _pixels_verdict(evidence, server_columns) if layer else _NO_LAYER_VERDICT,
+        _labels_verdict(evidence, raised),
+    ]
     notes = list(evidence.notes)
     if layer is not None:
         if len(shown) < len(images):
@@ -166,7 +173,10 @@ def audit_of(evidence: Evidence) -> Audit:
         notes += [text.format(strangers=f"{len(evidence.strangers):,} images") for text in METHOD_NOTES]
     if has_pixels:
         notes.append("Other models and settings leak more or less. Where nothing came out, that proves nothing.")
-    first = f"{layer.shape[1]} pixel values to {layer.shape[0]} neurons" if layer else "not a trained linear layer"
+    layer_text = "not a trained linear layer"
+    if layer:
+        neurons, pixel_values = layer.shape
+        layer_text = f"{pixel_values} pixel values to {neurons} neurons"
     return Audit(
         run=evidence.run,
         round=evidence.round,
@@ -176,23 +186,23 @@ def audit_of(evidence: Evidence) -> Audit:
         verdict=" ".join(filter(None, [*verdict, "" if has_pixels else NO_PROOF_NOTE])),
         settings=(
             ("model", f"{manifest.name}, {manifest.trainable_count:,} trained parameters"),
-            ("first layer", first),
+            ("first layer", layer_text),
             *evidence.settings,
         ),
-        height=spec.height,
-        width=spec.width,
-        channels=spec.channels,
+        height=image_spec.height,
+        width=image_spec.width,
+        channels=image_spec.channels,
         baseline=_median(baselines) if baselines else None,
         images=tuple(
             AuditImage(
-                label=spec.classes[evidence.labels[index]],
+                label=image_spec.classes[evidence.labels[index]],
                 baseline=round(baselines[index], 3),
                 pixels=_as_base64(images[index]),
             )
             for index in shown
         ),
         columns=tuple(columns) if layer else (),
-        labels=None if raised is None else tuple(spec.classes[index] for index in raised),
+        labels=None if raised is None else tuple(image_spec.classes[index] for index in raised),
         notes=tuple(notes),
     )
 

@@ -11,6 +11,10 @@ the seals, and on its own record of earlier answers. Whatever the events say, it
 - Each task counts in one sum at most, and each user in ``max_participations`` sums.
 - Its noise fits the norm to which the users of the sum have clipped. That norm is in the task's specification, and a
   seal opens only with the digest of the specification that its client has used.
+
+A ``RoundState`` follows the events of one round. Once it is ``closed``, ``accepted()`` returns the update of each user
+that counts, and ``inputs_digest()`` identifies that set of updates. ``update.round`` is the round of the update's task.
+In an asynchronous run, the update can count up to ``max_staleness`` rounds later.
 """
 
 from __future__ import annotations
@@ -192,7 +196,9 @@ class HelperRun:
         """The seeds of the current round, so that each seal is opened once."""
         self._answered: dict[int, AnsweredRound] = {}
         self._counted_tasks: set[tuple[str, int]] = set()
+        """The user and the round of each task that is part of an answer."""
         self._participations = Counter[str]()
+        """The number of answers that include each user."""
         for record in answered:
             self._remember(record)
 
@@ -252,6 +258,8 @@ class HelperRun:
             if record.inputs != state.inputs_digest():
                 return Refusal(number, "this helper has answered for the round before, for other updates")
             return SendAgain(record)
+
+        # Both passes open the seals, which needs the specification of each update's task.
         updates = {user: pending.update for user, pending in state.accepted().items()}
         for task_round in sorted({update.round for update in updates.values()}):
             ref = self._spec_refs.get(task_round)
@@ -262,6 +270,8 @@ class HelperRun:
         if needs_check:
             self._checked.add(number)
             return self._check(number, bad, [update for user, update in updates.items() if seeds[user] is not None])
+
+        # This is the second pass. The helper verifies its promises itself, because the operator may ignore its report.
         self._finish(number)
         if bad:
             return Refusal(number, f"the update of {bad[0]} may not count")
@@ -322,6 +332,7 @@ class HelperRun:
 
     def _answer(self, state: RoundState, updates: Mapping[str, UpdateSubmitted], seeds: Iterable[bytes]) -> NewAnswer:
         """Return the sum of the masks with new noise, and record that the round has its answer."""
+        # ``_problem`` has ensured that all updates agree in these two numbers.
         ((parameters, clip_norm),) = self._shapes(updates.values())
         sigma = deviation(self._statement.noise, clip_norm)
         # A masked update ends with a report of its user's clipping, accuracy and loss, which needs noise too.

@@ -4,7 +4,12 @@ In a protected run, clients mask their updates. *Helpers* are the parties that r
 and add noise, so the server never sees a single update.
 
 A ``Draft`` contains settings as a user wrote them, before their validation. There, ``protection`` is a table or just
-true or false. A *fork* is a run that continues from a model of an earlier run.
+true or false. Constants such as ``_NOISE`` are the paths of settings. ``draft.written(path)`` returns the raw value or
+None, and ``draft.changed(path.to(value))`` returns a copy with another value.
+
+The ``ProtectionSpec`` contains the validated settings. ``terms_of`` completes them to the *terms* that helpers promise:
+the noise multiplier, the fewest users in a sum, and the most sums in which one user counts (*participations*). The
+*budget* is the ε of differential privacy. A *fork* is a run that continues from a model of an earlier run.
 """
 
 from __future__ import annotations
@@ -61,6 +66,7 @@ def check_protection(config: RunConfig, *, knows_users: bool = True) -> None:
     if knows_users:
         checks += [_too_few_updates, _impossible_terms, _impossible_norm]
     for conflicts in checks:
+        # Only the first conflict is reported.
         for reason, hint in conflicts(config, spec):
             raise ProtectionConflictError(reason, hint=hint)
 
@@ -153,6 +159,7 @@ def _needs_single_updates(config: RunConfig, spec: ProtectionSpec) -> Iterator[C
             "`clip_to_median` needs the norm of each update, and in a protected run nobody sees it",
             "use `max_update_norm`, to which clients clip, and perhaps `protection.adaptive_clipping`",
         )
+    # ``held_back`` is the fraction of each user's examples on which that user's own accuracy is measured.
     if config.held_back:
         yield "`held_back` needs the predictions of each user, and a protected run hides them", "omit `held_back`"
     if training.encoding != "float32":
@@ -181,6 +188,7 @@ def _too_few_updates(config: RunConfig, spec: ProtectionSpec) -> Iterator[Confli
     updates = config.round_updates
     stragglers = config.training.stragglers
     if stragglers is not None and stragglers.drop:
+        # Stragglers are users that the run simulates as slow. Their number is rounded half up.
         dropped = int(stragglers.fraction * config.selected_users + 0.5)
         updates = min(updates, config.selected_users - dropped)
     if updates >= spec.min_users:
@@ -192,6 +200,7 @@ def _too_few_updates(config: RunConfig, spec: ProtectionSpec) -> Iterator[Confli
 
 
 def _way_to_more_updates(config: RunConfig) -> str:
+    """Name the setting that limits a round's updates. ``visitors.places`` is the number of web visitors in a round."""
     if config.asynchronous and config.asynchronous.buffer:
         return "a larger `asynchronous.buffer`"
     if config.sites:

@@ -2,6 +2,12 @@
 
 Most are measurements of a client, the gateway or the evaluator. Every value has bounds, because clients are not
 trusted. A *quantity* is a label that is a number, and *own code* is training code that a requester has written.
+
+A *user* owns examples, and a *client* is the program that trains on them. Names with ``images`` count examples of any
+type. *Held-out* examples serve only for evaluation. In a *protected* run, clients mask their updates.
+
+``optional(default, description)`` declares a field that the JSON omits while it has its default. ``Score`` inherits
+further measures, such as recall and AUC, from ``ModelFigures``.
 """
 
 from __future__ import annotations

@@ -6,6 +6,9 @@ and gives its schema. ``BULK`` marks references to large data such as examples, 
 ``TaskSpec`` inherits the settings of methods such as FedProx and Ditto from ``LocalMethods``. In two kinds of run, an
 update consists of sums over examples instead of weights: a *fit* is a regression on a table, and *class sums* are the
 summed embeddings of each class.
+
+In a *protected* run, clients mask their updates for secure aggregation. An *edge site* is a remote location that stores
+its users' examples itself. ``optional`` declares a field that the JSON omits while it has its default.
 """
 
 from __future__ import annotations
@@ -43,6 +46,7 @@ def _as_in_run(schema: type[BaseModel], name: str, description: str = "", *, req
     order in the stored JSON, and with it the digests by which events refer to specs.
     """
     declared = schema.model_fields[name]
+    # Each setting of a run carries one ``Declaration``, with its help text, among pydantic's constraints.
     (declaration,) = (mark for mark in declared.metadata if isinstance(mark, Declaration))
     default = ... if required else declared.default
     info = Field(default, description=description or declaration.help, exclude_if=declared.exclude_if)
@@ -59,7 +63,7 @@ class TaskSpec(LocalMethods):
         description="JSON object: the manifest of the training artifacts"
     )
     base_model: Ref = Field(description="raw little-endian float32: trainable parameters to start from")
-    kind: str = _as_in_run(RunConfig, "kind")
+    kind: str = _as_in_run(RunConfig, "kind")  # The task type, such as image-classification.
     optimizer: Ref | None = optional(None, "only in runs of older versions: ONNX graph with this round's learning rate")
     learning_rate: float = Field(gt=0, description="learning rate of this round")
     epochs: int = _as_in_run(TrainingSpec, "epochs", required=True)
@@ -90,6 +94,7 @@ class TaskSpec(LocalMethods):
         "norms; they keep the values of the plain step, and their control variates are 0",
         ge=0,
     )
+    # How a vision transformer trains on misclassified images. With fast, clients may skip half the patches of a copy.
     corrections: Literal["exact", "fast"] = _as_in_run(TrainingSpec, "corrections")
     sums: int = optional(
         0, "only in fits and with class sums: number of 64-bit integers in an update", ge=0, le=MAX_SUMS
@@ -108,4 +113,5 @@ class TaskSpec(LocalMethods):
     @property
     def keeps_user_state(self) -> bool:
         """Whether an upload also contains the user's state, which is a control variate or a personal model."""
+        # ``personal`` selects parameters that each user keeps, and Ditto trains a whole second model for each user.
         return self.has_control or bool(self.personal) or self.ditto > 0

@@ -7,6 +7,13 @@ between the close and the model. Each checks the *seals*, the encrypted seeds of
 In asynchronous runs, the tasks also include those of earlier rounds whose updates are part of this round's model.
 
 ``RoundState`` in ``fedbus.agents.core.rounds.state`` decides which updates count, as it does for the aggregator.
+The view holds that state as ``rules``. Its ``plan``, ``closed``, ``failed`` and ``published`` are the respective
+events, or None until they arrive. ``counted`` contains the counting updates by user, and ``refused`` the rejections of
+the others by their sequence number in the event stream. ``answers`` contains the helpers' events, and is None without
+masks.
+
+A *user* owns examples, and a *client* is the program that trains on them. A *site* is an institution that is both.
+Names with ``images`` count examples of any type.
 """
 
 from __future__ import annotations
@@ -351,6 +358,7 @@ class RoundView:
             self.summed_at[data.helper] = time
         elif isinstance(data, SealsChecked) and answers.checks.get(data.helper) is data:
             self.checked_at[data.helper] = time
+            # ``data.bad`` lists the users whose seals the helper does not accept.
             for task in filter(None, map(self.tasks.get, data.bad)):
                 rejection = self.rules.refused.get(task.sequence or 0)
                 if task.counts and rejection is not None:

@@ -4,6 +4,11 @@ The steps are: unpack archives, read the source, encode and split its examples, 
 has one or two *parts*: the examples for the users, and held-out ones. A model (``--artifacts``) or an *earlier* dataset
 (``--like``) can prescribe their *form*: the type and shape of one example. Images take their own path after reading, in
 ``image_preparation.py``. *Findings* are the warnings of the data check, and *notes* are other sentences for the user.
+
+A ``Preparation`` contains the command's options. ``split`` and ``latest`` choose which examples are held out, and
+``distinct`` removes duplicates. Each part is an ``Examples``, with one row of ``values`` and one of the ``entries``
+(label and user) for each example. If it comes from a table, its ``table`` is the schema of the source's columns, and
+its ``columns`` name the encoded inputs. The ``table`` of an earlier dataset is such a schema too.
 """
 
 from __future__ import annotations
@@ -215,11 +220,13 @@ def _prepare_examples(
 
     if request.distinct:
         kept = distinct_indices([_keys_of(part) for part in parts], request.seed, note)
+        # ``divided`` returns one subset for each list of indices.
         parts = [part.divided([indices])[0] for part, indices in zip(parts, kept, strict=True)]
     is_scaled = request.standardise
     if is_scaled is None:
         # Artifacts may have been built for values as they are, so a model's data are only scaled on request.
         is_scaled = parts[0].table is not None and model is None
+    # With an earlier dataset, the values get its means and deviations, or stay unscaled if it has none.
     if is_scaled and (earlier is None or earlier.scaling is not None):
         parts = standardise(parts, None if earlier is None else earlier.scaling)
 

@@ -2,6 +2,10 @@
 
 Images may not fit into memory, so an ``ImageSource`` only says how to open one. A ``Target`` is what all of them are
 converted to: size, channels and classes. The *parts* are the images for the users, and any held-out ones.
+
+A ``Preparation`` contains the options of the command. Its ``model`` is the folder of a model that the images must fit.
+Without one, they fit the *default model* that comes with fedbus, unless a model will be built for them
+(``for_new_model``). If a table lists the images, their *origin* is that table, with the row of each image.
 """
 
 from __future__ import annotations
@@ -56,9 +60,9 @@ def prepare_images(
         note: receives sentences for the operator on what was held out or removed.
     """
     sources, *separate_held_out = contents
-    suitable = None
+    suggested_format = None
     if earlier is None:
-        target, suitable = _new_target(request, [source for part in contents for source in part])
+        target, suggested_format = _new_target(request, [source for part in contents for source in part])
     else:
         target = _target_like(earlier, request)
     # The target has no classes if neither a model nor an earlier dataset prescribes them. The labels then decide.
@@ -68,7 +72,8 @@ def prepare_images(
     splitter = Splitter(share, request.seed, request.split, note, request.latest)
     owners = [source.user for source in sources]
     labels = [source.label for source in sources]
-    parts = [_selected(sources, indices) for indices in splitter.indices(owners, labels, origin_of(sources))]
+    indices_of_parts = splitter.indices(owners, labels, origin_of(sources))
+    parts = [_selected(sources, indices) for indices in indices_of_parts]
     parts += separate_held_out
     if request.distinct:
         # Remove duplicates, which have the same converted pixels and the same label.
@@ -80,7 +85,7 @@ def prepare_images(
             target = replace(target, classes=labels_in(source for part in parts for source in part))
         # The users' dataset is written first, and must not be replaced if the held-out one then fails.
         check_readable(parts[1], target)
-    return replace(_write_images(parts, request, target, progress), suitable=suitable)
+    return replace(_write_images(parts, request, target, progress), suitable=suggested_format)
 
 
 def prepare_sources(sources: Sequence[ImageSource], request: Preparation, progress: Progress) -> PreparedData:
@@ -162,6 +167,8 @@ def _write_images(
     thumbnails = []
     notes: list[str] = []
     for folder, sources in zip(folders, parts, strict=True):
+        # For each label that does not match exactly one of the target's classes, this lists the classes that it
+        # matches.
         unclear: Mapping[str, Sequence[str]] = {}
         if target.classes is not None:
             sources, unclear = labelled_as(sources, target.classes)
@@ -171,7 +178,8 @@ def _write_images(
         manifests.append(manifest)
         notes += _image_notes(manifest.grey_range, unclear)
         origin = origin_of(sources, manifest)
-        thumbnails.append(Examples(Dataset(folder, manifest).thumbnails(_CHECKED_SIDE), manifest.images, origin=origin))
+        pixels = Dataset(folder, manifest).thumbnails(_CHECKED_SIDE)
+        thumbnails.append(Examples(pixels, manifest.images, origin=origin))
     if findings := check_examples(thumbnails, request, are_files=True):
         manifests = [manifest.model_copy(update={"findings": findings}) for manifest in manifests]
         for folder, manifest in zip(folders, manifests, strict=True):

@@ -3,6 +3,10 @@
 Every way to start a run ends with this step. It adds the defaults of the model, validates all settings, and adds the
 defaults that follow from other settings. It reads only manifests, so callers also use it to find mistakes before slow
 work. *Artifacts* are the ONNX files with which clients train a model.
+
+A draft consists of nested *tables*, as in TOML, and the constants in ``fields`` are paths into them.
+``draft.written(path)`` returns the raw value or None, and ``draft.changed(path.to(value))`` returns a copy with another
+value.
 """
 
 from __future__ import annotations
@@ -66,6 +70,7 @@ def resolve(draft: Draft, folder: Path, origin: str = "settings") -> PreparedRun
         FedbusError: the artifacts are missing or damaged.
     """
     try:
+        # The setting ``masked`` is short for several settings of secure aggregation, which replace it here.
         return _resolve(with_masks_expanded(draft), folder)
     except (AttributeError, TypeError) as error:
         raise RunFileError(f"{origin}: expected a table of settings: {error}") from None
@@ -156,7 +161,9 @@ def sources_in(draft: Draft, folder: Path) -> RunSources:
 def with_defaults(config: RunConfig, *, sample: bool) -> RunConfig:
     """Return the config with the defaults that depend on its data, task type and selection of examples.
 
-    Runs that do not train on misclassified images use plain batches without augmented copies.
+    A run forms its training steps in one of two ways. If it trains on misclassified images, a step is one image with
+    its augmented copies, and the batch size is None. All other runs use plain batches without copies. ``config.steps``
+    contains the selection, the batch size and the number of copies that apply, and they are written into ``training``.
 
     Args:
         sample: whether all users have the bundled sample. Labelling errors are simulated by default only there.
@@ -169,7 +176,6 @@ def with_defaults(config: RunConfig, *, sample: bool) -> RunConfig:
     training = config.training
     steps = config.steps
     if steps.batch_size is None:
-        # Only training on misclassified images has no batch size, and it keeps its augmented copies.
         return config
     if training.augmentations and "augmentations" in training.model_fields_set:
         raise SettingsConflictError(

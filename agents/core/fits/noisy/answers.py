@@ -9,6 +9,12 @@ estimates.
 
 Histograms and features are given at *knots*, which are values of a variable, and are interpolated linearly in between.
 Both have one further entry for *gaps*, which are missing values. In the shapes of arrays, ``n`` is the number of rows.
+
+The server sends a ``NoisyState`` with a histogram's knots for each variable, and after the rounds of counts also with
+the current model, the ``Predictor``. The model multiplies ``width`` features of a row by its coefficients, which gives
+the *outputs*: one for a numeric label, or one fewer than there are classes. ``Rows.columns`` is the site's table as an
+array [variables, n], with NaN in gaps. A label with ``levels`` is a class, and its values are the indices of these
+levels.
 """
 
 from __future__ import annotations
@@ -32,6 +38,7 @@ SIDE_WEIGHT = 0.125
 MAIN_WEIGHT = math.sqrt(1 - 2 * SIDE_WEIGHT * SIDE_WEIGHT)
 """The weight of the gradient or the Hessian. The squares of the three weights add up to 1."""
 _SIDE_SUMS = 2
+"""The number of values before the gradient or the Hessian in an answer: the count and the squared residuals."""
 _SMALLEST_FEATURE = 1e-30
 _SMALLEST_LOGIT = -100.0
 """These two limits prevent underflow, with which some processors are slow. A crafted model could otherwise make one
@@ -126,7 +133,7 @@ def features_of(predictor: Predictor, rows: Rows) -> Floats:
     parts = [np.full((1, len(rows)), predictor.constant)]
     for features in predictor.features:
         below, above, weights = _neighbouring_knots(features.knots, rows.columns[features.input])
-        values = np.array(features.values)
+        values = np.array(features.values)  # [features of this input, knots + 1]
         parts.append(values.take(below, axis=1) * (1 - weights) + values.take(above, axis=1) * weights)
     all_features = np.vstack(parts)
     all_features[np.abs(all_features) < _SMALLEST_FEATURE] = 0
@@ -151,7 +158,10 @@ def outputs_of(predictor: Predictor, features: Floats) -> Floats:
 
 
 def corners_of(classes: int) -> Floats:
-    """Return a point for each class [classes, outputs], all at the distance 1 from each other (Helmert's contrasts)."""
+    """Return a point for each class [classes, outputs], all at the distance 1 from each other (Helmert's contrasts).
+
+    These *corners* replace one-hot labels. A prediction is a weighted mean of them, so no residual is longer than 1.
+    """
     corners = np.zeros((classes, classes - 1))
     for later in range(1, classes):
         step = 1 / math.sqrt(2 * later * (later + 1))
@@ -175,6 +185,7 @@ def triangle_of(symmetric: Floats) -> Floats:
 
 def symmetric_of(triangle: Floats) -> Floats:
     """Undo ``triangle_of``."""
+    # The triangle has size * (size + 1) / 2 entries, so twice its length lies between size² and (size + 1)².
     size = math.isqrt(2 * len(triangle))
     rows, columns = np.triu_indices(size)
     symmetric = np.empty((size, size))
@@ -203,7 +214,8 @@ def _class_errors(outputs: Floats, labels: Floats) -> _Errors:
     corners = corners_of(len(outputs) + 1)
     probabilities = probabilities_of(outputs)
     expected = _by_row(corners.T, probabilities)
-    by_class = corners[:, :, None] - expected
+    by_class = corners[:, :, None] - expected  # The residual that each class would cause [classes, outputs, n].
+    # The derivative of the expected corner is the covariance of the corners under the predicted probabilities.
     slopes = np.einsum("cn,cin,cjn->ijn", probabilities, by_class, by_class)
     return _Errors(
         residuals=corners[labels.astype(np.intp)].T - expected,
@@ -232,6 +244,8 @@ class _Block:
         else:
             # The label is a number. ``reach`` is the residual, in the label's unit, at which clipping begins.
             self._errors = _quantity_errors((rows.labels - predictor.centre) / predictor.reach - outputs)
+        # A row's gradient is the outer product of its residual and its features, so their norms multiply. Its Hessian
+        # contains the features twice.
         lengths = np.linalg.norm(self._features, axis=0)
         gradient_norms = lengths * self._errors.largest_residual
         hessian_norms = lengths * lengths * self._errors.largest_slope * self._scale

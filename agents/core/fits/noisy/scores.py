@@ -8,6 +8,9 @@ The site calls ``bounded_scores``, adds Gaussian noise with the standard deviati
 - For a *quantity*, which is a numeric label: the count, and the sums of the labels, their squares, the absolute errors
   and their squares. Labels are measured from the predictor's ``centre`` in units of its ``reach``. Labels and errors
   are cut off at a magnitude of 1.
+
+The ``Predictor`` is the model, and the ``Study`` describes its variables. ``study.label.levels`` lists the classes, and
+is empty for a quantity. The model has one *output* for a quantity, and otherwise one fewer than there are classes.
 """
 
 from __future__ import annotations
@@ -51,8 +54,10 @@ def _ranked_classes(study: Study) -> range:
 
 
 def _class_sums(outputs: Floats, rows: Rows) -> Floats:
+    """Return the vector for classes. A row affects the pairs of all k AUCs, so these are divided by √k."""
     probabilities = probabilities_of(outputs)
-    hits = np.bincount(probabilities.argmax(axis=0) == rows.labels, minlength=2)
+    is_right = probabilities.argmax(axis=0) == rows.labels
+    hits = np.bincount(is_right, minlength=2)  # [wrong, right]
     pairs = np.array([_pairs(probabilities[label], rows.labels == label) for label in _ranked_classes(rows.study)])
     return np.append(hits * _HITS_WEIGHT, pairs * (_PAIRS_WEIGHT / math.sqrt(len(pairs))))
 
@@ -71,6 +76,7 @@ def _pairs(probabilities: Floats, is_case: NDArray[np.bool]) -> Floats:
 
 
 def _quantity_sums(estimates: Floats, predictor: Predictor, rows: Rows) -> Floats:
+    """Return the vector for a quantity. The model's ``estimates`` are already centred and scaled."""
     labels = (rows.labels - predictor.centre) / predictor.reach
     errors = np.abs(labels - estimates).clip(max=1)
     labels = labels.clip(-1, 1)
@@ -97,15 +103,16 @@ def _rows_in(sums: Floats, study: Study) -> float:
 def _class_means(sums: Floats, noise: float) -> dict[str, float]:
     """Return the accuracy, the mean AUC and the deviation of its noise, or nothing if the noise hides the AUC."""
     hits, *pairs = sums.reshape(-1, 2)
-    clear = [pair for pair in pairs if pair.sum() > _FEWEST_CASES * noise]
-    if not clear:
+    # A class's two numbers add up to cases * others / rows, which is about its number of cases if it is rare.
+    above_noise = [pair for pair in pairs if pair.sum() > _FEWEST_CASES * noise]
+    if not above_noise:
         return {}
     # Propagate the noise of both numbers through right / (wrong + right), to the first order.
-    deviations = [noise * math.hypot(*pair) / pair.sum() ** 2 for pair in clear]
+    deviations = [noise * math.hypot(*pair) / pair.sum() ** 2 for pair in above_noise]
     return {
         "accuracy": _share_right(hits),
-        "auc": float(np.mean([*map(_share_right, clear)])),
-        "noise_of_auc": math.hypot(*deviations) / len(clear),
+        "auc": float(np.mean([*map(_share_right, above_noise)])),
+        "noise_of_auc": math.hypot(*deviations) / len(above_noise),
     }
 
 
