@@ -7,7 +7,7 @@ An upload in the encoding ``masked`` is ``n + 3`` little-endian 64-bit integers:
 as ``round(value * 2**32)``, and three numbers of a ``UserReport``. Masks are added to them modulo 2**64. The integers
 are those of ``FixedPointSum`` for the weight 1, so a sum without noise has the bits of a plain run.
 
-A run with masks is *protected*, and one without is *plain*. Its clients send ``blank_metrics`` in the open, because real
+A run with masks is *protected*, and one without is *plain*. Its clients send ``blank_metrics`` openly, because real
 metrics would bypass the masks. The last functions give the size of the noise in the units of this encoding. There,
 ``noise`` is the noise multiplier of differential privacy, and ``clip_norm`` the largest L2 norm of an update.
 """

@@ -5,6 +5,10 @@ The operator reaches the broker directly. A *researcher* reaches only the gatewa
 
 A run trains with simulated users, with *sites* that keep their data (``--sites``), or with the *visitors* of a website.
 *Edge sites* (``--site``) are an older kind of site with a broker of their own, whose users join the simulated ones.
+
+The options become a *request*, whose ``draft`` has only the chosen settings. Preparing it gives the run's complete
+config, with the sources of its data and model. With ``--from``, the run is the *successor* of an earlier one instead.
+In a run with *class sums*, visitors send the summed features of the examples that they have labelled, their *answers*.
 """
 
 from __future__ import annotations
@@ -120,9 +124,9 @@ async def _checked(run: str, request: RunRequest) -> RunRequest:
         return await request.at_invited(bus)
 
 
-async def _run_start(run: str, file: PreparedRun, start_round: bool) -> None:
+async def _run_start(run: str, prepared: PreparedRun, start_round: bool) -> None:
     async with reached("cli", writes=True) as bus:
-        await _begin(bus, run, file, start_round)
+        await _begin(bus, run, prepared, start_round)
 
 
 async def _start_from(
@@ -134,13 +138,14 @@ async def _start_from(
 
 
 async def _begin(
-    bus: EventBus, run: str, file: PreparedRun, start_round: bool, *, successor: Successor | None = None
+    bus: EventBus, run: str, prepared: PreparedRun, start_round: bool, *, successor: Successor | None = None
 ) -> None:
     """Start a prepared run, and print what it is and what to do next. ``successor`` is set for ``--from``."""
-    file, noise_notices = await with_needed_noise(bus, file)
-    config = file.config
-    print_notices(noise_notices + await start_notices(file, bus.objects))
-    started = await begin_run(bus, run, config, file.sources, first_round=start_round)
+    # Sites with a privacy budget take part only in a run with noise.
+    prepared, noise_notices = await with_needed_noise(bus, prepared)
+    config = prepared.config
+    print_notices(noise_notices + await start_notices(prepared, bus.objects))
+    started = await begin_run(bus, run, config, prepared.sources, first_round=start_round)
     if successor:
         await _print_origin(bus, run, successor)
     # A fit is a linear or additive model that the server solves from sums, so it has no strategy.

@@ -1,7 +1,12 @@
 """Build the tables of ``fedbus watch``: rounds, sites, working clients and latest events.
 
 Each is a ``Listing``: the number of lines that it wants, and a function that draws it in as many as the terminal has
-left. In ``sides``, ``<`` aligns a column on the left and ``>`` on the right.
+left, but never in fewer than ``least``. ``columns`` aligns rows of cells to lines. In its ``sides``, ``<`` aligns a
+column on the left and ``>`` on the right.
+
+A ``RunView`` is the state that follows from a run's events, and ``view.has`` tells which figures this kind of run
+contains. ``view.base`` is the score of the model before round 1, and ``evaluation.updated`` that of a round's model.
+*Sites* are institutions that train and score on their own data.
 
 A run's *metric* is the accuracy or R². Its *criterion* chooses the best model, and ``Criterion()`` means the metric.
 """
@@ -53,8 +58,8 @@ def rounds_listing(view: RunView) -> Listing:
         return Listing(0, lambda height: Group())
     scores = _ScoreColumns(view)
     # A run with a privacy budget hides its numbers of trained examples, so that column shows the spent ε.
-    count = "ε" if view.has.budget else "trained"
-    headings = ("round", *scores.headings, count, "updates", "seconds")
+    count_heading = "ε" if view.has.budget else "trained"
+    headings = ("round", *scores.headings, count_heading, "updates", "seconds")
 
     def draw(height: int) -> RenderableType:
         newest = islice((round_ for round_ in reversed(view.rounds.values()) if round_.ended), height - 1)
@@ -106,7 +111,7 @@ class _ScoreColumns:
 
 def site_listings(view: RunView) -> tuple[Listing, Listing]:
     """Return the tables of the newest rounds and of the sites, as a report has them."""
-    report = build_report(view, None)
+    report = build_report(view, details=None)
     sites = sites_table(report, view.has)
     sides = "<".ljust(len(sites.headings), ">")
     lines = [*columns([sites.headings, *sites.rows], sides), *absences(report)]
@@ -116,10 +121,16 @@ def site_listings(view: RunView) -> tuple[Listing, Listing]:
 def _last_rows(table: TextTable) -> Listing:
     """Return a listing that drops the table's first rows if it lacks space."""
     heading, *rows = columns([table.headings, *table.rows], ">" * len(table.headings))
-    return Listing(1 + len(rows) if rows else 0, lambda height: _table([heading, *rows[1 - height :]]), least=2)
+
+    def draw(height: int) -> RenderableType:
+        room_for_rows = height - 1
+        return _table([heading, *rows[-room_for_rows:]])
+
+    return Listing(1 + len(rows) if rows else 0, draw, least=2)
 
 
 def _round_cells(round_: RoundView, scores: Sequence[str]) -> tuple[str, ...]:
+    """Return a round's row: its number, scores, ε or trained examples, accepted of planned updates, and seconds."""
     spent = epsilon_text(round_.privacy.epsilon) if round_.privacy else ""
     return (
         str(round_.number),

@@ -7,6 +7,9 @@ only this process.
 The upload's folder has the uploaded files in ``SOURCE``. This process adds the datasets in ``PREPARED_FOLDER``, their
 ``SUMMARY_FILE``, and ``MODEL``, a link to the model's artifacts. The empty ``UNLABELLED_FILE`` marks held-out photos
 that ``label_upload.py`` still has to label. A status with ``is_prepared`` means that datasets and summary are written.
+
+The two datasets are the examples for the simulated users, and the held-out ones. *Artifacts* are the ONNX graphs and
+weights that clients train. They come from a pretrained model, or from a small one that fedbus builds to suit the data.
 """
 
 from __future__ import annotations
@@ -99,7 +102,8 @@ def prepare(request: JobRequest, report: Callable[[JobStatus], None]) -> None:
         (request.folder / MODEL).symlink_to(pretrained)
     write_atomically(request.folder / SUMMARY_FILE, summary.model_dump_json().encode())
     if pretrained is None:
-        _choose_model(prepared.folders[0], request, report)
+        users_folder = prepared.folders[0]
+        _choose_model(users_folder, request, report)
     elif not (request.folder / UNLABELLED_FILE).exists():
         # If the photos still need labels, ``label_upload.py`` sends this status instead.
         report(JobStatus(is_prepared=True))

@@ -6,6 +6,11 @@ The form has a field for each setting that has an option, except those with path
 
 A *table* is a group of settings, as in a TOML run file. Some tables are optional, such as ``protection`` for secure
 aggregation. The form always shows their fields, so it has to infer from the texts whether the run has the table.
+
+A ``Setting`` declares one value: its dotted ``path``, its ``option``, and its ``fixed_default``, which is None if the
+default is empty or depends on other things. A *repeated* setting has several entries. ``flat`` and ``nested`` convert
+between tables and paths. In ``RunSources``, ``users`` is the folder of the training data, and ``artifacts`` that of the
+model. The *partition* divides these data among simulated users.
 """
 
 from __future__ import annotations
@@ -79,13 +84,13 @@ class Field:
 
 
 BEGINS_WITH = Field(
-    "begins_with",
-    "--round",
-    "Start from",
-    "Model of that run from which the new run starts.",
-    next(iter(MODELS)),
-    "choice",
-    tuple(MODELS),
+    name="begins_with",
+    option="--round",
+    label="Start from",
+    help="Model of that run from which the new run starts.",
+    value=next(iter(MODELS)),
+    kind="choice",
+    choices=tuple(MODELS),
 )
 """The field that selects the model of another run from which a new one starts.
 
@@ -170,9 +175,16 @@ def _field(setting: Setting, values: Mapping[str, Any]) -> Field:
         kind = "choice"
     elif setting.value_type in (int, float):
         kind = "number"
-    is_folded = not setting.first_screen
     return Field(
-        setting.path, setting.option, setting.label, help_text, value, kind, choices, is_folded, setting.group or ""
+        name=setting.path,
+        option=setting.option,
+        label=setting.label,
+        help=help_text,
+        value=value,
+        kind=kind,
+        choices=choices,
+        more=not setting.first_screen,
+        group=setting.group or "",
     )
 
 
@@ -210,16 +222,16 @@ def read_form(texts: Mapping[str, str], basis: Basis = None) -> FormResult:
         accepted = (*shown, BEGINS_WITH) if isinstance(basis, RunStarted) else shown
         if unknown := sorted(texts.keys() - {field.name for field in accepted}):
             return FormResult(None, {unknown[0]: "there is no such setting"})
-        choices = {}
+        tables = {}
         if isinstance(basis, RunStarted):
             # None removes a table that the earlier run may have had.
-            choices = nested(dict.fromkeys(_unused_tables(shown, texts)))
+            tables = nested(dict.fromkeys(_unused_tables(shown, texts)))
         for field, text in _chosen(shown, texts, basis).items():
             try:
-                choices = tables_merged(choices, _choice(field, text))
+                tables = tables_merged(tables, _as_tables(field, text))
             except ValueError as error:
                 return FormResult(None, {field.name: str(error).replace(field.option, "this field")})
-        return FormResult(_run_of_form(Draft(choices), basis or RunSources()))
+        return FormResult(_run_of_form(Draft(tables), basis or RunSources()))
     except PartitionError as error:
         return FormResult(None, {"users": error.message})
     except RunFileError as error:
@@ -257,7 +269,7 @@ def _run_of_form(draft: Draft, basis: RunStarted | RunSources) -> PreparedRun:
     return run
 
 
-def _choice(field: Field, text: str) -> dict[str, Any]:
+def _as_tables(field: Field, text: str) -> dict[str, Any]:
     """Return the text of a field as a setting in its tables. ``None`` stands for a value that is left out.
 
     Raises:

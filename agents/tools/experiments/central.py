@@ -6,6 +6,8 @@ does if every user takes part in every round.
 
 It trains on all examples in batches, also if the run's users train only on misclassified images. A single learner that
 saw only its mistakes for a whole round would forget everything else.
+
+A ``PlannedRun`` has a run's config, the ``sources`` of its data, and a digest of all that decides its result.
 """
 
 from __future__ import annotations
@@ -51,12 +53,13 @@ def central_run(run: PlannedRun, label: str = CENTRAL) -> PlannedRun:
     Runs that differ only in federated settings get baselines with the same digest, so one simulation serves them all.
     """
     if not run.sources.datasets:
+        # The researcher's own code reads the data, with its function ``load``.
         raise RunFileError(
             "a central baseline pools the examples, which only the code's load reads", hint="omit central"
         )
     settings = run.config.model_dump(exclude=_FEDERATED_SETTINGS)
-    # Train on all examples, in batches, and without augmented copies.
-    settings["training"] |= Steps("all", run.config.steps.batch_size or DEFAULT_BATCH_SIZE, 0)._asdict()
+    steps = Steps(select="all", batch_size=run.config.steps.batch_size or DEFAULT_BATCH_SIZE, augmentations=0)
+    settings["training"] |= steps._asdict()
     config = RunConfig.model_validate(settings)
     # ``together`` trains many users in one call, which has no meaning for a single one.
     speed = run.speed._replace(together=False)
@@ -87,12 +90,12 @@ def simulate_central(name: str, run: PlannedRun, options: SimulationOptions) -> 
         # ``pooled`` already lacks the examples that the users keep out of training for their own evaluation.
         "held_back": 0.0,
         # The one user can have more examples than ``images_per_user`` allows as a weight, so give it the weight 1.
-        # A fit is solved from sums, and does not take this setting.
+        # A fit, which is a regression that is solved from sums, does not take this setting.
         "equal_weights": not run.config.fit,
         "images_per_user": min(len(pooled.examples), MAX_IMAGES_PER_USER),
     }
     config = run.config.model_copy(update=changes)
-    # 3. Simulate that run.
+    # 3. Simulate that run. ``sources`` names its dataset and model as stored objects, which ``copies`` provides.
     sources = objects_of(started.model_copy(update={"dataset": stored}))
     copies = CopiedSources(objects, run.sources.artifacts, run.sources.code)
     simulated = simulate(name, config, sources, replace(options, pooled=pooled, predictions=False), copies)

@@ -2,6 +2,9 @@
 
 The difference is always B minus A, over runs with the same seeds (``paired.py``). It counts as shown if its confidence
 interval excludes 0. The ends of that interval, ``low`` and ``high``, are None if there are too few pairs of runs.
+
+A ``Unit`` formats a difference: it is multiplied by ``factor``, such as 100 for percentage points, rounded to
+``digits`` decimal places, and followed by ``suffix``.
 """
 
 from __future__ import annotations

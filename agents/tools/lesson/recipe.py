@@ -88,7 +88,9 @@ def ignored_users(config: RunConfig, updates: Mapping[str, bytes], parameters: i
     rule = MultiKrum.model_validate(config.strategy_settings)
     stored = rule.new_accumulator(parameters)
     for user, update in updates.items():
-        stored.add(user, clipped_parts(update, config.encoding, parameters, _LARGEST_NORM), 1)
+        parts = clipped_parts(update, config.encoding, parameters, clip_norm=_LARGEST_NORM)
+        weight = 1
+        stored.add(user, parts, weight)
     return set(updates).difference(rule.selected(stored))
 
 

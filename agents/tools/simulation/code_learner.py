@@ -3,6 +3,13 @@
 One child serves all users of this process, so each task first selects its user there. Code with ``load`` reads each
 user's file itself, and keeps the result. Other code gets the examples from fedbus before each task.
 A *state* is what the code passes on from one training of a user to the next.
+
+A *site* is an institution that runs the same code on its real data. Each call to the child is a message: ``Select``
+chooses the user, ``Load`` runs ``load``, and ``Take`` hands over examples. The last two answer with the numbers of
+``training`` and ``held_out`` examples. ``Train`` and ``Evaluate`` run these functions of the code.
+
+``shared`` has what all tasks of a round share: their settings (``spec``), the ``base`` parameters, the users' states,
+and with SCAFFOLD the server's ``control`` variate. ``OwnCode.data`` has each user's file if the code has ``load``.
 """
 
 from __future__ import annotations
@@ -114,6 +121,7 @@ class SimulatedCodeLearner(SimulatedLearner):
             round=task.round,
             learning_rate=spec.learning_rate,
             state=state_as_array(state),
+            # The server's state begins with the control variate, and may have further vectors.
             control=None if shared.control is None else shared.control[: len(shared.base)],
             has_control=spec.has_control,
         )
@@ -141,7 +149,8 @@ class SimulatedCodeLearner(SimulatedLearner):
         """Return the code's means over the held-out examples. Raise OwnCodeError if they cannot rank models."""
         if self._graph:
             return self._graph.scores(model)
-        pool = PooledSums(0)
+        # The pool averages the users' metrics by their numbers of examples. Own code has no results by class.
+        pool = PooledSums(classes=0)
         measured = Measured(metrics={})
         for user in self._evaluating_users():
             size = self._prepare_evaluation(user)

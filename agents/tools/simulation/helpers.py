@@ -95,6 +95,7 @@ class SimulatedHelpers:
             if isinstance(action, SealsChecked):
                 return action
             if isinstance(action, NewAnswer):
+                # The answer is the helper's sum for a round. Its event refers to the stored bytes.
                 self._forget_sum(statement.helper)
                 total = self._objects.add(action.sum, DEFAULT_TYPE)
                 self._sums[statement.helper] = total.sha256

@@ -8,6 +8,11 @@ and deadlines apply. Without devices, each round waits for all its updates.
 The rules and their ``Driver`` are those of the agents, so a simulation ends with the same model as a live run.
 Nothing here depends on the order in which workers finish. Updates enter the log in the order of their tasks, or in that
 of their virtual arrival, and the scores of a model before the end of the next round.
+
+The dispatcher plans rounds and assigns tasks, the gateway accepts updates, and the aggregator sums them to a model.
+*Workers* train the tasks. To send less, a worker may sum several updates itself. Each of these then has its size in
+``summed_bytes`` instead of its ``data``, and the last one has their ``total``. A *sequence* is an event's position in
+the log, and *own code* is a researcher's training code, which ``config.code_digest`` names.
 """
 
 from __future__ import annotations
@@ -147,8 +152,8 @@ class SimulatedRun(Driver):
         """The number of updates since the last ones were added, including those that a worker has summed."""
         self._summed: list[PendingUpdate] = []
         """The updates whose partial sum is still to come."""
-        first = [user.state for user in dataset.users if user.state is not None]
-        self._states = KeptStates(objects, first, keeps_all=keeps_updates)
+        initial_states = [user.state for user in dataset.users if user.state is not None]
+        self._states = KeptStates(objects, initial_states, keeps_all=keeps_updates)
         """What each user carries from one task to the next, such as a control variate or personal parameters."""
         self._adds_early = started.config.clip_to_median is None and started.config.asynchronous is None
         """Whether updates can be added before the round closes. Otherwise, its end decides which count, and how."""
@@ -313,12 +318,13 @@ class SimulatedRun(Driver):
         norm = trained.norm or 0.0
         problem = trained.problem or norm_problem(norm, self._started.config)
         if trained.metrics is None or problem:
-            self._reject(arrival, "aside-1", "refused", problem[:MAX_SHORT_TEXT])
+            # The code "refused" abandons the task, so that the round does not wait for it.
+            self._reject(arrival, attempt="aside-1", code="refused", reason=problem[:MAX_SHORT_TEXT])
             return
         if self._gateway:
             reason = self._gateway.why_over((task.run, task.round, task.user), sequence=0)
             if reason:
-                self._reject(arrival, "lease-1", "stale", reason)
+                self._reject(arrival, attempt="lease-1", code="stale", reason=reason)
                 return
         submitted = UpdateSubmitted(
             run=task.run,
@@ -327,6 +333,7 @@ class SimulatedRun(Driver):
             base_model=arrival.base_model,
             update=reference_to(trained.sha256, trained.summed_bytes or len(trained.data), DEFAULT_TYPE),
             encoding=self._started.config.encoding,
+            # With secure aggregation, ``_protection`` blanks the metrics and the times, as a real client would.
             metrics=self._protection.public_metrics(trained.metrics),
             client=arrival.client,
             engine=self._crew.engine,

@@ -6,6 +6,10 @@ their encoding and the classes, so that all sites encode alike. The site checks 
 
 The site does not trust the schema. The coordinator learns whether the site refuses a run, and could craft a schema to
 probe for single rows. A value or class is *rare* if fewer than ``--min-count`` rows have it.
+
+The result, ``Examples``, has the encoded array, an entry with the label of each example, and a ``form``: the kind and
+shape of one example. The checks of ``table_fit`` raise an error if a table does not fit the schema. Those named
+``…_allowed`` refuse columns that the site's operator has to release first, because they could identify a person.
 """
 
 from __future__ import annotations
@@ -159,7 +163,7 @@ class Encoder:
             schema = schema.model_copy(update={"label": self._with_own_classes(table, schema.label)})
         examples = vectors_like(table, schema, SourceOptions(), skip_unknown=False, note=self._note)
         if scaling := self._run.dataset.scaling:
-            return standardise([examples], scaling)[0]
+            (examples,) = standardise([examples], scaling)
         return examples
 
     def _with_own_classes(self, table: Table, label: ClassLabel) -> ClassLabel:
@@ -179,6 +183,7 @@ class Encoder:
         model_input = input_of(self._graph) if self._graph else None
         target = Target(model_input.image, model_input.resizing) if model_input else Target(image_format, Resizing())
         with TemporaryDirectory(dir=self._run.folder) as folder:
+            # ``prepare`` writes the decoded images to the folder as a dataset, and returns its manifest.
             written = prepare(images, Path(folder), self._target or target, progress=lambda *_: self._run.check())
             self._target = replace(target, grey_range=written.grey_range)
             if written.skipped:
@@ -190,7 +195,8 @@ class Encoder:
         """Cut running text into overlapping windows, for a model that predicts the next token."""
         if isinstance(part, Table):
             table = self._table_of_texts(part, schema, [schema.text])
-            part = join_texts(table.texts(schema.text, ""), [None] * len(table))
+            no_users = [None] * len(table)
+            part = join_texts(table.texts(schema.text, ""), no_users)
         tokens = self._tokens(schema)
         return windows(part, self._tokenizer(), tokens=tokens, stride=max(1, tokens // _WINDOWS_PER_LENGTH))
 
@@ -200,8 +206,10 @@ class Encoder:
         table_fit.check_allowed(self._source.contents, [schema.label], self._setup)
         labels = labels_of(table, schema.label, SourceOptions(), classes=schema.classes, note=self._note)
         contents = Contents(table, self._source.contents.notation)
+        # The origin links each example to its row, for the checks of the data.
         origin = Origin(contents, np.arange(len(table)), schema.label, schema.text)
-        texts = texts_of(table, schema.text, labels, [None] * len(table), origin=origin, note=self._note)
+        no_users = [None] * len(table)
+        texts = texts_of(table, schema.text, labels, no_users, origin=origin, note=self._note)
         return texts_to_classify(texts, self._tokenizer(), tokens=self._tokens(schema))
 
     def _table_of_texts(self, table: Table, schema: ExampleSchema, names: Sequence[str]) -> Table:

@@ -4,6 +4,9 @@ The choice is made here, for each run and for the *summary*, which describes the
 run, a *learner* computes on the data, and a *participant* turns its results into the site's messages. Two kinds of runs
 ask for sums instead of training: a *fit* is a statistical model of a table, and *class sums* give a linear head.
 
+A *site* is an institution that keeps its data, and the *coordinator* runs the server. ``setup`` has the options of the
+site's operator, and ``run`` what the coordinator has sent: the settings, and the ``manifest`` of the model.
+
 Each way imports its modules only when it is chosen. So a site whose own code reads the data, with a function ``load``,
 imports no reader of files and no engine.
 """

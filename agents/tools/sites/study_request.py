@@ -5,6 +5,11 @@ the site's own options, so an approval ends when either changes. ``study_book.py
 
 The *coordinator* runs the server. Most runs ask for trained parameters. A *fit* asks for sums over the rows of a table,
 for a statistical model. A run with *class sums* asks for sums of a frozen encoder's vectors, for a linear head.
+
+With secure aggregation, updates have *masks*, which separate parties, the *helpers*, remove only from their total.
+``terms_of`` returns the limits that these helpers enforce, and is unrelated to ``SiteTerms``. Among the site's options,
+``without`` drops columns, ``allowed`` releases columns that could identify a person, ``mapping`` replaces values, and
+``min_count`` is the fewest rows that must share a value. With a privacy ``budget``, the site adds its own noise.
 """
 
 from __future__ import annotations
@@ -84,7 +89,10 @@ def summary_request(terms: SiteTerms, summary: bytes) -> Request:
 
 
 def run_request(terms: SiteTerms, run: SiteRun, start_id: str) -> Request:
-    """Return the request to take part in a run. Its digest does not depend on the site's data."""
+    """Return the request to take part in a run. Its digest does not depend on the site's data.
+
+    ``start_id`` is the ID of the run's first event, so that an approval does not cover a later run of the same name.
+    """
     started = run.started
     by = started.by or "an unnamed person"
     lines = [
@@ -211,6 +219,7 @@ def _sent_lines(terms: SiteTerms, run: SiteRun) -> Iterator[str]:
 
 def _revealed_line(run: SiteRun) -> str:
     """Describe what class sums reveal. The Gram matrix of fewer vectors than features spans exactly these vectors."""
+    # ``step.features`` is the shape of the encoder's vector for one example.
     step = run.manifest.step if isinstance(run.manifest, ArtifactManifest) else None
     few = f"fewer than about {math.prod(step.features):,}" if step else "few"
     return (

@@ -1,8 +1,11 @@
-"""Derive the model of a run from a schema alone, because its sites or visitors keep their examples.
+"""Derive a run's model, data format and criterion from a schema, because its sites or visitors keep their examples.
 
 A schema is the file of ``--like``. It describes the data: the columns of a table, or the classes of photos or texts.
 *Artifacts* are the folder of ONNX graphs with which clients train a model. If the run names no model, fedbus builds a
 small one that suits the schema, the *suggested* model. *Own code* is a user's training code, which runs at the sites.
+
+*Sites* are institutions, and *visitors* are the browsers on a website. ``read_schema`` returns the manifest of a
+dataset without examples, and for photos or texts also the description of how to encode them.
 """
 
 from __future__ import annotations

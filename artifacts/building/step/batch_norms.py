@@ -55,8 +55,10 @@ def keep_variances_positive(graph: GraphModule, statistics: Collection[str]) -> 
     This changes the batch norms whose buffers are named in `statistics`, as `untrained_statistics` returns them.
     """
     for node in list(graph.graph.nodes):
-        names = _statistics_of(node)
-        if names and names[1] in statistics:
+        if not (names := _statistics_of(node)):
+            continue
+        _, variance_name = names
+        if variance_name in statistics:
             variance = node.args[_VARIANCE]
             with graph.graph.inserting_before(node):
                 positive = graph.graph.call_function(aten.relu.default, (variance,))

@@ -43,8 +43,8 @@ def saves_time(images: Tensor, weight: Tensor) -> bool:
 
 def gradients(gradient: Tensor, images: Tensor, weight: Tensor, padding: Sequence[int]) -> tuple[Tensor, Tensor]:
     """Return the gradients of images [n, channels, height, width] and weight, from that of the convolution's result."""
-    outputs, channels, size, _ = weight.shape
-    side = _WINDOW + 1 - size
+    outputs, channels, kernel_size, _ = weight.shape
+    side = _WINDOW + 1 - kernel_size
     points = _WINDOW**2
     tiles = [ceil(extent / side) for extent in gradient.shape[2:]]
 
@@ -52,11 +52,14 @@ def gradients(gradient: Tensor, images: Tensor, weight: Tensor, padding: Sequenc
         """Cut a square of `extent` pixels for each tile, after padding by `edges`: [extent², tiles * n * channels]."""
         # With the pixels as first axis, a window consists of long contiguous blocks.
         pixels = values.reshape(-1, values.shape[2:].numel()).T.reshape(1, *values.shape[2:], -1)
-        return extract_windows(pixels, (extent, extent), (side, side), edges, (1, 1), tiles).reshape(extent**2, -1)
+        size = (extent, extent)
+        stride = (side, side)
+        dilation = (1, 1)
+        return extract_windows(pixels, size, stride, edges, dilation, tiles).reshape(extent**2, -1)
 
     # 1. Evaluate each tile of the results' gradient at the points. Both gradients need these values.
     evaluate_tile = _on_both_axes(_powers(side))
-    evaluate_kernel = _on_both_axes(_powers(size))
+    evaluate_kernel = _on_both_axes(_powers(kernel_size))
     interpolation = _on_both_axes(np.linalg.inv(_powers(_WINDOW)))
     tile_values = (evaluate_tile @ windows(gradient, side, (0, 0))).reshape(points, -1, outputs)
 
@@ -64,14 +67,16 @@ def gradients(gradient: Tensor, images: Tensor, weight: Tensor, padding: Sequenc
     # and sum over all tiles. The products are [points, channels, outputs].
     inputs = windows(images, _WINDOW, padding).reshape(points, -1, channels).transpose(1, 2).reshape(points, -1)
     products = torch.bmm((interpolation.T @ inputs).reshape(points, channels, -1), tile_values)
-    weight_gradient = (evaluate_kernel.T @ products.reshape(points, -1)).reshape(size**2, channels, outputs)
+    weight_gradient = (evaluate_kernel.T @ products.reshape(points, -1)).reshape(kernel_size**2, channels, outputs)
 
     # 3. The gradient of the images: multiply the tiles' values by the kernel's, interpolate each window, and add up the
     # windows where they overlap. `pad` adds the row of zeros that `_overlaps` uses for missing windows.
-    kernels = (evaluate_kernel @ weight.reshape(-1, size**2).T).reshape(points, outputs, channels)
+    kernels = (evaluate_kernel @ weight.reshape(-1, kernel_size**2).T).reshape(points, outputs, channels)
     in_windows = pad(interpolation, (0, 0, 0, 1)) @ torch.bmm(tile_values, kernels).reshape(points, -1)
     in_windows = in_windows.reshape((points + 1) * prod(tiles), -1)
-    first, *others = (in_windows.index_select(0, rows) for rows in _overlaps(images.shape[2:], padding, tiles, side))
+    overlaps = _overlaps(images.shape[2:], padding, tiles, side)
+    # Each term is [pixels, n * channels], with what one of its windows contributes to each pixel.
+    first, *others = (in_windows.index_select(0, rows) for rows in overlaps)
     images_gradient = sum(others, first).T.reshape(images.shape)
     return images_gradient, weight_gradient.permute(2, 1, 0).reshape(weight.shape)
 

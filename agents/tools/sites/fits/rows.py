@@ -5,6 +5,9 @@ them. So the rules leave out rare classes, merge rare values of the inputs, and 
 
 A fit for estimates, such as odds ratios, uses all complete rows, also the held-out ones. A fit for predictions uses
 only the training rows, also those with missing values (gaps). ``--min-count 1`` switches all rules off.
+
+A *site* is an institution that keeps its data, and the *coordinator* runs the server. ``Rows`` can be indexed like an
+array. Its ``study`` lists the inputs and the label, whose ``levels`` are the classes, or empty for a numeric label.
 """
 
 from __future__ import annotations

@@ -59,6 +59,7 @@ def private_summary(setup: SiteSetup, budget: Budget) -> bytes:
     cost = SUMMARY_SHARE * cost_of(budget.epsilon)
     drafts = _drafts(budget)
     with opened_data(setup) as (source, _):
+        # The first table has the training rows. A second one would have held-out rows from a file of their own.
         table = tables_of(source, setup)[0]
         # The notation is how the file writes its values, such as its decimal mark.
         # A file with an unclear notation has to fail here, and not in a run.
@@ -67,6 +68,7 @@ def private_summary(setup: SiteSetup, budget: Budget) -> bytes:
         for name in setup.allowed:
             table.column(name, "--allow")
         budget.rows = len(table)
+        # The summary also depends on the values that ``--map`` replaces, and the columns that ``--allow`` releases.
         layout = json.dumps([sorted(table.columns), sorted(setup.mapping), sorted(setup.allowed)])
         # Reuse a draft for the same columns. An unpaid one is outdated if ``--epsilon`` has changed since.
         for draft in drafts:
