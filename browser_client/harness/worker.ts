@@ -2,7 +2,8 @@
  * Runs the client's modules for browser tests: whole tasks with a record of their batches, or repeated single steps.
  */
 import { deviceFeatures } from '../src/objects/feature_cache';
-import { ObjectStore, sha256Hex } from '../src/objects/store';
+import { sha256Hex } from '../src/objects/digest';
+import { ObjectStore } from '../src/objects/store';
 import { parseJson } from '../src/schemas/checks';
 import { type Ref, type Task, TaskSpec } from '../src/schemas/generated/protocol';
 import { engines } from '../src/training/all_engines';

@@ -7,6 +7,10 @@
  *
  * A task of a protected run has `terms`, such as the noise, and its update is masked. "Own" examples are those that the
  * person at this browser has added. The client reports less about tasks of either kind.
+ *
+ * The trainer downloads a task's data on the command `prepare`, and trains it on `run`. It reports `started` and
+ * `progress`, and ends with `done`, `failed`, `dropped` (after the command `drop`), or `refused` if the run protects
+ * updates less than the person's privacy policy demands.
  */
 import type { Terms } from '../privacy/policy';
 import { ERROR_CODES, MAX_REASON, NO_FAULT } from '../schemas/generated/constants';
@@ -49,7 +53,7 @@ export interface ActiveTask {
   readonly lease: string;
   readonly task: Task;
   stage: 'queued' | 'training' | 'uploading';
-  /** Null until the task's data are loaded. */
+  /** The task's examples for display, with its `terms` and whether they are `own`. Null until they are loaded. */
   contents: TaskContents | null;
   /** The predicted class of each example. */
   predictions: readonly number[];
@@ -292,6 +296,7 @@ export class Client {
     else this.trainer.post({ type: 'prepare', lease, task });
   }
 
+  /** Copy the trainer's news into the view, or pass an event with a lease on to its task. */
   #onTrainerEvent(event: TrainerEvent): void {
     // A download that has failed does not report its end.
     if (event.type === 'failed' || event.type === 'no.guess') this.view.download = null;
@@ -306,18 +311,21 @@ export class Client {
         this.#connect();
         break;
       case 'unable':
+        // No engine works in this browser.
         this.#fail(event.reason);
         break;
       case 'guessed':
         this.view.guesses = event;
         break;
       case 'no.guess':
+        // The predictions that the page has requested outside of any task have failed.
         this.view.problem = event.reason;
         break;
       case 'own.unused':
         this.view.ownProblem = event.reason;
         break;
       case 'policy':
+        // The trainer confirms that it now follows a new privacy policy.
         this.#reconsider();
         break;
       case 'download':
@@ -376,6 +384,7 @@ export class Client {
     this.#proceed();
   }
 
+  /** Start to upload an update. Only a masked one has `seals`, the encrypted seeds of its masks. */
   #upload(task: ActiveTask, { bytes, sha256, metrics, seals }: Done): void {
     task.stage = 'uploading';
     this.#uploadCount += 1;

@@ -1,6 +1,9 @@
 /**
  * Receives the events of one run from the gateway, and adds them to the run's `Playback`. After a lost connection, it
- * continues with the first missing event.
+ * continues with the first missing event. Each feed occupies a connection, so `feedsInTurn` decides which may be open.
+ *
+ * The gateway sends server-sent events. A plain message is a stored event of the run, with its sequence number as its
+ * id. `caught-up` follows the events that already existed, and `progress` is a client's live report on its task.
  */
 import { EventSource } from 'eventsource';
 import type { Playback } from '../runs/playback';

@@ -3,10 +3,9 @@
  *
  * An object is an immutable file, such as a model or a user's examples. Its `Ref` consists of its SHA-256 and size.
  */
-import { sha256 } from '@noble/hashes/sha2.js';
-import { bytesToHex } from '@noble/hashes/utils.js';
 import type { Ref } from '../schemas/generated/protocol';
 import type { ObjectCache } from './cache';
+import { sha256Hex } from './digest';
 import { MAX_RETRIES, retryDelayMs, sleep } from './requests';
 
 /** Milliseconds without new bytes after which a download is aborted and resumed where it stopped. */
@@ -161,10 +160,4 @@ class PartialObject {
     this.loaded += part.length;
     this.onDownload(this.ref, this.loaded);
   }
-}
-
-/** Return the SHA-256 as lowercase hex. The browser's Web Crypto is faster, but exists only in secure contexts. */
-export async function sha256Hex(bytes: Uint8Array<ArrayBuffer>): Promise<string> {
-  const subtle = globalThis.crypto?.subtle as SubtleCrypto | undefined;
-  return bytesToHex(subtle === undefined ? sha256(bytes) : new Uint8Array(await subtle.digest('SHA-256', bytes)));
 }

@@ -1,6 +1,9 @@
 /**
  * Reads a gateway's HTTP paths for `Client` and `Model.shared`. These requests contain the token, but nothing about the
  * visitor or their device, so they need no consent.
+ *
+ * A "run with visitors" learns from examples that the people on a website have labelled. A run "at sites" is trained
+ * only by invited institutions. Each response is validated by a `Check`, such as the `record`s below.
  */
 import { gatewayBase } from '../gateway/address';
 import { type GatewayError, isOpen, Me, readAnswer } from '../gateway/answers';
@@ -38,6 +41,7 @@ const RunLine = record({
   artifacts: optional(Ref),
   is_at_sites: optional(flag),
   has_visitors: optional(flag),
+  // This is true if an update is the sum of its examples' features for each class, instead of a change of the weights.
   has_class_sums: optional(flag),
   started_at: withDefault(text(), ''),
 });
@@ -47,13 +51,14 @@ const ManifestFiles = record({ files: named(optional(Ref)), engines: withDefault
 
 /** What a page finds out about a gateway before it trains. It includes only the runs that the token may see. */
 export interface Survey {
+  /** The gateway's version, the protocols that it speaks, and whether it accepts this page's origin. */
   readonly info: ClientInfo;
   /**
    * The unfinished runs that the page can train. Runs at sites are left out, because only the invited institutions
    * train them. A run that learns from visitors' examples is included only if no other run is open.
    */
   readonly open: readonly RunLine[];
-  /** The only open run, or else the only run. */
+  /** The run that the token means: the only unfinished one, or else the only one at all. Otherwise undefined. */
   readonly only: RunLine | undefined;
   /** True if the token is for one run. */
   readonly isForOneRun: boolean;
@@ -93,7 +98,10 @@ export class Gateway {
     return this.#get(`objects/${artifacts.sha256}`, ManifestFiles);
   }
 
-  /** Return what a worker needs to read a run's model, and to convert examples for it. */
+  /**
+   * Return what a worker needs to read a run's model, and to convert examples for it: the columns of the run's table,
+   * and the means and deviations of its values. The worker validates those two, so they pass unchecked here.
+   */
   async sourceOf(run: string, artifacts: Ref): Promise<RunSource> {
     const [table, scaling] = await Promise.all(
       ['schema', 'standardisation'].map((part) => this.#get(`runs/${run}/${part}`, anything)),
@@ -104,7 +112,9 @@ export class Gateway {
   /** Return the state of the gateway. Throws FedbusError if this page cannot train for it. */
   async survey(): Promise<Survey> {
     // The first request has no token, so that a stranger's server at a mistyped address does not get it.
-    const info = await this.#get('client.json', ClientInfo, '').catch((error) => this.#explainSilence(error));
+    const info = await this.#get('client.json', ClientInfo, /* token */ '').catch((error) =>
+      this.#explainSilence(error),
+    );
     if (!info.protocols.includes(PROTOCOL_VERSION)) {
       throw new FedbusError('version', `this package cannot train for fedbus ${info.version}`);
     }
@@ -112,6 +122,7 @@ export class Gateway {
       const hint = `Create a token for it: \`fedbus token create --role train --run NAME --origin ${origin}\`.`;
       throw new FedbusError('origin_refused', `the gateway does not accept pages of ${origin}`, hint);
     }
+    // `me` describes the token. Its `run` is null unless the token is limited to one.
     const { role, run } = await this.#get('me', Me);
     if (role === 'watch') throw new FedbusError('role', 'this token may watch, but not train');
     const isForOneRun = run !== null;
@@ -125,6 +136,7 @@ export class Gateway {
     const only = onlyOf(lines);
     const open = unfinished.filter((line) => {
       if (line.is_at_sites) return false;
+      // Visitors give their examples to one particular run, so it must be clear which run the token means.
       return !line.has_visitors || only !== undefined;
     });
     return { open, only, isOver: isForOneRun && lines.length > 0 && open.length === 0 };

@@ -1,11 +1,16 @@
 /**
  * Works out what the visitor of a page has to agree to before it trains for a gateway's open runs.
  *
- * An agreement contains the offer, which the visitor reads, and a policy, which holds later tasks to that offer. In a
- * protected run, updates are masked, and the helpers that hold the keys sign its terms: noise, and fewest users in a
- * sum.
+ * In a protected run, updates are masked, and parties called helpers unmask only their sum. Four things are involved:
+ * - `Terms` are what the helpers of one run have signed, such as its `noise` and the fewest users in a sum. They are
+ *   null for an unprotected run.
+ * - The `Offer` is the text that the visitor reads. There is one for all open runs together.
+ * - The `Policy` is the least protection that the text promises. The worker refuses later tasks that have less.
+ * - The `Agreement` combines offer and policy, and is what the visitor accepts.
+ *
+ * A `RunLine` is a run's entry in the gateway's list. It `has_visitors` if it learns only from the visitors' examples.
  */
-import { type Offer as RunOffer, offerOf, readStatement } from '../privacy/offer';
+import { type Offer as TermsStatus, offerOf as termsStatusOf, readStatement } from '../privacy/offer';
 import { NO_DEMANDS, type Policy, type Terms, whyRefused, whyTooWeak } from '../privacy/policy';
 import { explain } from '../privacy/wording';
 import { STEP } from '../schemas/generated/constants';
@@ -47,16 +52,18 @@ export async function agreementFor(
   open: readonly RunLine[],
   own: OwnKind | null,
 ): Promise<Agreement | null> {
-  // A `RunOffer` is the state of one run's terms. All of them are merged into the one `Offer` that the visitor reads.
-  const offers = open.map((line) => offerOf(line, readStatement));
-  if (offers.some(({ state }) => state === 'awaiting')) return null;
+  // A run's terms are `awaiting` a helper's signature, `invalid` for a `reason`, or known, which is the state `open`.
+  const statuses = open.map((line) => termsStatusOf(line, readStatement));
+  if (statuses.some(({ state }) => state === 'awaiting')) return null;
   const runs = open.map(({ run }) => run);
   // The index is -1 without own examples, or if their run is not open.
   const ownIndex = runs.indexOf(own?.run ?? '');
-  const terms = offers.map((offer, index) => termsOrThrow(offer, open[index]!, index === ownIndex));
+  const terms = statuses.map((status, index) => termsOrThrow(status, open[index]!, index === ownIndex));
   const policy = policyFor(terms);
 
-  const wordings = offers.map((offer, index) => explain(offer, policy, index === ownIndex ? own!.noun : null));
+  // `explain` returns lists of sentences about one run. Its last argument names the visitor's examples, and is null if
+  // the run gets none. A sentence that applies to several runs appears once in the offer.
+  const wordings = statuses.map((status, index) => explain(status, policy, index === ownIndex ? own!.noun : null));
   if (open.length === 0) wordings.push(explain({ state: 'no run' }, policy, null));
   const sentences = (part: 'summary' | 'sent' | 'unprotected'): string[] => {
     const ofAllRuns = wordings.flatMap((wording) => wording[part]);
@@ -81,8 +88,7 @@ export async function agreementFor(
 async function describeDownloads(gateway: Gateway, open: readonly RunLine[]): Promise<string> {
   const sizes = open.map(async ({ artifacts, run }) => {
     // `artifacts` refers to the model's manifest, which lists the files by role, and the roles that each engine needs.
-    // The package's engines need the set `STEP`, which old artifacts lack. `trainable` has the weights that are
-    // trained.
+    // The package's engines need the set `STEP`, which old artifacts lack, and the trained weights (`trainable`).
     if (artifacts === null) return 0;
     const { files, engines } = await gateway.files(artifacts);
     if (engines[STEP] === undefined && open.length === 1) {
@@ -100,16 +106,16 @@ async function describeDownloads(gateway: Gateway, open: readonly RunLine[]): Pr
 }
 
 /** Return a run's terms, or null if it is not protected. Throws FedbusError if the page must not train for it. */
-function termsOrThrow(offer: RunOffer, line: RunLine, isOwn: boolean): Terms | null {
+function termsOrThrow(status: TermsStatus, line: RunLine, getsOwnExamples: boolean): Terms | null {
   const { run } = line;
   const sendsClassSums = Boolean(line.has_visitors && line.has_class_sums);
-  const terms = offer.state === 'open' ? offer.terms : null;
+  const terms = status.state === 'open' ? status.terms : null;
   // Even without demands, a page without HTTPS refuses a protected run, because its code may have been changed.
   let reason =
-    offer.state === 'invalid' ? offer.reason : whyRefused(terms, { ...NO_DEMANDS, isSecure: isSecureContext });
+    status.state === 'invalid' ? status.reason : whyRefused(terms, { ...NO_DEMANDS, isSecure: isSecureContext });
   // The visitor's own examples also need a minimum of users and of noise. Class sums (the features of the examples,
   // added up for each class) need no noise, because it would drown a round's few examples.
-  if (isOwn && terms) reason ??= whyTooWeak(terms, sendsClassSums);
+  if (getsOwnExamples && terms) reason ??= whyTooWeak(terms, sendsClassSums);
   if (reason === null) return terms;
   throw new FedbusError(
     'run_refused',

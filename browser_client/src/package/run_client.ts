@@ -1,13 +1,16 @@
 /**
  * The public class `Client`, with which a page takes part in a gateway's runs once its visitor has agreed.
  *
- * A session lasts from `start` to `stop`. It begins with a survey, which asks the gateway for the token's runs, and
- * then loads one of two scripts. In a run with visitors, a `Visitor` sends the answers that the page gives to `add`. In
- * any other run, a `Visit` trains the gateway's tasks, and also the "own" examples that the page gives to `use`.
+ * A session lasts from `start` to `stop`. It begins with a `Survey` of the runs that the token may see: `open` lists
+ * those that the page can train, and `only` is the run that the token means, unless there are several or none. The
+ * session then loads one of two classes, which does the work:
+ * - A "run with visitors" has no training examples on the server. It learns from answers, the examples that the people
+ *   at a website have labelled. The page gives them to `add`, and a `Visitor` stores and sends them.
+ * - In any other run, a `Visit` trains the gateway's tasks, and also the "own" examples that the page gives to `use`.
  *
- * A run with visitors has no training examples on the server. It learns from answers, which are the examples that the
- * people at a website have labelled. An `Agreement` contains the text that such a person reads (`offer`), and the least
- * privacy that tasks must then have (`policy`).
+ * The person consents to an `Agreement`. Its `offer` is the text that they read, its `policy` the least privacy that
+ * tasks must then have, and `own` says which run may use their examples. The agreement follows from the run's terms,
+ * such as its noise. If updates are masked, these terms are signed by the helpers, the parties that unmask the sums.
  */
 import { sleep } from '../objects/requests';
 import { NAME } from '../schemas/generated/constants';
@@ -27,7 +30,7 @@ import type { Converted, Labelled } from './worker/messages';
 
 export type ClientState = StateWith<FedbusError>;
 
-/** The examples of `use`, converted for their run. */
+/** The examples of `use` as tensors, with the name of their `run`, and a `noun` such as "images" for the consent. */
 type Own = Converted & OwnKind;
 
 const OPTIONS: readonly (keyof ClientOptions)[] = ['token', 'consent', 'name', 'device', 'keepScreenOn'];
@@ -43,7 +46,7 @@ export class Client {
   /** Lasts from `start` to `stop` or a failure. */
   #session: AbortController | null = null;
   /** Does the work in a run without visitors, after the consent. */
-  #tab: Visit | null = null;
+  #visit: Visit | null = null;
   /** Does the work in a run with visitors. */
   #visitor: Visitor | null = null;
   /** Counts the calls of `pause` and `stop`. `add` starts the client only if there was none while it was at work. */
@@ -80,7 +83,7 @@ export class Client {
 
   /** Ask for consent, connect and train. This also works after `pause`, `stop` and a failure. */
   start(): void {
-    if (this.#session !== null) return this.#tab?.start();
+    if (this.#session !== null) return this.#visit?.start();
     const settings = engineSettings(this.#options.device);
     this.#session = new AbortController();
     const { signal } = this.#session;
@@ -93,7 +96,7 @@ export class Client {
   /** Finish the current task, and take no more. */
   pause(): void {
     this.#stops += 1;
-    if (this.#tab !== null) this.#tab.pause();
+    if (this.#visit !== null) this.#visit.pause();
     else if (this.#session !== null) this.#end('paused');
   }
 
@@ -124,12 +127,13 @@ export class Client {
       const survey = await this.#surveyForAnswer();
       const visitor = await this.#visitorOf(survey);
       if (survey.isOver) throw new FedbusError('no_run', 'the run is over', 'Its model still answers.');
+      // Each example is converted by itself, so that the browser can keep and delete it without the others.
       const { noun, each: keepables } = await convertForRun('convertEach', sent, this.#gateway(), onlyRun(survey));
       const isKept = await visitor.add(noun, keepables, survey.open);
       if (!isKept) return false;
       // A client that started before the run existed has made a `Visit`. End that session, so that the next one uses
       // the `Visitor`.
-      if (this.#tab !== null) this.#end('idle');
+      if (this.#visit !== null) this.#end('idle');
       if (stops === this.#stops) this.start();
       return true;
     });
@@ -168,14 +172,15 @@ export class Client {
   /** Convert the examples of `use` for the only open run. Throws FedbusError if that run must not get them. */
   async #convertOwn(sent: Labelled): Promise<Own> {
     const gateway = this.#gateway();
-    const [line, other] = (await gateway.survey()).open;
-    if (other !== undefined) throw new FedbusError('token', 'own examples need a token for one run');
-    if (!line?.artifacts) throw new FedbusError('no_run', 'own examples need an open run');
-    if (line.has_visitors) throw new FedbusError('options', `the run ${line.run} has visitors`, 'Call `add`.');
-    const converted = await convertForRun('convert', sent, gateway, line);
-    const own = { ...converted, run: line.run };
+    const [openRun, secondRun] = (await gateway.survey()).open;
+    if (secondRun !== undefined) throw new FedbusError('token', 'own examples need a token for one run');
+    // `artifacts` refers to the manifest of the run's model, which determines how examples are converted.
+    if (!openRun?.artifacts) throw new FedbusError('no_run', 'own examples need an open run');
+    if (openRun.has_visitors) throw new FedbusError('options', `the run ${openRun.run} has visitors`, 'Call `add`.');
+    const converted = await convertForRun('convert', sent, gateway, openRun);
+    const own = { ...converted, run: openRun.run };
     // This throws if the run's masked sums have too little noise or too few users for a person's own examples.
-    await gateway.agreement([line], own);
+    await gateway.agreement([openRun], own);
     return own;
   }
 
@@ -187,6 +192,7 @@ export class Client {
     }
     if (this.#visitor !== null) return this.#visitor;
     const { Visitor } = await import('./visitor/visitor').catch(() => Promise.reject(fileMissing('client-visitor.js')));
+    // That script must not import this one, so it receives everything that it needs from here.
     const owner = {
       FedbusError,
       downloadedArtifacts,
@@ -197,9 +203,9 @@ export class Client {
       show: this.#show.bind(this),
       fail: this.#fail.bind(this),
     };
-    const model = await owner.gateway.model(run);
+    const runState = await owner.gateway.model(run);
     // Another call may have created it during the awaits.
-    this.#visitor ??= new Visitor(owner, survey, model);
+    this.#visitor ??= new Visitor(owner, survey, runState);
     return this.#visitor;
   }
 
@@ -217,10 +223,10 @@ export class Client {
     const isSameKind = own?.noun === this.#own?.noun && own?.run === this.#own?.run;
     this.#own = own;
     // A session that has not connected yet needs no notice, because `#begin` checks whether `#own` has changed.
-    if (this.#tab === null) return;
-    if (isSameKind) return this.#tab.apply(this.#agreed!, own);
+    if (this.#visit === null) return;
+    if (isSameKind) return this.#visit.apply(this.#agreed!, own);
     // Examples of another kind or run may need another consent, for which a new session asks.
-    const wasRunning = this.#tab.view.running;
+    const wasRunning = this.#visit.view.running;
     this.#end('paused');
     if (wasRunning) this.start();
   }
@@ -238,6 +244,8 @@ export class Client {
     await inSession(sleep(0));
     const gateway = this.#gateway();
     const block = (message: string): void => this.#fail(new FedbusError('content_policy', message));
+    // Fail with an explanation if the page's Content Security Policy blocks the gateway, or one of the package's files,
+    // whose URLs are in `renamed`.
     watchPolicy(document, [gateway.url, ...Object.values(settings.renamed!)], block, signal);
     for (;;) {
       // 1. Find out which kind of run the token opens.
@@ -250,8 +258,7 @@ export class Client {
       }
       if (survey.isOver) return this.#end('finished');
 
-      // 2. Get the terms. A run with masked updates has none until its helpers, which unmask the sums, have signed
-      // them.
+      // 2. Work out the agreement. It is null until the run's helpers have signed its terms.
       const agreement = await inSession(gateway.agreement(survey.open, own));
       if (agreement === null) {
         this.#set({ phase: 'waiting' });
@@ -260,7 +267,7 @@ export class Client {
       }
       if (own !== this.#own) continue;
 
-      // 3. Ask the visitor, unless they have agreed to these terms.
+      // 3. Ask the visitor, unless their earlier agreement covers this one.
       if (this.#agreed === null || !covers(this.#agreed, agreement)) {
         this.#set({ phase: 'asking' });
         const agrees = await inSession(this.#ask(agreement.offer));
@@ -274,12 +281,12 @@ export class Client {
       const { Visit } = await inSession(script);
       // The visitor has not agreed to examples that were added in the meantime.
       if (own !== this.#own) continue;
-      this.#tab = new Visit({ ...settings, makeWorker }, this.#options, gateway, survey, this.#state.updates, {
+      this.#visit = new Visit({ ...settings, makeWorker }, this.#options, gateway, survey, this.#state.updates, {
         onState: (state) => this.#show(state),
         onOver: () => this.#end('finished'),
       });
-      this.#tab.apply(this.#agreed, own);
-      return this.#tab.start();
+      this.#visit.apply(this.#agreed, own);
+      return this.#visit.start();
     }
   }
 
@@ -302,9 +309,9 @@ export class Client {
 
   #end(phase: Phase, error: FedbusError | null = null): void {
     this.#session?.abort();
-    this.#tab?.end();
+    this.#visit?.end();
     this.#session = null;
-    this.#tab = null;
+    this.#visit = null;
     this.#set({ phase, error });
   }
 
@@ -326,7 +333,7 @@ function covers(agreed: Agreement, asked: Agreement): boolean {
   const asText = ({ policy, own }: Agreement): string => {
     // Taking own examples away needs no consent, so they are compared only if `asked` has some.
     const comparedOwn = asked.own && own;
-    // JSON omits the contents of a Map.
+    // `pins`, the keys of the required helpers, are listed separately, because JSON omits the contents of a Map.
     return JSON.stringify([policy, [...policy.pins], comparedOwn]);
   };
   return asText(agreed) === asText(asked);

@@ -2,6 +2,11 @@
  * Adapts `TabClient`, with which the dashboard trains, to a page that uses fedbus-client. A visit lasts from the
  * consent until the client stops, and reports its progress in the package's public terms. `Client` loads it as
  * `client-run.js`.
+ *
+ * The inherited `view` is the client's live state. `current` is the task in training, `shown` the latest task whose
+ * examples have loaded, and `done` the number of accepted updates. A task's `contents.own` is true if it trains on the
+ * examples of the person at this page instead of the server's. `problem` is the latest error, and `ownProblem` says
+ * why the person's examples are not used. Both are empty if all is well.
  */
 import { sleep } from '../objects/requests';
 import { type GatewayMessage, TabClient, type TabOptions } from '../tab/tab_client';
@@ -58,15 +63,15 @@ export class Visit extends TabClient {
   #hasEnded = false;
 
   /**
-   * `survey` is what the gateway has reported about itself and the token. `updates` is the number of accepted updates
-   * in earlier visits. Nothing is reported after `end`.
+   * `survey` is what the gateway has reported about itself and the token, such as the fields of the greeting that it
+   * accepts (`info.hello`). `earlierUpdates` were accepted in earlier visits. Nothing is reported after `end`.
    */
   constructor(
     settings: Settings,
     { name = secretName(), keepScreenOn = false }: ClientOptions,
     gateway: Gateway,
     survey: Survey,
-    updates: number,
+    earlierUpdates: number,
     { onState, onOver, onMessage, mayUpload }: VisitListeners,
   ) {
     super({
@@ -80,7 +85,7 @@ export class Visit extends TabClient {
       onChange: () => {
         if (this.#hasEnded) return;
         this.#noteOwnRound();
-        onState({ ...this.#describe(), updates: updates + this.view.done });
+        onState({ ...this.#describe(), updates: earlierUpdates + this.view.done });
       },
     });
     this.#gateway = gateway.url;
@@ -93,8 +98,8 @@ export class Visit extends TabClient {
   }
 
   /**
-   * Refuse runs with less protection than the visitor has agreed to. Train on `own`, the visitor's examples, only if
-   * the agreement mentions them.
+   * Put the visitor's consent into effect. Runs with less privacy than its `policy` are refused. The visitor's examples
+   * (`own`) are used only if the consent names a run for them, and only under the privacy terms that it names.
    */
   apply({ policy, own: agreed }: Agreement, own: Converted | null): void {
     this.follow(policy);
@@ -128,8 +133,8 @@ export class Visit extends TabClient {
   /** Return the URL of a needed file that its server does not have. The workers would retry it for minutes. */
   async #missingFile({ engine, renamed = {} }: Settings): Promise<string | undefined> {
     await sleep(SLOW_START_MS);
-    // `renamed` maps the package's files to their URLs. Those of onnxruntime (`ort…`) exist for the GPU and for the
-    // CPU.
+    // `renamed` maps the names of the package's files to their URLs. onnxruntime (`ort…`) comes in two builds, for the
+    // GPU and for the CPU, and only the files of one are checked.
     for (const [name, url] of Object.entries(renamed)) {
       // The measured speed is described only after the engine has run, which shows that its files are there.
       const hasEngineStarted = this.view.speedReason !== '';
@@ -154,7 +159,7 @@ export class Visit extends TabClient {
       const isBusy = this.view.done > before || this.state === 'training';
       delay = isBusy ? FIRST_POLL_MS : Math.min(MAX_POLL_MS, 2 * delay);
       if (isBusy || this.#hasEnded) continue;
-      const runs = await gateway.runs(true).catch(() => null);
+      const runs = await gateway.runs(/* isForOneRun */ true).catch(() => null);
       if (runs?.isOver && !this.#hasEnded) onOver();
     }
   }
@@ -173,6 +178,7 @@ export class Visit extends TabClient {
     };
   }
 
+  /** Turn the text of the view's problem into a code, a message and a hint. Return null if there is no problem. */
   #problem(): Problem | null {
     const { problem, ownProblem } = this.view;
     if (problem === '' && ownProblem === '') return null;

@@ -1,9 +1,10 @@
 /**
- * Decides which model a run with visitors gives to the web pages that embed it.
+ * Decides which model a run with visitors gives to the web pages that embed it. Such a run learns from the people who
+ * use these pages.
  *
- * That is the newest model, unless the run has held-out examples. Then a new model is withheld ("held back") until it
- * is evaluated, and permanently if it is clearly worse than the best one that pages have had. Training continues from
- * the newest model, so that a run can recover. To "share" a model is to give it to the pages.
+ * Pages get the newest model, unless the server has test examples (`has_held_out`). Then a new model is withheld
+ * (`held_back`) until it is evaluated, and permanently if it is clearly worse than the best one that pages have had.
+ * Training continues from the newest model, so that a run can recover. To "share" a model is to give it to the pages.
  *
  * The operator overrules the scores by going back to any model, or by taking out the answers (labelled examples) of
  * some rounds or visitors. Later models are then compared with the operator's choice. Mirrors
@@ -68,6 +69,7 @@ export class ModelChoice {
   /** Apply the run's next event. */
   fold({ type, data }: KnownEvent): void {
     if (type === 'fedbus.round.started' && data.base_model) {
+      // A request for a round names a model only if the operator has chosen one.
       this.#requested.add(data.round);
     } else if (type === 'fedbus.round.planned' && data.round > Math.max(this.#planned, this.#ended)) {
       this.#foldPlan(data);
@@ -98,6 +100,7 @@ export class ModelChoice {
       const removal = this.taken_out.get(round);
       if (removal) {
         for (const gone of removal.rounds) goneRounds.add(gone);
+        // Make a new set, because the later rounds in the result still refer to the old one.
         goneVisitors = new Set([...goneVisitors, ...removal.visitors]);
       } else if (!goneRounds.has(round)) {
         rounds.set(round, goneVisitors);
@@ -116,11 +119,13 @@ export class ModelChoice {
     if (this.#requested.has(round) || origin !== this.newest) {
       this.went_back.set(round, origin);
       this.newest = this.#best = origin;
+      // Scores of earlier rounds that are still on their way must not overrule the operator.
       this.#decided = round - 1;
       this.#share(origin);
     }
   }
 
+  /** Note a round's new model, and share it unless it has to wait for its score. */
   #foldModel({ round, model, head }: DataOf<'fedbus.model.published'>): void {
     this.models.set(round, { parent: this.newest, head });
     this.#madeIn.set(model.sha256, round);
@@ -137,7 +142,9 @@ export class ModelChoice {
    * Note a model's score. If the model was held back, share it unless it is clearly worse or a later choice was made.
    */
   #foldScore(evaluated: DataOf<'fedbus.model.evaluated'>): void {
-    const { round, base, updated, images } = evaluated;
+    // An evaluation has the scores of the run's base model and of the round's. The criterion says which of their
+    // measures is compared, and `merit` turns that into a number that is higher for a better model.
+    const { round, base, updated, images: testExamples } = evaluated;
     const criterion = decidingCriterion(evaluated);
     const ofBase = merit(base, criterion);
     const ofRound = merit(updated, criterion);
@@ -146,8 +153,8 @@ export class ModelChoice {
     if (!wasHeldBack) return;
     // The operator can choose a model without a score. The base model always has one.
     const best = this.#merits.get(this.#best) ?? ofBase;
-    // `lowestMerit` is the limit for "clearly worse", which depends on the number of held-out examples (`images`).
-    if (ofRound < lowestMerit(best, criterion, images)) {
+    // `lowestMerit` is the limit for "clearly worse".
+    if (ofRound < lowestMerit(best, criterion, testExamples)) {
       this.held_back.set(round, 'worse');
     } else if (round > this.#decided) {
       if (ofRound > best) this.#best = round;

@@ -75,35 +75,41 @@ export function privacyText(view: RunView): string {
   return helpers.size === 1 && helpers.has(OWN_HELPER) ? `${spent} (the operator can unmask)` : spent;
 }
 
-/** Return the sentences on what the run does and does not promise. A plain run has none. */
+/**
+ * Return the sentences on what the run does and does not promise. A plain run has none. `NOTES` has their texts, which
+ * are generated from Python.
+ */
 export function privacyNotes(view: RunView): readonly string[] {
   if (view.protection === null) return [];
   const { helpers, min_users, terms, isFork } = view.protection;
-  const isLive = view.simulated === null;
+  const hasRealClients = view.simulated === null;
   const outside = [...helpers.keys()].filter((name) => name !== OWN_HELPER);
   const notes: string[] = [];
 
-  // First say who can read single updates.
-  if (!isLive) notes.push(NOTES.simulated);
+  // First say who can read single updates. A simulation protects nothing, and with only its own helper the operator can
+  // unmask them. Otherwise the operator gets only sums, on the assumption that the other users are real.
+  if (!hasRealClients) notes.push(NOTES.simulated);
   else if (outside.length === 0) notes.push(NOTES.own);
   else {
     notes.push(NOTES.sums.replace('{helpers}', outside.join(' and ')).replace('{users}', String(min_users)));
     notes.push(NOTES.assumed);
+    // Only an asynchronous run has a router for late updates. Its operator could give each user another model.
     const isAsynchronous = view.router !== null;
     if (isAsynchronous) notes.push(NOTES.asynchronous);
   }
   // If the server has the labels, the examples come from its own dataset, which masks cannot hide from it.
-  if (isLive && view.has.labels) notes.push(NOTES.dataset);
+  if (hasRealClients && view.has.labels) notes.push(NOTES.dataset);
 
-  // Then say what the noise promises.
+  // Then say what the noise promises: nothing if ε is too large, and nothing against an operator who can unmask.
   if (terms === null) return notes;
   if (terms.epsilon === null) return [...notes, NOTES.no_noise];
   // ε normally compares a user's update with an empty one. If any visitor of a website may take a task (`has.places`),
   // it compares the update with another visitor's. Those two can be twice the clip norm apart.
   const sensitivity = view.has.places ? 2 : 1;
   if (epsilonOf(terms, sensitivity) > LARGEST_USEFUL_EPSILON) notes.push(NOTES.weak);
-  else if (isLive && outside.length === 0) notes.push(NOTES.own_epsilon);
-  else if (isLive) notes.push(view.has.places ? NOTES.visitor_epsilon : NOTES.epsilon);
+  else if (hasRealClients && outside.length === 0) notes.push(NOTES.own_epsilon);
+  else if (hasRealClients) notes.push(view.has.places ? NOTES.visitor_epsilon : NOTES.epsilon);
+  // Finally name what the reported ε leaves out: rounds without a model, and the run that this one continues.
   for (const round of uncountedRounds(view)) notes.push(NOTES.no_model.replace('{round}', String(round)));
   if (isFork) notes.push(NOTES.fork);
   return notes;

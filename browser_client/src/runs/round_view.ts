@@ -6,6 +6,9 @@
  * the seals, which contain the encrypted seeds of the masks, and then sends the sum of its masks. In a run for a
  * website's visitors, the tasks are "places" that any client may fill, and `user` names the place.
  *
+ * In an asynchronous run, a round does not wait for slow tasks, whose "late" updates count in a later round. A sequence
+ * is an event's position in the broker's stream. The base model is the one from which the round's tasks start.
+ *
  * `foldEvent` in run_view.ts passes each event to `foldRound`.
  *
  * Mirrors agents/core/views/round.py, and agents/core/rounds/state.py for the rules on which updates count.
@@ -45,7 +48,7 @@ export interface TaskView {
   refused_at: string | null;
   code: string | null;
   reason: string;
-  /** Number of the user's examples. */
+  /** Numbers of the user's examples: all of them, the misclassified ones, and those that were trained on. */
   images: number;
   mismatched_images: number;
   trained_images: number;
@@ -75,11 +78,15 @@ export interface RoundView {
   /** The number of expected updates, and the number that is enough to close the round. */
   users: number;
   quorum: number;
+  /** The digest of the model from which the round starts. */
   base_model: string | null;
   learning_rate: number | null;
   /** Number of tasks in each state. */
   readonly counts: Record<TaskState, number>;
-  /** Number of updates that the gateway has published and that do not count. */
+  /**
+   * Number of submitted updates that do not count. Unlike `rejections`, it includes stale and duplicate ones, but no
+   * uploads that the gateway has turned away. It is unrelated to the rejection code `refused`.
+   */
   refused: number;
   /** Number of `update.rejected` events, except those that are not the client's fault: `stale` and `duplicate`. */
   rejections: number;
@@ -100,9 +107,10 @@ export interface RoundView {
   isDropped: boolean;
   /** Number of users without an update when the round closed. */
   missing: number | null;
+  /** The digest of the round's new model, and below its score. */
   model: string | null;
   score: Score | null;
-  /** The scores on each half of the held-out examples, if they are known. */
+  /** The scores on the half of the held-out examples that selects the best round, and on the other half, if known. */
   halves: Halves | null;
   /** By user, in the order of assignment. */
   readonly tasks: Map<string, TaskView>;
@@ -208,8 +216,10 @@ export function isReplaced({ has, tasks, sequences }: RoundView, task: TaskView)
 }
 
 /** Return the share of the users' labelled examples whose label the base model predicted, once the round has closed. */
-export const baseAgreement = ({ missing, compared_images, agreeing_images }: RoundView): number | null =>
-  missing === null || compared_images === 0 ? null : agreeing_images / compared_images;
+export function baseAgreement({ missing, compared_images, agreeing_images }: RoundView): number | null {
+  const hasClosed = missing !== null;
+  return hasClosed && compared_images !== 0 ? agreeing_images / compared_images : null;
+}
 
 /** Return true if the task has an update that counts towards the round's model. */
 export function isCounted(task: TaskView): boolean {
@@ -257,6 +267,7 @@ export function foldRound(view: RoundView, event: RoundEvent, sequence: number, 
       if (isOpen(view)) applyClosed(view, event.data, time);
       break;
     case 'fedbus.seals.checked':
+      // Each helper counts once for its check. Its sum counts once too, but only after all helpers have checked.
       if (view.checked_at.size < view.has.helpers.length && awaitedHelpers(view).includes(event.data.helper)) {
         applyChecked(view, event.data, time);
       }
@@ -280,6 +291,7 @@ export function foldRound(view: RoundView, event: RoundEvent, sequence: number, 
       break;
     case 'fedbus.model.evaluated':
       if (view.score !== null) break;
+      // An evaluation scores two models: the run's first one, and as `updated` this round's.
       Object.assign(view, { score: event.data.updated, halves: event.data.updated_halves, evaluated_at: time });
       break;
   }
@@ -290,7 +302,7 @@ export function foldRoundProgress(view: RoundView, progress: Progress): boolean 
   const task = view.tasks.get(progress.user);
   if (task === undefined || task.submitted_at !== null) return false;
   if (!isOpen(view) && !view.leavesLate) return false;
-  move(view, task, 'working');
+  changeState(view, task, 'working');
   task.client = progress.client;
   return true;
 }
@@ -361,12 +373,13 @@ function applySubmitted(
   view.compared.set(user, isComparable ? metrics.examples : 0);
   if (rejection !== null) return reject(view, task, rejection.code, rejection.reason, time);
 
+  // Time since the previous update that this client did not spend computing counts as a pause, if it is long.
   const sinceLastUpdate = (Date.parse(time) - Date.parse(view.counted_at ?? view.planned_at!)) / 1_000;
   const idle = sinceLastUpdate - predict_s - train_s;
   // A masked update lacks the client's times (`user_figures`), so a long task could not be told from a pause.
   if (view.has.user_figures && idle >= SHORTEST_PAUSE_S) view.paused_s += idle;
   view.counted_at = time;
-  move(view, task, 'submitted');
+  changeState(view, task, 'submitted');
 }
 
 /** Return why a new update does not count, or null if it does. `base` is the model that it was trained from. */
@@ -412,10 +425,12 @@ function applyRejected(view: RoundView, data: DataOf<'fedbus.update.rejected'>, 
   if (!isFromAggregator) {
     // Unless the task is given up, another client can still do it.
     if (isGivenUp && isOpen(view) && !isCounted(task)) view.excluded.add(data.user);
+    // The rejected upload must not overwrite a submitted update, or the user's newer task in this round.
     if (task.submitted_at !== null || isLate) return;
     task.client = data.client;
     reject(view, task, isExcuse ? EXCUSED : data.code, data.reason, time);
   } else if (data.attempt === `seq-${view.sequences.get(data.user)}`) {
+    // The aggregator means the very update that this round has recorded for the user.
     if (isOpen(view) && isCounted(task)) leaveOut(view, task, data.code, data.reason, time);
     // `applyClosed` rejects an outlier without a reason, which this event now supplies.
     else if (task.code === data.code) task.reason ||= data.reason;
@@ -433,7 +448,7 @@ function applyClosed(view: RoundView, data: DataOf<'fedbus.round.closed'>, time:
     if (!isCounted(task)) continue;
     const sequence = view.sequences.get(task.user)!;
     if (outliers.has(sequence)) leaveOut(view, task, 'norm', '', time);
-    else if (sequence <= data.through) move(view, task, 'accepted');
+    else if (sequence <= data.through) changeState(view, task, 'accepted');
     else if (view.leavesLate) postpone(view, task);
     else {
       view.refused += 1;
@@ -462,7 +477,7 @@ function leaveOut(view: RoundView, task: TaskView, code: string, reason: string,
 /** Remove an update that the next round receives. Its task stays, as `assigned`, only if this round has assigned it. */
 function postpone(view: RoundView, task: TaskView): void {
   const { user, client, assigned_at, staleness } = task;
-  move(view, task, 'assigned');
+  changeState(view, task, 'assigned');
   view.sequences.delete(user);
   view.compared.delete(user);
   if (staleness === 0) {
@@ -474,12 +489,12 @@ function postpone(view: RoundView, task: TaskView): void {
 }
 
 function reject(view: RoundView, task: TaskView, code: string, reason: string, time: string): void {
-  move(view, task, code === 'stale' ? 'stale' : 'rejected');
+  changeState(view, task, code === 'stale' ? 'stale' : 'rejected');
   Object.assign(task, { code, reason, refused_at: time });
 }
 
 /** Change a task's state and update the round's sums. */
-function move(view: RoundView, task: TaskView, state: TaskState): void {
+function changeState(view: RoundView, task: TaskView, state: TaskState): void {
   const wasCounted = isCounted(task);
   view.counts[task.state] -= 1;
   view.counts[state] += 1;

@@ -5,7 +5,9 @@
  * data, and a client is the tab or process that trains for it. Mirrors agents/core/views/run.py, whose field names it
  * keeps. Both must produce the views in tests/vectors/run_views.json.
  *
- * A round is first requested (`started_at`), and then planned (`planned_at`), which assigns its tasks.
+ * A round is first requested (`started_at`), and then planned (`planned_at`), which assigns its tasks. Its `model` is
+ * null until the new one is published. Users are simulated from the server's dataset, or they are sites: institutions
+ * that keep their data. The module also answers simple questions about a view, such as how many rounds are done.
  */
 import { DEFAULT_KIND } from '../schemas/generated/constants';
 import { type Halves, Progress, RUN_STATUSES, type Score, type Simulated } from '../schemas/generated/events';
@@ -47,17 +49,19 @@ export interface RunView {
    */
   has: RunContents;
   users: number;
+  /** The number of rounds in the run's settings, however many of them have been planned so far. */
   rounds_planned: number;
   /** The criterion that selects the best round. */
   best_by: string;
   /** Whether that criterion can complete the run before its last round. */
   has_stop_rule: boolean;
-  /** Null if clients trained the run. */
+  /** How the run was simulated, or null if real clients trained it. */
   simulated: Simulated | null;
-  /** Name of the attack by hostile users; null: all users are honest. */
+  /** The name of the attack that some users simulate, or null if all are honest. */
   attack: string | null;
   /** Names of the hostile users. */
   attackers: ReadonlySet<string>;
+  /** The times of the run's first event, of its latest one up to its end, and of that end. */
   started_at: string | null;
   last_at: string | null;
   finished_at: string | null;
@@ -75,6 +79,7 @@ export interface RunView {
   readonly pooled: Map<number, readonly string[]>;
   readonly clients: Map<string, RunClient>;
   readonly rounds: Map<number, RoundView>;
+  /** The bytes and seconds that the rounds have cost. */
   readonly cost: RunCost;
   /** Only in asynchronous runs: assigns updates to rounds. */
   router: RoundRouter | null;
@@ -130,8 +135,8 @@ export function ownAccuracyByRound({ has, rounds }: RunView): Map<number, number
   const sorted = [...rounds.values()].sort((a, b) => a.round - b.round);
   return new Map(
     sorted.flatMap((round) => {
-      const agreement = baseAgreement(round);
-      return agreement === null ? [] : [[round.round - 1, agreement] as const];
+      const accuracyOfPreviousModel = baseAgreement(round);
+      return accuracyOfPreviousModel === null ? [] : [[round.round - 1, accuracyOfPreviousModel] as const];
     }),
   );
 }
@@ -177,6 +182,7 @@ function openStatus({ status, has, labelled, users, rounds }: RunView): RunView[
   return rounds.size > 0 ? 'running' : 'waiting';
 }
 
+/** Apply an expected event to the part of the view that it concerns. */
 function apply(view: RunView, event: KnownEvent, sequence: number, time: string): void {
   switch (event.type) {
     case 'fedbus.run.started':
@@ -196,6 +202,7 @@ function apply(view: RunView, event: KnownEvent, sequence: number, time: string)
       break;
     }
     case 'fedbus.user.joined': {
+      // Only sites announce themselves, and only they evaluate models (`user.evaluated`).
       const user = view.real_users.get(event.data.user);
       if (user !== undefined) joinUser(user, event.data);
       break;
@@ -213,6 +220,7 @@ function apply(view: RunView, event: KnownEvent, sequence: number, time: string)
       // Sites (`users`) and custom training code (`by_code`) may not report the run's criterion. The evaluation then
       // names the loss as the criterion that decides instead.
       if (event.data.users.length > 0 || event.data.by_code) view.best_by = event.data.best_by;
+      // Every evaluation repeats the score of the base model. That of round 0 is about this model alone.
       if (view.base === null) {
         view.base = event.data.base;
         view.base_halves = event.data.base_halves;
@@ -228,6 +236,7 @@ function applyStart(view: RunView, started: DataOf<'fedbus.run.started'>, time: 
   const { users, config, simulated, attackers } = started;
   Object.assign(view, { users, simulated, rounds_planned: config.rounds, kind: config.kind, started_at: time });
   view.best_by = config.best_by;
+  // The run can stop after some rounds without improvement, or at a target score.
   view.has_stop_rule = config.stop_after !== null || config.stop_at !== null;
   view.attack = config.attack?.kind ?? null;
   view.attackers = new Set(attackers);

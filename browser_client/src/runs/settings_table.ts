@@ -1,5 +1,5 @@
 /**
- * Flattens a run's settings into the rows of a table, for the page of its settings and for comparisons of runs.
+ * Flattens a run's settings into the rows of a table, explains each row, and finds the rows in which runs differ.
  *
  * Some settings are present only in certain runs, and so tell the kind of run:
  * - `sites`: institutions train on data that they keep.
@@ -66,14 +66,19 @@ export interface RunStart {
   /** Warnings from the checks of the data. */
   readonly findings?: readonly string[];
   readonly config: unknown;
+  /** How the dataset is divided among the users. */
   readonly partition?: string;
   readonly dataset: Ref;
+  /** The manifest of the model's files. `base_model` has the weights from which round 1 starts. */
   readonly artifacts: Ref;
   readonly base_model: Ref;
   readonly simulated?: Partial<Simulated> | null;
 }
 
-/** The settings that have no effect at sites, in the users' own code, with visitors, and in fits. */
+/**
+ * The settings that have no effect at sites, in the users' own code, with visitors, and in fits. The patterns match
+ * whole dotted names, while the set has only their first parts.
+ */
 const NOT_AT_SITES = /^(images_per_user|partition|labelling\..*|quorum\.(grace_s|extensions))$/;
 const NOT_IN_CODE = /^training\.(epochs|select|batch_size|augmentation.*)$/;
 const NOT_WITH_VISITORS = /^(users|fraction|data|partition|labelling\..*|quorum\.(deadline_s|extensions))$/;
@@ -102,7 +107,7 @@ export function settingsOf(start: RunStart | null): Flat {
   all.set('artifacts', shortDigest(start.artifacts.sha256));
   all.set('base model', shortDigest(start.base_model.sha256));
   if (all.has('protection.enabled')) {
-    // A protected run overrules these settings.
+    // With masks, clients always clip their updates and all have the same weight, whatever these settings say.
     all.set('training.encoding', 'masked').set('over_norm', 'clip').set('equal_weights', 'true');
     if (all.get('max_update_norm') === 'none') all.set('max_update_norm', String(DEFAULT_CLIP_NORM));
   }

@@ -1,9 +1,12 @@
 /**
- * Computes each user's accuracy with the base model and with the newest model, from the events of a run.
+ * Computes each user's accuracy with the base model and with the newest model, from the events of a run, and summarises
+ * these accuracies. There are two methods:
+ * - `held-back`: the run has excluded some of each user's own examples from training (the setting `held_back`). Clients
+ *   still predict them in each task, which measures the model that the task starts from.
+ * - `classes`: otherwise the accuracy is estimated. The server's test set gives an accuracy for each class, and these
+ *   are averaged over the user's labels.
  *
- * If the run has held back some of each user's examples from training, the clients' predictions for these count
- * (`held-back`). Otherwise the accuracies of the classes on the server's held-out examples are weighted by the user's
- * labels (`classes`).
+ * An `Entry` is one event. Its `event` is parsed without the long lists, which `fullData` parses on demand.
  *
  * Users have personal models if some layers stay their own (`training.personal`), or with the method Ditto.
  *
@@ -27,6 +30,7 @@ import { sum } from './statistics';
 /** Number of large events that are parsed between two pauses. */
 const PARSED_AT_ONCE = 200;
 
+/** The class index of each of a user's examples, or null for one without a label. */
 type Labels = readonly (number | null)[];
 
 /** The accuracy of each user, sorted by name, and how it was measured. */
@@ -72,24 +76,24 @@ export function needsMeasurement(entries: readonly Entry[]): boolean {
 }
 
 /**
- * Return the accuracy for each user, or null if it cannot be computed. `details` are those of the newest evaluation.
- * `pause` lets the browser draw while many events are parsed.
+ * Return the accuracy for each user, or null if it cannot be computed. `details` has the accuracies by class of the
+ * `base` model and of the newest evaluated one (`updated`). `pause` lets the browser draw while many events are parsed.
  */
 export async function userResults(
   entries: readonly Entry[],
   details: ClassResults | null,
   pause: () => Promise<void>,
 ): Promise<UserResults | null> {
-  const [data] = dataOf(entries, 'fedbus.run.started');
+  const [started] = dataOf(entries, 'fedbus.run.started');
   // Both methods need a classifier, and users whose labels the server has.
-  if (data === undefined || !contentsOf(data).classes || !contentsOf(data).labels) return null;
-  const labelled = honestLabels(entries, new Set(data.attackers));
-  const personal = data.config.training.personal.length > 0;
-  const ditto = data.config.training.ditto > 0;
+  if (started === undefined || !contentsOf(started).classes || !contentsOf(started).labels) return null;
+  const labelled = honestLabels(entries, new Set(started.attackers));
+  const personal = started.config.training.personal.length > 0;
+  const ditto = started.config.training.ditto > 0;
   // Ditto's reported predictions are those of the shared model, so they say nothing about the personal ones.
-  if (data.config.held_back && !ditto) {
-    const { provider, error_rate } = data.config.labelling;
-    const results = await onHeldBack(entries, data.base_model.sha256, labelled, pause);
+  if (started.config.held_back && !ditto) {
+    const { provider, error_rate } = started.config.labelling;
+    const results = await onHeldBack(entries, started.base_model.sha256, labelled, pause);
     // The provider `truth` uses the dataset's labels, and makes the share `error_rate` of them wrong on purpose.
     if (results !== null) return { ...results, personal, wrong_labels: provider === 'truth' ? error_rate : 0 };
   }
@@ -113,7 +117,7 @@ function dataOf<T extends EventType>(entries: readonly Entry[], type: T): DataOf
   return entries.flatMap(({ event }) => (event?.type === type ? [event.data as DataOf<T>] : []));
 }
 
-/** Weight the accuracies on the held-out examples by the classes of each user's labels. */
+/** Estimate each user's accuracy from the server's test set. Classes without an accuracy there are skipped. */
 function byClass(labelled: Labelled, { base, updated }: ClassResults, round: number): UserResults | null {
   const sums = [...labelled.labels].map(([user, labels]): Sums => {
     let measured = 0;
@@ -121,12 +125,12 @@ function byClass(labelled: Labelled, { base, updated }: ClassResults, round: num
     let after = 0;
     for (const label of labels) {
       if (label === null) continue;
-      const first = base.per_class[label] ?? null;
-      const last = updated.per_class[label] ?? null;
-      if (first === null || last === null) continue;
+      const baseAccuracy = base.per_class[label] ?? null;
+      const newestAccuracy = updated.per_class[label] ?? null;
+      if (baseAccuracy === null || newestAccuracy === null) continue;
       measured += 1;
-      before += first;
-      after += last;
+      before += baseAccuracy;
+      after += newestAccuracy;
     }
     return { user, measured, before, after };
   });
@@ -139,7 +143,7 @@ function byClass(labelled: Labelled, { base, updated }: ClassResults, round: num
  */
 async function onHeldBack(
   entries: readonly Entry[],
-  base: string,
+  baseDigest: string,
   labelled: Labelled,
   pause: () => Promise<void>,
 ): Promise<UserResults | null> {
@@ -150,28 +154,28 @@ async function onHeldBack(
     if (parsed % PARSED_AT_ONCE === 0) await pause();
     return fullData(entry, check);
   };
-  const { rounds, heldBack, updates } = await collectPredictions(entries, base, labels, parse);
-  const withBase = lastByUser(updates.filter(({ user, model }) => model === base && heldBack.get(user)?.length));
+  const { roundOfModel, heldBack, updates } = await collectPredictions(entries, baseDigest, labels, parse);
+  const withBase = lastByUser(updates.filter(({ user, model }) => model === baseDigest && heldBack.get(user)?.length));
 
   // Find the newest model for which at least half of all users have predictions, as well as for the base model.
-  const counts = new Map<string, number>();
+  const updatesByModel = new Map<string, number>();
   for (const { user, model } of updates) {
-    if (model !== base && withBase.has(user)) counts.set(model, (counts.get(model) ?? 0) + 1);
+    if (model !== baseDigest && withBase.has(user)) updatesByModel.set(model, (updatesByModel.get(model) ?? 0) + 1);
   }
-  const often = [...counts].filter(([, count]) => 2 * count >= labels.size);
-  const round = Math.max(0, ...often.map(([model]) => rounds.get(model) ?? 0));
+  const widelyMeasured = [...updatesByModel].filter(([, count]) => 2 * count >= labels.size);
+  const round = Math.max(0, ...widelyMeasured.map(([model]) => roundOfModel.get(model) ?? 0));
   if (round === 0) return null;
-  const withNewest = lastByUser(updates.filter(({ model }) => rounds.get(model) === round));
+  const withNewest = lastByUser(updates.filter(({ model }) => roundOfModel.get(model) === round));
 
-  const correct = async ({ user, entry }: Predicted): Promise<number> => {
+  const countCorrect = async ({ user, entry }: Predicted): Promise<number> => {
     const { predictions } = (await parse(entry, UpdateSubmitted)).metrics;
     return heldBack.get(user)!.filter((index) => predictions[index] === labels.get(user)![index]).length;
   };
   const sums: Sums[] = [];
   for (const user of labels.keys()) {
     if (withBase.has(user) && withNewest.has(user)) {
-      const before = await correct(withBase.get(user)!);
-      const after = await correct(withNewest.get(user)!);
+      const before = await countCorrect(withBase.get(user)!);
+      const after = await countCorrect(withNewest.get(user)!);
       sums.push({ user, measured: heldBack.get(user)!.length, before, after });
     } else {
       sums.push({ user, measured: 0, before: 0, after: 0 });
@@ -188,13 +192,13 @@ const lastByUser = (updates: readonly Predicted[]): Map<string, Predicted> =>
  * predictions.
  */
 async function collectPredictions(entries: readonly Entry[], base: string, labels: Labelled['labels'], parse: Parse) {
-  const rounds = new Map([[base, 0]]);
+  const roundOfModel = new Map([[base, 0]]);
   const heldBack = new Map<string, readonly number[]>();
   const updates: Predicted[] = [];
   for (const entry of entries) {
     const { event } = entry;
     if (event?.type === 'fedbus.model.published') {
-      if (!rounds.has(event.data.model.sha256)) rounds.set(event.data.model.sha256, event.data.round);
+      if (!roundOfModel.has(event.data.model.sha256)) roundOfModel.set(event.data.model.sha256, event.data.round);
     } else if (event?.type === 'fedbus.task.assigned') {
       const { user } = event.data;
       const all = labels.get(user);
@@ -209,7 +213,7 @@ async function collectPredictions(entries: readonly Entry[], base: string, label
       if (labels.has(user) && metrics.predictions > 0) updates.push({ user, model, entry });
     }
   }
-  return { rounds, heldBack, updates };
+  return { roundOfModel, heldBack, updates };
 }
 
 /** Turn the sums into accuracies. Users without a measured example are only counted. Return null if none has one. */

@@ -1,4 +1,7 @@
-/** The settings of this tab, read from its address: token, client name, gateway, threads and engine. */
+/**
+ * The settings of this tab: token, client name, gateway, threads, engine, and whether it trains at once. They come from
+ * its address, or from the storage in which the tab keeps them across a reload.
+ */
 import { gatewayBase } from '../gateway/address';
 import { NAME } from '../schemas/generated/constants';
 import { threadCounts } from './thread_counts';

@@ -9,7 +9,7 @@ import Papa from 'papaparse';
 import type { TableSchema } from '../schemas/generated/tables';
 import { decodeFile } from '../texts/decode';
 import { findDayFirst, MS_PER_DAY, timeOf } from './dates';
-import { categoryOf, type Column, encodeCell, isGap, isRequired, plain } from './encode';
+import { categoryOf, type Column, encodeCell, isGap, isRequired, plain as normalised } from './encode';
 import { findDecimal, type Notation, numberOf, withoutUnit } from './notation';
 
 /** A row in the plain notation, in the order of the schema's columns. The label is empty if the file has none. */
@@ -30,22 +30,21 @@ const HEADER_ROWS = 20;
 /** Return the usable rows of a file. `name` is the name of the file, for messages. */
 export function readCsv(name: string, bytes: Uint8Array, schema: TableSchema): CsvRows {
   const { columns, label } = schema;
-  // The imported `plain` only trims a cell and normalises its characters.
-  const lines = Papa.parse<string[]>(decodeFile(bytes)).data.map((row) => row.map(plain));
+  const lines = Papa.parse<string[]>(decodeFile(bytes)).data.map((row) => row.map(normalised));
   const names = columns.map((column) => column.name);
   const hasAllColumns = (row: readonly string[]): boolean => names.every((column) => positionOf(column, row) >= 0);
-  const header = lines.slice(0, HEADER_ROWS).findIndex(hasAllColumns);
-  if (header < 0) {
+  const headerIndex = lines.slice(0, HEADER_ROWS).findIndex(hasAllColumns);
+  if (headerIndex < 0) {
     const missing = names.find((column) => positionOf(column, lines[0] ?? []) < 0);
     return { rows: [], problem: `${name} has no column “${missing}”. It needs the columns ${names.join(', ')}.` };
   }
   const columnAt = (column: string): readonly string[] => {
-    const position = positionOf(column, lines[header]!);
+    const position = positionOf(column, lines[headerIndex]!);
     return lines.map((row) => row[position] ?? '');
   };
   const cellsByColumn = names.map(columnAt);
   const labels = columnAt(label.name);
-  const belowHeader = cellsByColumn.map((ofColumn) => ofColumn.slice(header + 1));
+  const belowHeader = cellsByColumn.map((ofColumn) => ofColumn.slice(headerIndex + 1));
   const notation = findNotation(schema, belowHeader);
   if (notation === null) {
     return { rows: [], problem: `${name} has numbers with a decimal point and others with a decimal comma.` };
@@ -54,7 +53,7 @@ export function readCsv(name: string, bytes: Uint8Array, schema: TableSchema): C
   const rows: LabelledRow[] = [];
   const problems: string[] = [];
   const unknown = new Set<string>();
-  for (let line = header + 1; line < lines.length; line++) {
+  for (let line = headerIndex + 1; line < lines.length; line++) {
     if (lines[line]!.every((cell) => cell === '')) continue;
     const row = columns.map((column, index) => plainCell(column, cellsByColumn[index]![line]!, notation));
     // A column is required if the schema has no replacement for its missing values.

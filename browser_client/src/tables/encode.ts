@@ -10,7 +10,10 @@ import { type Notation, numberOf, PLAIN, withoutUnit } from './notation';
 
 export type Column = TableSchema['columns'][number];
 
-/** Return how many values of an example a column has. */
+/**
+ * Return how many values of an example a column has. A number column has more than one only if it stands for an array
+ * from an NPZ file.
+ */
 export function widthOf(column: Column): number {
   if (column.type === 'category') return column.categories.length + 1;
   return column.type === 'number' ? column.width : 1;

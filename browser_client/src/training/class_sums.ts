@@ -87,6 +87,7 @@ export async function sumClasses(
   // This loads the round's parameters. The learning rate is required, but no step is taken.
   await engine.begin(inputs.base, spec.learning_rate);
   const atOnce = Math.min(taskType.predictBatchSize, inputs.atOnce ?? Infinity);
+  // The last argument would pause between parts of augmented copies, which this task does not make.
   const encoder = new Features(engine, inputs.layers ?? null, shard, atOnce, async () => undefined);
   const predictions: number[] = [];
   const counts = { mismatched_images: 0, trained_images: 0 };
@@ -111,6 +112,7 @@ export async function sumClasses(
     await onProgress({ phase: 'predict', images_seen: end, ...counts, loss: null, share }, predictions);
   }
   return {
+    // The sums replace the change of the parameters, and the run keeps no state for the user.
     delta: new Float32Array(0),
     sums: sums!.values,
     state: null,

@@ -1,7 +1,8 @@
 /**
  * The contract of a training engine, the program that computes predictions and training steps. Each module in
- * `engines/` fulfils it, with the help of the few functions at the end. The manifest describes a model, and lists its
- * files by role.
+ * `engines/` fulfils it. The functions at the end implement the conventions that all engines share: how they are named,
+ * report failures, check their inputs, and stay within memory. The manifest describes a model, and lists its files by
+ * role.
  */
 import type { Manifest } from '../schemas/generated/manifest';
 import { sizeOf } from './manifest';

@@ -3,7 +3,8 @@
  * as onnxruntime on the GPU. If one fails, the next in the order of preference takes over.
  *
  * An `EngineMaker` describes an engine and opens it. A model's manifest offers named sets of files, and `maker.opens`
- * names the set that the engine needs.
+ * names the set that the engine needs. The imported `choose` returns the requested or else the best usable engine for
+ * such sets, with the reason for that choice.
  */
 import type { FeatureCache } from '../objects/feature_cache';
 import type { ObjectStore } from '../objects/store';
@@ -17,6 +18,9 @@ import { filesOf, offered } from './manifest';
 import { whyTooLarge } from './memory';
 import { formatSpeed, whyCpuIsFaster } from './speed';
 import type { TrainerEvent } from './trainer';
+
+/** Stands for a model's sets of files while no model is known, so that every engine is a candidate. */
+const ANY_MODEL = null;
 
 /** The engines to choose from, and the limits of the device. */
 export interface PoolOptions extends EngineOptions {
@@ -67,7 +71,7 @@ export class EnginePool {
    * EngineChoiceError if no engine can be used.
    */
   async announce(): Promise<void> {
-    await this.#reportEngine(await choose(this.options.wanted, null, this.options.engines));
+    await this.#reportEngine(await choose(this.options.wanted, ANY_MODEL, this.options.engines));
   }
 
   /**
@@ -79,7 +83,7 @@ export class EnginePool {
     // A tab should join quickly. So it compares thread counts only if no time was lost on an engine that was ruled out.
     let isFirst = true;
     while (!this.options.skipsMeasuring) {
-      const choice = await choose(wanted, null, this.#withFailures(engines)).catch(() => null);
+      const choice = await choose(wanted, ANY_MODEL, this.#withFailures(engines)).catch(() => null);
       if (choice === null) break;
       // The result is a speed, or a text if the measurement has failed.
       const result = await choice.maker
@@ -95,26 +99,28 @@ export class EnginePool {
       if (typeof result === 'string') break;
       await this.#reportEngine(choice);
       const { speed, cpuSpeed } = result;
-      // `threaded` asks the page to try other thread counts. That only helps on the CPU, where `cpuSpeed` is null.
-      return this.emit({ type: 'measured', speed, threaded: isFirst && cpuSpeed === null, reason: formatSpeed(speed) });
+      // `cpuSpeed` is measured only for comparison with an engine on the GPU.
+      const runsOnCpu = cpuSpeed === null;
+      // `threaded` asks the page to try other thread counts, which only helps on the CPU.
+      return this.emit({ type: 'measured', speed, threaded: isFirst && runsOnCpu, reason: formatSpeed(speed) });
     }
     this.emit({ type: 'measured', speed: null, threaded: false, reason: 'not measured' });
   }
 
   /**
-   * Run `work` with the chosen engine, and with frozen layers that cache their outputs in `results`. If the engine
+   * Run `work` with the chosen engine, and with frozen layers that cache their outputs in `featureCache`. If the engine
    * fails, all of `work` is repeated with the next one. Throws EngineChoiceError when no engine is left.
    */
   async use<T>(
     job: Job,
-    results: FeatureCache,
+    featureCache: FeatureCache,
     work: (engine: Engine, layers: FrozenLayers | null) => Promise<T>,
   ): Promise<T> {
     for (;;) {
       const opened = await this.open(job);
       const { engine, layers } = opened;
       try {
-        return await work(engine, layers === null ? null : new FrozenLayers(engine, layers, results));
+        return await work(engine, layers === null ? null : new FrozenLayers(engine, layers, featureCache));
       } catch (error) {
         // A cancelled task or invalid data are not the engine's fault.
         if (error instanceof Interrupted || error instanceof CheckError) throw error;

@@ -2,6 +2,9 @@
  * Provides features, the inputs of a model's trained layers, during one task. The task first predicts all examples of
  * its shard (one user's data) with `compute`, and the training steps reuse those features. "Generated" examples are
  * augmented copies.
+ *
+ * The values of several examples lie one after the other in a flat array. `part(values, count, index)` returns those of
+ * one example, and `joined` concatenates arrays. `shard.inputs(start, end)` converts a range into the model's inputs.
  */
 import { joined, part } from './batch_values';
 import type { Engine } from './engine';
@@ -42,8 +45,8 @@ export class Features {
     const { layers, shard } = this;
     const count = end - start;
     if (layers) {
-      // `ofShard` remembers the result under this range, which saves converting and hashing the examples to look them
-      // up.
+      // `layers.features` finds cached results by the examples' content, for which it must convert and hash them.
+      // `ofShard` is a faster cache in front of it, whose key is the range.
       const compute = () => layers.features(shard.inputs(start, end), count);
       const features = await layers.ofShard(shard, `${start} ${end}`, compute);
       this.#keep(features, start, count);
@@ -67,7 +70,7 @@ export class Features {
     return joined(indices.map((index) => this.#kept[index] ?? this.shard.inputs(index, index + 1)));
   }
 
-  /** Return the features of a batch: those of the user's own examples, then those of the generated ones. */
+  /** Return the features of a batch: those of the shard's examples at its `indices`, then of the generated ones. */
   async ofBatch(batch: Batch): Promise<Float32Array<ArrayBuffer>> {
     const { indices, generatedCount, recipe } = batch;
     const originals = this.ofExamples(indices);

@@ -3,7 +3,7 @@
  * cached under a name that consists of digests of the layers and of the example. A shard is the examples of one user.
  */
 import { type FeatureCache, MemoryFeatures } from '../objects/feature_cache';
-import { sha256Hex } from '../objects/store';
+import { sha256Hex } from '../objects/digest';
 import type { Manifest } from '../schemas/generated/manifest';
 import type { Ref } from '../schemas/generated/protocol';
 import { joined, part } from './batch_values';

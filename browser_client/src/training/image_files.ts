@@ -24,13 +24,13 @@ export function targetOf(manifest: Manifest, { image_size, channels }: ImageSpec
  * Convert images as `fedbus data prepare` does, because a model is less accurate on images that were resized in another
  * way. Throws CheckError for an unreadable one.
  *
- * `onBlack` is for models that expect a dark background: images with a light edge are inverted. `beforeDrawing` is
- * awaited before each image that has to be drawn, and can throw to end the conversion.
+ * `invertsLightImages` is for models that expect a dark background, and applies to images with a light edge.
+ * `beforeDrawing` is awaited before each image that has to be drawn, and can throw to end the conversion.
  */
 export async function toImages(
   files: readonly ImageBitmapSource[],
   target: Target,
-  onBlack: boolean,
+  invertsLightImages: boolean,
   beforeDrawing?: () => Promise<void>,
 ): Promise<Images> {
   const { height, width, channels } = target;
@@ -47,7 +47,7 @@ export async function toImages(
     }
     const image = data.subarray(index * size, (index + 1) * size);
     copyChannels(drawn.data, image, target);
-    if (onBlack && meanOfEdge(image, target) > MID_GREY) invert(image);
+    if (invertsLightImages && meanOfEdge(image, target) > MID_GREY) invert(image);
   }
   return { count: files.length, height, width, channels, data };
 }

@@ -1,14 +1,21 @@
 /**
- * Runs a gateway's tasks one after another in the training worker, and reports each as `TrainerEvent`s.
+ * Queues the work for the engine of the training worker: a gateway's tasks, and the predictions ("guesses") that the
+ * page requests in between. It runs them one after another, and reports each as `TrainerEvent`s.
  *
  * A task is one user's work in one round, and its lease identifies it. Its shard is the file with that user's examples.
  * "Own" examples are those of the person at this browser, which take the place of a shard if `Admission` allows it.
  *
  * A task of a protected run has `terms`, such as the noise, and its update is masked. The task of a website's visitor
  * has no shard, so it needs own examples. A headless tab trains without showing anything to a person.
+ *
+ * A task contains only references to files. Its `state` is what some methods store for a user between rounds. From its
+ * `spec`, `Rounds` loads what all tasks of the round share: settings, the model's `manifest`, the `base` parameters,
+ * SCAFFOLD's `control` variate, the positions of the `personal` parameters that users do not share, the `taskType` that
+ * decodes shards, and the `job` for which the pool opens an engine.
  */
 import { type FeatureCache, MemoryFeatures } from '../objects/feature_cache';
-import { type ObjectStore, sha256Hex } from '../objects/store';
+import { sha256Hex } from '../objects/digest';
+import type { ObjectStore } from '../objects/store';
 import { type Policy, RefusalError } from '../privacy/policy';
 import { TOKENIZER } from '../schemas/generated/constants';
 import type { Manifest } from '../schemas/generated/manifest';
@@ -35,6 +42,7 @@ type GuessCommand = Extract<TrainerCommand, { readonly type: 'guess' }>;
 const KEPT_SHARD_BYTES = 320 * 2 ** 20;
 
 export class TaskRunner {
+  /** The running task. If it `isMasked`, the reason for a failure must not leave this device. */
   #current: { readonly lease: string; dropped: boolean; isMasked: boolean } | null = null;
   readonly #rounds: Rounds;
   readonly engines: EnginePool;
@@ -55,7 +63,7 @@ export class TaskRunner {
     private readonly objects: ObjectStore,
     private readonly emit: (event: TrainerEvent, transfer?: Transferable[]) => void,
     /** What the frozen layers compute for users' examples. */
-    private readonly results: FeatureCache = new MemoryFeatures(),
+    private readonly usersFeatures: FeatureCache = new MemoryFeatures(),
     private readonly isHeadless = false,
   ) {
     this.engines = new EnginePool(options, objects, emit);
@@ -73,10 +81,11 @@ export class TaskRunner {
     await Promise.allSettled([this.#rounds.get(task.spec), ...missing.map((ref) => this.objects.get(ref))]);
   }
 
-  /** Open a model ahead of its first task. A failure is ignored, as in `prepare`. */
+  /** Open the model with this manifest ahead of its first task. A failure is ignored, as in `prepare`. */
   open(artifacts: Ref): Promise<void> {
     const open = async (): Promise<void> => {
       const manifest = parseManifest(await this.objects.get(artifacts));
+      // The batch size is not known yet, so the memory is checked for the smallest one.
       await this.engines.open({ artifacts: artifacts.sha256, manifest, batch: 1 });
     };
     this.#queue = this.#queue.then(open).catch(() => undefined);
@@ -110,12 +119,13 @@ export class TaskRunner {
   /** Do a task and emit its update. Throws Interrupted if it is dropped, and RefusalError if the policy forbids it. */
   async #train(lease: string, task: Task): Promise<void> {
     const started = performance.now();
-    let ready = started;
+    let engineReadyAt = started;
 
     // 1. Load the round, and check that the tab may train for it.
     this.objects.need('task', [task.spec, ...userObjects(task)]);
     const round = await this.#rounds.get(task.spec);
     const { spec, manifest, taskType, base, control, personal } = round;
+    // `pack` later encodes or masks the update, as these terms require.
     const { terms, pack } = await this.#admission.admit(task, spec);
 
     // 2. Choose the examples. The user's shard is loaded even if own examples replace it. Otherwise a gateway could
@@ -123,6 +133,7 @@ export class TaskRunner {
     const usersShard = task.shard && (await this.#shardBytes(task.run, task.shard));
     this.#current!.isMasked = terms !== null;
     const own = await this.#admission.ownFor(task, spec, terms);
+    // The id is the key under which the shard's features are cached. `ownFor` has thrown if there are no examples.
     const id = `${spec.artifacts.sha256} ${task.shard?.sha256}`;
     const shard = own === null ? { ...taskType.decode(usersShard!), id } : this.#shardOf(own, round);
     const state =
@@ -132,6 +143,7 @@ export class TaskRunner {
     this.emit({
       type: 'started',
       lease,
+      // These are the examples for display. A headless tab gets an empty list instead.
       exhibit: this.isHeadless ? { type: 'texts', texts: [] } : shard.exhibit,
       tokenizer: manifest.files[TOKENIZER] ?? null,
       classes: manifest.model.classes,
@@ -142,11 +154,12 @@ export class TaskRunner {
     });
 
     // 3. Train. If the engine fails, the next one starts over.
-    const results = own === null ? this.results : this.#ownFeatures;
-    const result = await this.engines.use(round.job, results, (engine, layers) => {
-      ready = performance.now();
+    const featureCache = own === null ? this.usersFeatures : this.#ownFeatures;
+    const result = await this.engines.use(round.job, featureCache, (engine, layers) => {
+      engineReadyAt = performance.now();
       const onProgress: OnProgress = async (progress, predictions) => {
         this.emit({ type: 'progress', lease, progress, predictions });
+        // Let the worker receive messages, since one of them may drop this task.
         await yieldToEvents();
         if (this.#current?.dropped) throw new Interrupted();
       };
@@ -162,9 +175,9 @@ export class TaskRunner {
     const scale = own?.scale;
     if (scale !== undefined) result.delta.set(result.delta.map((value) => scale * value));
     // `withVerdicts` adds a visitor's running totals of predicted and of misclassified examples.
-    const counted = own ? withVerdicts(result.metrics, own, estimatesQuantity(manifest)) : result.metrics;
-    const metrics = { ...counted, fetch_s: (ready - started) / 1000 };
-    const upload = await pack({ ...result, metrics }, own !== null);
+    const counted = own ? withVerdicts(result.metrics, own, isRegression(manifest)) : result.metrics;
+    const metrics = { ...counted, fetch_s: (engineReadyAt - started) / 1000 };
+    const upload = await pack({ ...result, metrics }, /* isOwn */ own !== null);
     const sha256 = await sha256Hex(upload.bytes);
     // Check the terms again, because the person may have demanded more protection during the training.
     this.#admission.check(terms);
@@ -259,4 +272,4 @@ function userObjects({ shard, state }: Task): readonly Ref[] {
   return [shard, state].filter((ref) => ref !== null);
 }
 
-const estimatesQuantity = ({ model }: Manifest): boolean => 'quantity' in model && Boolean(model.quantity);
+const isRegression = ({ model }: Manifest): boolean => 'quantity' in model && Boolean(model.quantity);

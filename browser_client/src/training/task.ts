@@ -154,6 +154,7 @@ export async function runTask(
   await engine.begin(base, spec.learning_rate);
   const shardFeatures = await predictAll(inputs, taskType, engine, reporter);
   const { predictions } = reporter;
+  // `select` chooses all labelled examples, or only the misclassified ones. The result is their indices.
   const chosen = selectExamples(predictions, task.labels, spec.select);
   const predicted = performance.now();
   await reporter.report();
@@ -162,16 +163,20 @@ export async function runTask(
   // 2. Plan the steps. Ditto (with a strength above 0) goes through them a second time, for the user's personal model.
   const epochs = task.epochs ?? spec.epochs;
   const passes = spec.ditto > 0 ? 2 * epochs : epochs;
-  const steps = new TrainingSteps(shardFeatures, () => shard.batches(chosen, task, spec), passes > 1);
+  const areStepsReused = passes > 1;
+  const steps = new TrainingSteps(shardFeatures, () => shard.batches(chosen, task, spec), areStepsReused);
+  // This total is only for the progress. Each chosen example comes with `augmentations` altered copies.
   const toTrain = chosen.length * (1 + spec.augmentations) * passes;
   // `CorrectedSteps` adds to the engine's plain SGD: momentum, weight decay, the `drift` of SCAFFOLD (the server's
-  // minus the user's control variate), and the `pull` of FedProx towards the round's model.
+  // minus the user's control variate, with zeros for null), and the `pull` of FedProx towards the round's model. It is
+  // used only if the spec asks for one of these, and then holds the current parameters itself.
   const drift = spec.has_control ? difference(control, state, base.length) : null;
   const pull = { strength: spec.proximal, anchor: base };
   const corrected = correctsSteps(spec) ? new CorrectedSteps(engine, spec, base, pull, drift) : null;
   const hasPlainSteps = spec.ditto === 0 && corrected === null;
-  // A repetition is a step that only rehearses an example which the model gets right, and its `examples` is 0. The
-  // setting `corrections: fast`, which is unrelated to `CorrectedSteps`, joins consecutive repetitions into one step.
+  // After the misclassified examples, a task may rehearse those that the model gets right, so that it forgets less.
+  // Such a step is a repetition, and counts no examples as trained. The setting `corrections: fast`, which is unrelated
+  // to `CorrectedSteps`, joins consecutive repetitions. `trainSummed` takes them as one step with the weight of all.
   const joinsRepetitions = spec.corrections === 'fast' && hasPlainSteps && engine.trainSummed !== undefined;
   const planned = joinsRepetitions ? withJoinedRepetitions(steps.epochs(epochs)) : steps.epochs(epochs);
 
@@ -179,11 +184,11 @@ export async function runTask(
   const trainer = corrected ?? engine;
   const losses: number[] = [];
   let trained = 0;
-  for await (const { examples, features, targets } of planned) {
-    const isJoined = joinsRepetitions && examples === 0;
+  for await (const { examples: countedExamples, features, targets } of planned) {
+    const isJoined = joinsRepetitions && countedExamples === 0;
     const loss = isJoined ? await engine.trainSummed!(features, targets) : await trainer.trainStep(features, targets);
     losses.push(loss);
-    trained += examples;
+    trained += countedExamples;
     await reporter.report({ trained_images: trained, loss, share: trained / toTrain });
     if (isOver()) break;
   }
@@ -202,16 +207,17 @@ export async function runTask(
     let personalSteps = 0;
     let personalExamples = 0;
     if (losses.length > 0) await engine.begin(start, spec.learning_rate);
-    for await (const { examples, features, targets } of steps.epochs(epochs)) {
+    for await (const { examples: countedExamples, features, targets } of steps.epochs(epochs)) {
       // Take only as many steps as the shared model got, because `isOver` may have ended its training early.
       if (personalSteps === losses.length) break;
       personalSteps += 1;
       await model.trainStep(features, targets);
-      personalExamples += examples;
+      personalExamples += countedExamples;
       await reporter.report({ share: (trained + personalExamples) / toTrain });
     }
     return model.parameters;
   };
+  // `newState` returns the new control variate or personal parameters, or null if the run has neither.
   const outcome = { spec, base, final, state, drift, personal, steps: losses.length };
   const nextState = spec.ditto > 0 ? await trainPersonalModel() : newState(outcome);
 

@@ -1,5 +1,5 @@
 import { describe, expect, test } from 'vitest';
-import { sha256Hex } from '../../src/objects/store';
+import { sha256Hex } from '../../src/objects/digest';
 import type { AugmentationSpec } from '../../src/schemas/generated/protocol';
 import { augment } from '../../src/training/augment';
 import { mix } from '../../src/training/random';

@@ -5,6 +5,13 @@
  * A `Question` shows one example with its prediction, and the visitor's "answer" is the label that they give it. A
  * `Model` predicts, and a `Client` keeps the answers in the browser and sends updates from them. The `Front`, with the
  * field for an example, is already on the screen. It was drawn from the `Preview`, a few facts about the run.
+ *
+ * The client's `state.visitor` is null until it has reached the run. It has the stored `examples`, the round of the
+ * newest `model`, whether the run is `open` for answers, and a `status`. That says how far the `answers` have got, such
+ * as `sending` or `arrived`, and whether the `model` that includes them is there yet. Null hides either sentence.
+ *
+ * The `Host` is the element: the view fills its `box`, and ends when its `signal` aborts. `h(tag, part, properties,
+ * ...children)` creates a node, which styles select by its part.
  */
 import type { ConsentFacts, Device, Example, Progress, VisitorStatus } from '../api';
 import { Client, type ClientState, type FedbusError, Model } from '../client';
@@ -76,9 +83,10 @@ class Correcting {
     front.onUse = (example) => this.use(example);
 
     this.#options = { token: attribute('token') ?? '', device: (attribute('device') ?? 'auto') as Device };
+    // In a run with visitors, a request for consent always has `facts`, from which the form builds its text.
     this.#client = new Client(host.gateway!, { ...this.#options, consent: ({ facts }) => this.#askForConsent(facts!) });
     restartAfterOutages(this.#client, signal);
-    const unsubscribe = this.#client.subscribe(() => this.#follow());
+    const unsubscribe = this.#client.subscribe(() => this.#onClientChange());
     signal.addEventListener('abort', () => {
       unsubscribe();
       this.#client.stop();
@@ -92,7 +100,7 @@ class Correcting {
    * example.
    */
   use(example: Example | null, label?: Label): void {
-    if (example !== null) this.#pose(example, label);
+    if (example !== null) this.#showQuestion(example, label);
     void this.#attempt(async () => {
       if (['idle', 'failed'].includes(this.#client.state.phase)) this.#client.start();
       if (this.#model === null) {
@@ -100,7 +108,7 @@ class Correcting {
         await this.#loading;
       }
       const latest = this.#client.state.visitor?.examples.at(-1);
-      if (this.#question === null && latest) this.#pose(latest.example, latest.label);
+      if (this.#question === null && latest) this.#showQuestion(latest.example, latest.label);
       await this.#predict();
       if (label !== undefined) this.#card.scrollIntoView({ block: 'nearest' });
     });
@@ -122,7 +130,10 @@ class Correcting {
     }
   }
 
-  /** Load the model, and show the fields for its examples. */
+  /**
+   * Load the model, retrying while the server is down, and show the fields for its examples. Without an argument, the
+   * front's `showNotice` and `showSize` hide the notice and the size of the download.
+   */
   async #load(): Promise<void> {
     const { front } = this;
     const onOutage = (): void => front.showNotice('unavailable');
@@ -160,14 +171,14 @@ class Correcting {
   }
 
   /** Put another example on the screen. That declines a consent which is still open for the previous one. */
-  #pose(example: Example, label?: Label): void {
+  #showQuestion(example: Example, label?: Label): void {
     // Through `teacher`, the question checks whether the run still takes answers, and hands over the visitor's one.
     const teacher = {
       isOpen: () => this.#client.state.visitor?.open ?? true,
       teach: this.#teach.bind(this),
     };
     const question = new Question(this.#wording, teacher, example, label);
-    this.#consent.answer(false);
+    this.#consent.answer(/* agrees */ false);
     this.#question = question;
     this.#card.replaceChildren(question.subject, question.result, question.step);
   }
@@ -182,6 +193,7 @@ class Correcting {
     await model.update().catch(() => false);
     if (question === null) return;
     try {
+      // The example is drawn only once, and reused for later models. Null means that the browser cannot read the photo.
       const subject = question.subject.firstChild ?? (await pictureOrText(question.example, this.#wording, PHOTO_SIDE));
       if (subject === null) throw unreadable([question.example as Blob], this.#wording);
       question.subject.replaceChildren(subject);
@@ -222,13 +234,13 @@ class Correcting {
   async #forget(id?: string): Promise<void> {
     if (id === undefined) this.#pending.clear();
     await this.#client.forget(id);
-    this.#consent.answer(false);
+    this.#consent.answer(/* agrees */ false);
     this.#question = null;
     this.host.box.focus();
   }
 
   /** Show the client's new state. If it reports the model of another round, predict the present example again. */
-  #follow(): void {
+  #onClientChange(): void {
     const round = this.#client.state.visitor?.model;
     if (this.#model !== null && round !== this.#round) {
       this.#round = round;
@@ -242,7 +254,7 @@ class Correcting {
     if (this.host.signal.aborted) return;
     const { text } = this.#wording;
     const { state } = this.#client;
-    const { round, answers } = this.#model?.about ?? {};
+    const { round, answers: learnedAnswers } = this.#model?.about ?? {};
     // An outage ends by itself, and the notice or the status mentions it.
     const clientProblem = isOutage(state.error) ? null : state.error;
     const problem = this.#error ?? clientProblem;
@@ -252,7 +264,7 @@ class Correcting {
     this.#showProblem(problem);
     say(this.#retry, isStuck ? text('retry') : '');
     this.#kept.show(state.visitor?.examples ?? []);
-    say(this.#learned, answers ? text('learnedFrom', { count: answers }) : '');
+    say(this.#learned, learnedAnswers ? text('learnedFrom', { count: learnedAnswers }) : '');
     say(this.#version, round ? text('version', { count: round }) : '');
     this.host.report(this.#error ? { ...state, error: this.#error } : state);
   }

@@ -2,7 +2,11 @@
  * The view of `<fedbus-client>` in which a visitor lends their device to a run that trains on the server's examples. It
  * shows the offer, and after the consent the phase and progress of a `Client`.
  *
- * The offer is the text that says what the device would download and send.
+ * The offer is the text that says what the device would download and send, and what is not protected.
+ *
+ * The `Host` is the element: the view fills its `box`, passes states to the page with `report`, and ends when `signal`
+ * aborts. `text(key, values)` returns a phrase, in the website's own words or in English. `h(tag, part, properties,
+ * ...children)` creates a node, which styles select by its part. `say` sets a node's text, or hides it without one.
  */
 import { Client, type ClientState, type Device, FedbusError, type Offer, type Phase } from '../client';
 import { CORRECTING, ERRORS, JOINING } from '../words/english';
@@ -54,8 +58,8 @@ export function joining(host: Host<ClientState>, onVisitors: () => void): void {
 
   /** Show the offer, and resolve to whether the visitor agrees. The client calls this before it trains. */
   const consent = async ({ text: whole, downloads, sends, unprotected }: Offer): Promise<boolean> => {
-    // The offer's sentences pass through `text`, so that the website can reword them. The sentence on downloads is cut
-    // from the summary, because it gets its own line.
+    // The offer's sentences fill the placeholder `{text}` of a phrase, so that the website can replace or extend them.
+    // The sentence on downloads is cut from the summary, because it gets its own line.
     const lines = (key: Key, items: readonly string[]): string[] => text(key, { text: items.join('\n') }).split('\n');
     const summary = text('offer', { text: whole.replace(downloads, '') });
     offer.replaceChildren(
@@ -85,7 +89,7 @@ export function joining(host: Host<ClientState>, onVisitors: () => void): void {
     }
   };
   /** Handle the main button, which agrees to the offer, pauses, or starts, depending on the state. */
-  const proceed = (): void => {
+  const onMainButton = (): void => {
     if (resolveConsent) return resolveConsent(true);
     isPausing = keysFor(client.state.phase) === TAKING_PART;
     if (isPausing) client.pause();
@@ -93,7 +97,7 @@ export function joining(host: Host<ClientState>, onVisitors: () => void): void {
     render();
   };
   /** Handle the second button, which declines the offer or stops the client. */
-  const refuse = (): void => {
+  const onStopButton = (): void => {
     isPausing = false;
     if (resolveConsent) resolveConsent(false);
     else client.stop();
@@ -103,16 +107,18 @@ export function joining(host: Host<ClientState>, onVisitors: () => void): void {
   const status = h('p', 'status', { role: 'status' });
   const progress = h('progress', 'progress', { ariaLabel: text('progress') });
   const figures = h('small', 'figures');
-  const main = button('', proceed, 'primary');
-  const stop = button('', refuse);
+  const main = button('', onMainButton, 'primary');
+  const stop = button('', onStopButton);
   const [problem, showProblem] = problemView(host);
   const title = h('strong', 'title', {}, text('title'));
   // The slot shows the element's own children, which the website provides for the case of a failure.
   const fallback = h('slot', '');
+  // While the run was unknown, the box was hidden and styled for the other view. Undo both.
   box.part.remove('visitor');
   box.hidden = false;
   box.replaceChildren(title, offer, status, progress, figures, problem, fallback, h('div', 'buttons', {}, main, stop));
 
+  /** Return the status and the buttons for a phase. Before the consent, `waiting` means that the run is not ready. */
   function keysFor(phase: Phase): Keys {
     if (setupError) return {};
     if (resolveConsent) return { main: 'takePart', stop: 'decline' };
@@ -121,6 +127,7 @@ export function joining(host: Host<ClientState>, onVisitors: () => void): void {
     return KEYS[phase];
   }
 
+  /** Bring all nodes up to date and report the state to the page, or hand over to the other view. */
   function render(): void {
     // The client has a `visitor` state only in a run that learns from the visitors' own examples.
     if (client.state.visitor !== null) {

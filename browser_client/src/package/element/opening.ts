@@ -6,6 +6,9 @@
  *
  * The views are a second script. For `correcting`, only the small `Front` with the input field is shown at first, and
  * that script loads when somebody uses it. `Host` is the element, whose `report` sends a state to the page.
+ *
+ * A `Preview` has the few facts that the front needs: the model's type of `input`, the `bytes` to download, and whether
+ * this browser `hasAnswers` from an earlier visit.
  */
 import { gatewayBase } from '../../gateway/address';
 import { isFullAddress, reachableUrl } from '../address';
@@ -29,6 +32,7 @@ export async function open(host: AnyHost, hasModel: boolean): Promise<void> {
     else await openRun(host);
   } catch (error) {
     if (host.signal.aborted) return;
+    // The views show their own errors, so this is taken for a script that did not load.
     const problem = new FedbusError('files', String(error));
     console.error(problem);
     host.box.hidden = false;
@@ -52,11 +56,13 @@ async function openRun(host: AnyHost): Promise<void> {
   box.hidden = true;
   host.report({ ...IDLE, phase: 'asking' });
   const gateway = usableGateway(host.gateway);
-  const look = (url: string): Promise<Preview | null> => previewOf(url, attribute('token'), attribute('device'));
-  const preview = gateway && (await askPatiently(host, front, gateway, look));
+  const fetchPreview = (url: string): Promise<Preview | null> =>
+    previewOf(url, attribute('token'), attribute('device'));
+  const preview = gateway && (await askPatiently(host, front, gateway, fetchPreview));
   if (preview) return openForVisitors(host, front, gateway, preview);
-  // This view also explains what is wrong with the address or the token.
-  (await loadViews(host)).joining(host, () => open(host, false));
+  // This view also explains what is wrong with the address or the token. It calls back if the run turns out to learn
+  // from visitors after all, and the choice of the view then starts over.
+  (await loadViews(host)).joining(host, () => open(host, /* hasModel */ false));
 }
 
 /** Show the input field, wait for its first use, and hand the entered example to the full view. */
@@ -77,6 +83,7 @@ async function openForVisitors(host: AnyHost, front: Front, gateway: string, pre
     front.showSize(preview.bytes);
     await used;
     // A browser may never retry a failed import. So wait until the gateway, which can also serve the script, is up.
+    // `isAccepted` only serves as a small request here, and its result does not matter.
     await askPatiently(host, front, gateway, isAccepted);
   }
   const views = await loadViews(host);
@@ -94,12 +101,14 @@ async function askPatiently<T>(
   watchPolicy(document, [gateway], () => (isBlocked = true), host.signal);
   const onOutage = (reason: unknown): void => {
     const error = reason as FedbusError;
+    // The technical details go to the console, for the website's owner. Visitors get only a short notice.
     tellOwner(`${error.message} ${error.hint}`);
     host.box.hidden = false;
     front.showNotice(error.code === 'local_network' ? 'localNetwork' : 'unavailable');
     host.report({ ...IDLE, phase: 'failed', error });
   };
   const answer = await despiteOutage(async () => (isBlocked ? null : ask(gateway)), onOutage, host.signal);
+  // Without a reason, this removes the notice.
   front.showNotice();
   return answer;
 }

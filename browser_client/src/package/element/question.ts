@@ -3,6 +3,9 @@
  * `result` what the model says, and `step` the controls with which the visitor confirms or corrects that.
  *
  * The visitor's answer is the label that they give the example. The run trains on it, and publishes new models.
+ *
+ * `h(tag, part, properties, ...children)` creates a node, which styles select by its part. `wording.text` returns a
+ * phrase by its key, and `wording.name` the website's word for a class.
  */
 import type { About, Example, Prediction } from '../api';
 import type { CORRECTING, FORMS } from '../words/english';
@@ -63,20 +66,22 @@ export class Question {
     this.#showVerdict();
   }
 
+  /** Show the prediction in `result`. If it comes from the model of a later round, add what the first model said. */
   #showVerdict(): void {
     const first = this.#first!;
     // Keep the first prediction until the visitor has answered. If a new model replaced it, a click on "Right" could
     // confirm a class that they have not read.
     const { predictions, about } = this.isAnswered ? this.#latest! : first;
-    const before = about.round === first.about.round ? undefined : answerOf(first.predictions[0]!, this.wording);
-    const nodes = verdict(predictions, about, before, this.wording);
+    const earlierPrediction =
+      about.round === first.about.round ? undefined : answerOf(first.predictions[0]!, this.wording);
+    const nodes = verdict(predictions, about, earlierPrediction, this.wording);
     // Screen readers would repeat an unchanged verdict.
     const isSame = nodes.map((node) => node.textContent).join('') === this.result.textContent;
     if (!isSame) this.result.replaceChildren(...nodes);
   }
 
   /** Show the next step. It takes the focus, because the pressed button disappears. */
-  #go(nodes: Node[]): void {
+  #showStep(nodes: Node[]): void {
     this.step.replaceChildren(...nodes);
     this.step.focus();
   }
@@ -90,7 +95,7 @@ export class Question {
     // Only a regression predicts a `value`. It is never exactly right, so the visitor is asked for the true number.
     if (best.value !== undefined) return [this.#numberField()];
     const right = button(text('right'), () => this.#teach(best.label), 'right');
-    const wrong = button(text('wrong'), () => this.#go(this.#classField()), 'wrong');
+    const wrong = button(text('wrong'), () => this.#showStep(this.#classField()), 'wrong');
     return [h('strong', '', {}, text('isRight')), h('div', 'buttons', {}, right, wrong)];
   }
 
@@ -101,7 +106,7 @@ export class Question {
   /** Submit an answer. If it is not stored, for example without consent, the question appears again. */
   async #teach(label: Label): Promise<void> {
     const meter = h('progress', 'progress', { ariaLabel: this.wording.text('working') });
-    this.#go([this.#ownAnswer(label), h('small', 'pending', {}, this.wording.text('notSent')), meter]);
+    this.#showStep([this.#ownAnswer(label), h('small', 'pending', {}, this.wording.text('notSent')), meter]);
     await this.teacher.teach(this.example, label, () => (this.label = label));
     this.#showVerdict();
     this.step.replaceChildren(...this.#firstStep());

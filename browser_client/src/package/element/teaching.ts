@@ -2,6 +2,12 @@
  * The view of `<fedbus-client model="…">`, in which a visitor teaches a model that stays in their browser. They fill a
  * card with examples for each class, train, test and save. The model is downloaded when it is first needed. Every
  * change goes through `set`, which draws the view again and reports the `ModelState` to the page.
+ *
+ * The phase goes from `idle` through `loading` to `ready` or `failed`, and then through `training` to `trained`.
+ *
+ * The `Host` is the element: the view fills its `box`, and ends when its `signal` aborts. `text(key)` returns a phrase,
+ * in the website's own words or in English. `h(tag, part, properties, ...children)` creates a node, which styles select
+ * by its part. `About` describes the loaded model, such as its type of `input` and its classes.
  */
 import { type About, type Device, type Example, type FedbusError, Model, type Prediction } from '../client';
 import { CORRECTING, ERRORS, FORMS, FRONT, TEACHING } from '../words/english';
@@ -55,7 +61,7 @@ export function teaching(host: Host<ModelState>): void {
   /** The visitor's examples have changed since the training began. */
   let isStale = false;
   /** Returns the example of the latest test, which is repeated after each training. */
-  let tested: ((about: About) => Example) | null = null;
+  let lastTestExample: ((about: About) => Example) | null = null;
 
   const fail = (reason: unknown): void => {
     const error = asProblem(reason);
@@ -70,11 +76,11 @@ export function teaching(host: Host<ModelState>): void {
   const progress = h('progress', 'progress', { ariaLabel: text('progress') });
   const figures = h('small', 'figures');
   const main = button('', onMainButton, 'primary');
-  const saver = button(text('save'), () => save().catch(fail));
+  const saveButton = button(text('save'), () => save().catch(fail));
   const bars = h('div', 'predictions');
   const [problem, showProblem] = problemView(host);
   const title = h('strong', 'title', {}, text('title'));
-  box.append(title, h('div', 'buttons', {}, main, saver), status, progress, figures, problem);
+  box.append(title, h('div', 'buttons', {}, main, saveButton), status, progress, figures, problem);
 
   /** Return what the main button does now, which is also the key of its text. Null hides the button. */
   function mainAction(): 'cancel' | 'train' | 'load' | null {
@@ -101,6 +107,7 @@ export function teaching(host: Host<ModelState>): void {
     const examples = Object.fromEntries((cards ?? []).map((card) => [card.name, card.count()]));
     state = Object.freeze({ ...state, ...changes, examples });
     const { phase, share, loss, error } = state;
+    // A card's first child is its heading. The style sheet shows the number of examples there, from `data-count`.
     for (const { node, name } of cards ?? []) {
       (node.firstChild as HTMLElement).dataset.count = wording.number(examples[name]!);
     }
@@ -115,7 +122,7 @@ export function teaching(host: Host<ModelState>): void {
     // The download of the engine, and the work before the first step, report no progress.
     const isUnderway = share > 0 && share < 1;
     fill(progress, isUnderway ? share : null);
-    saver.hidden = phase !== 'trained';
+    saveButton.hidden = phase !== 'trained';
     showProblem(error);
     report(state);
   }
@@ -177,7 +184,7 @@ export function teaching(host: Host<ModelState>): void {
       const phase = state.share > 0 ? 'trained' : 'ready';
       set(state.phase === 'training' ? { phase } : {});
     }
-    if (tested && state.phase === 'trained') await test(tested);
+    if (lastTestExample && state.phase === 'trained') await test(lastTestExample);
   }
 
   /** Train from the initial weights. The position of a card is the index of its class. */
@@ -209,13 +216,13 @@ export function teaching(host: Host<ModelState>): void {
     const { model } = await load();
     const [predictions = []] = await model.predict([example(model.about)]);
     // Order the bars like the cards instead of by probability, so that they do not jump between tests.
-    const place = ({ label }: Prediction): number => cards!.findIndex(({ name }) => name === label);
+    const cardIndex = ({ label }: Prediction): number => cards!.findIndex(({ name }) => name === label);
     const rowOf = (prediction: Prediction): Node => {
       // Only the prediction of a regression model has a `value`.
       if (prediction.value === undefined) return bar(prediction, prediction === predictions[0], wording);
       return h('strong', 'value', {}, text('estimate', { value: answerOf(prediction, wording) }));
     };
-    const rows = [...predictions].sort((a, b) => place(a) - place(b)).map(rowOf);
+    const rows = [...predictions].sort((a, b) => cardIndex(a) - cardIndex(b)).map(rowOf);
     // Warn that the model has not yet been trained on the classes that the attribute names.
     const isUntrained = namedClasses && state.phase !== 'trained';
     bars.replaceChildren(...rows, isUntrained ? h('small', '', {}, text('untrained')) : '');
@@ -229,10 +236,11 @@ export function teaching(host: Host<ModelState>): void {
     setTimeout(() => URL.revokeObjectURL(href), SAVE_MS);
   }
 
+  /** Test one example, have screen readers announce the result, and remember the example for the next training. */
   function testOnce(card: HTMLElement, example: (about: About) => Example): void {
     card.ariaLive = 'polite';
     set({ error: null });
-    tested = example;
+    lastTestExample = example;
     test(example).catch(fail);
   }
 
@@ -244,6 +252,7 @@ export function teaching(host: Host<ModelState>): void {
     const onsubmit = (): boolean => {
       const line = field.value;
       testOnce(node, (about) => parseLine(line, about, 'the example'));
+      // False keeps the browser from submitting the form.
       return false;
     };
     node.append(h('form', 'buttons', { onsubmit }, field, h('button', 'button', {}, text('test'))), bars);
@@ -265,7 +274,7 @@ export function teaching(host: Host<ModelState>): void {
     const testLive = async (closed: AbortSignal): Promise<void> => {
       // Screen readers must not read five results a second.
       node.ariaLive = null;
-      tested = null;
+      lastTestExample = null;
       while (!closed.aborted) {
         try {
           await test(() => camera.video);
@@ -281,7 +290,7 @@ export function teaching(host: Host<ModelState>): void {
       'div',
       'buttons',
       {},
-      photoChooser(node, text('choosePhoto'), false, testFile),
+      photoChooser(node, text('choosePhoto'), /* multiple */ false, testFile),
       camera.button(preview, testLive),
     );
     node.append(buttons, h('div', 'result', {}, preview, bars));

@@ -8,6 +8,8 @@
  *
  * The ledger is the browser's stored record, with an entry for each example. `entry.index` is its current class, and
  * `entry.inModel` maps a class to the round that has counted the example with it. So a new label makes a new answer.
+ * `entry.rounds` lists the rounds in which the answer was sent. `ledger.unsettled` lists the unsettled updates, the
+ * oldest first. An update `isAccepted` once the gateway has confirmed its upload, but it may still not count.
  *
  * Within a round, an update has all open answers and replaces the visitor's earlier one, so sending again is safe. An
  * answer goes into another round only after the first one's receipt shows that it has not counted there. For that,
@@ -18,6 +20,7 @@ import type { Receipt, SharedModel } from '../../schemas/generated/gateway';
 import { type Entry, isSameAnswer, type Ledger, type Unsettled } from './kept';
 import type { Edit, Need, Round, Rule, Update } from './rule';
 
+/** `Visitor` (visitor.ts) asks this rule what to send after each change of the ledger and each poll of the run. */
 export class CountOnce implements Rule {
   readonly sendsClassSums = true;
   /** The model stays open so long for another answer, because opening it takes longer than computing and sending. */
@@ -34,16 +37,19 @@ export class CountOnce implements Rule {
   /** Do nothing, because this rule stores nothing outside the ledger. */
   async refresh(): Promise<void> {}
 
-  /** Return when the visitor needs a task. `polled` is the open round according to the last poll of the gateway. */
+  /**
+   * Return whether the visitor needs a task `now`, in a `later` round, or `none`. `polled` is the open round according
+   * to the last poll of the gateway: its number, and the most examples in one update.
+   */
   need(ledger: Ledger, polled: Round): Need {
     const round = newestRound(ledger, polled);
     const sent = this.#replaceable(ledger, round.round);
     const last = sent.at(-1);
     const isInLastUpdate = (entry: Entry): boolean => last?.isAccepted === true && contains(last, entry);
-    const hasNews = !this.batch(ledger, round).every(isInLastUpdate);
+    const hasUnsentAnswers = !this.batch(ledger, round).every(isInLastUpdate);
     // The server limits how many updates a visitor may send in one round.
     const mayReplaceAgain = sent.length < UPDATES_PER_EXAMPLE * round.max_examples;
-    if (hasNews && mayReplaceAgain) return 'now';
+    if (hasUnsentAnswers && mayReplaceAgain) return 'now';
     const isWaiting = (entry: Entry): boolean =>
       this.arrivedIn(ledger, entry) === null && !this.isFinished(ledger, entry);
     return ledger.entries.some(isWaiting) ? 'later' : 'none';
@@ -71,10 +77,12 @@ export class CountOnce implements Rule {
     return this.need(ledger, round) === 'later';
   }
 
+  /** Record an update as unsettled, just before it leaves the browser. */
   noteSent(ledger: Ledger, update: Update): void {
     ledger.unsettled = [...unsettled(ledger), { ...update, token: this.token, isAccepted: false }];
   }
 
+  /** Record that the gateway has confirmed the upload of an update. */
   noteAccepted(ledger: Ledger, { place, sha256 }: Update): void {
     for (const update of unsettled(ledger)) {
       if (update.place === place && update.sha256 === sha256) update.isAccepted = true;
@@ -82,13 +90,13 @@ export class CountOnce implements Rule {
   }
 
   /** Fetch the receipts of past rounds after a poll, and return the edits that settle their updates in the ledger. */
-  async review(ledger: Ledger, { places }: SharedModel): Promise<Edit[]> {
+  async review(ledger: Ledger, { places: openRound }: SharedModel): Promise<Edit[]> {
     const edits: Edit[] = [];
     for (const round of new Set(unsettled(ledger).map((update) => update.round))) {
-      // The open round has no receipt yet. `places` is null once the run has ended.
-      if (places !== null && round >= places.round) continue;
+      // The open round has no receipt yet. Once the run has ended, no round is open.
+      if (openRound !== null && round >= openRound.round) continue;
       const receipt = await this.receiptOf(round);
-      if (receipt.is_final) edits.push((newest) => settle(newest, round, receipt));
+      if (receipt.is_final) edits.push((currentLedger) => settle(currentLedger, round, receipt));
     }
     return edits;
   }
@@ -108,8 +116,9 @@ export class CountOnce implements Rule {
     // A consent that an earlier version has stored does not cover class sums. Nothing is sent until the visitor gives
     // another answer, and is asked again.
     if (!ledger.agreement.offer.facts?.hasClassSums) return true;
-    // Give up after a few rounds. A server could otherwise deny in each receipt that the answer has counted, get it
-    // into any number of masked sums, and isolate it by comparing them.
+    // Give up after a few rounds, once no update with the answer is unsettled. With secure aggregation, the server sees
+    // only each round's total. By denying in each receipt that the answer has counted, it could otherwise get the
+    // answer into any number of totals, and isolate it by comparing them.
     return entry.rounds.length >= VISITOR_ROUNDS && updatesWith(ledger, entry).length === 0;
   }
 

@@ -23,6 +23,7 @@ export type Identity = Pick<Ledger, 'name' | 'agreement'>;
 /** The examples of one update: as the ledger had them, and as the worker takes them. */
 export interface Load {
   readonly entries: readonly Entry[];
+  /** The same examples as tensors and labels, with the run and the privacy terms for which they may be used. */
   readonly own: OwnExamples;
 }
 
@@ -45,13 +46,14 @@ type State =
   | { readonly name: 'resting' }
   /** It has opened the model in advance, and has never connected. */
   | { readonly name: 'warm'; readonly client: string }
+  /** It has requested a place at the time `since`, and waits for the gateway to assign one. */
   | { readonly name: 'asking'; readonly since: number }
   | { readonly name: 'computing'; readonly load: Load }
   | { readonly name: 'uploading'; readonly load: Load; readonly update: Update };
 
 export class Courier {
   #state: State = { name: 'resting' };
-  #tab: Visit | null = null;
+  #visit: Visit | null = null;
   #closing: ReturnType<typeof setTimeout> | undefined;
   /** The number of accepted updates. */
   updates = 0;
@@ -74,16 +76,17 @@ export class Courier {
   }
 
   get isConnecting(): boolean {
-    return this.#tab?.state === 'connecting';
+    return this.#visit?.state === 'connecting';
   }
 
+  /** Whether the connection is down, and waits for its next attempt to reconnect. */
   get hasLostConnection(): boolean {
-    return this.#tab?.view.connection === 'waiting';
+    return this.#visit?.view.connection === 'waiting';
   }
 
   /** Open the model ahead of the first request, unless it is open. Close it after `lingerMs` without a request. */
   warmUp(identity: Identity, artifacts: Ref, lingerMs: number): void {
-    if (this.#tab !== null) return;
+    if (this.#visit !== null) return;
     this.#open(identity).openModel(artifacts);
     this.#state = { name: 'warm', client: identity.name };
     this.rest(lingerMs);
@@ -96,11 +99,11 @@ export class Courier {
     // Another tab may have stored a different client name in the ledger since the warm-up. That needs a new `Visit`.
     if (state.name === 'warm' && state.client !== identity.name) this.close();
     this.#stayOpen();
-    const tab = this.#open(identity);
+    const visit = this.#open(identity);
     this.#state = { name: 'asking', since: performance.now() };
-    tab.askForPlace();
+    visit.askForPlace();
     // After an outage, the next attempt could be half a minute away.
-    if (this.hasLostConnection) tab.reconnect();
+    if (this.hasLostConnection) visit.reconnect();
   }
 
   /** Stop asking for a place, and close after `lingerMs`. With Infinity, an idle courier stays open. */
@@ -108,24 +111,24 @@ export class Courier {
     // The only way to withdraw a request for a place is to close its connection.
     if (this.#state.name === 'asking' || lingerMs === 0) this.close();
     else if (lingerMs === Infinity) this.#stayOpen();
-    else if (this.#tab !== null) this.#closing ??= setTimeout(() => this.close(), lingerMs);
+    else if (this.#visit !== null) this.#closing ??= setTimeout(() => this.close(), lingerMs);
   }
 
   /** Give back any place, and end the engine and the connection. */
   close(): void {
     this.#stayOpen();
-    this.#tab?.end();
-    this.#tab = null;
+    this.#visit?.end();
+    this.#visit = null;
     this.#state = { name: 'resting' };
   }
 
   #open(identity: Identity): Visit {
-    this.#tab ??= this.sender.open(identity, {
+    this.#visit ??= this.sender.open(identity, {
       onMessage: (message) => this.#onMessage(message),
       mayUpload: (task, sha256) => this.#mayUpload(task, sha256),
       onState: (state) => this.#onState(state),
     });
-    return this.#tab;
+    return this.#visit;
   }
 
   /** Cancel the timer that `rest` has set. */
@@ -142,7 +145,7 @@ export class Courier {
     if (message.type !== 'assignment' || this.#state.name !== 'asking') return;
     const load = this.sender.load(message.task.round);
     if (load === null) return this.#giveUp();
-    this.#tab!.trainOn(load.own);
+    this.#visit!.trainOn(load.own);
     this.#state = { name: 'computing', load };
   }
 
@@ -151,6 +154,7 @@ export class Courier {
     const computing = this.#state;
     if (computing.name !== 'computing') return false;
     const { load } = computing;
+    // An answer is an example's id with the index of its class. A place's name is in the task's field `user`.
     const answers = load.entries.map(({ id, index }) => ({ id, index }));
     const update = { round: task.round, place: task.user, sha256, answers };
     const isRecorded = await this.sender.record(update, load, predictions);
@@ -178,20 +182,21 @@ export class Courier {
     // Another tab of this browser has connected under the same name. Show no error: the ledger decides which continues.
     if (error?.code === 'replaced') return this.close();
     if (phase === 'failed') return this.sender.onState({ phase, error });
-    const { current, uploads, running } = this.#tab!.view;
-    // Pause the `Visit` once it has a task (`current`), so that it finishes this one without asking for the next.
-    // Pausing calls this method again.
-    if (current !== null && running) return this.#tab!.pause();
+    const { current: taskInTraining, uploads, running: takesTasks } = this.#visit!.view;
+    // Pause the `Visit` once it has a task, so that it finishes this one without asking for the next. Pausing calls
+    // this method again.
+    if (taskInTraining !== null && takesTasks) return this.#visit!.pause();
+    // The `Visit` reports the total of accepted updates, so an increase means that this place's update was accepted.
     const isAccepted = progress.updates! > this.updates;
     this.updates = progress.updates!;
-    const hasTask = current !== null || uploads.length > 0;
-    if (this.load !== null && !hasTask) this.#return(isAccepted);
+    const hasTask = taskInTraining !== null || uploads.length > 0;
+    if (this.load !== null && !hasTask) this.#finishPlace(isAccepted);
     // Pass on a null error only after an accepted update, so that a problem stays on display until then.
     if (error || isAccepted) this.sender.onState({ ...progress, error });
     else this.sender.onState(progress);
   }
 
-  #return(isAccepted: boolean): void {
+  #finishPlace(isAccepted: boolean): void {
     const update = this.#state.name === 'uploading' ? this.#state.update : null;
     this.#state = { name: 'resting' };
     this.sender.onReturn(isAccepted ? update : null);

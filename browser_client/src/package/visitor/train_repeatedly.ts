@@ -1,6 +1,7 @@
 /**
  * The `Rule` of runs in which visitors train by gradient steps: a visitor sends one update in a round, and uses each
- * example in up to three rounds. A protected run also limits the rounds of one browser, to bound its loss of privacy.
+ * example in up to three rounds. A protected run, which masks updates, also limits the rounds of one browser, to bound
+ * its loss of privacy. That limit is one of the run's `Terms`, its signed privacy settings.
  *
  * `Visitor` (visitor.ts) asks its rule what to send and when. The ledger is the browser's stored record, with an entry
  * for each example that the website's visitor has labelled. An entry's `rounds` are those in which it was sent.
@@ -12,6 +13,7 @@ import { entriesOf, type Entry, type Ledger } from './kept';
 import type { Edit, Need, Round, Rule, Update } from './rule';
 
 export class TrainRepeatedly implements Rule {
+  /** Updates are changes of the weights. The other rule, `CountOnce`, sends sums of features by class instead. */
   readonly sendsClassSums = false;
   /** Engine and connection do not wait for further examples, because the round would take no second update. */
   readonly lingerMs = 0;
@@ -32,6 +34,7 @@ export class TrainRepeatedly implements Rule {
 
   /** Read the agreed terms and the used rounds again, since another tab may have changed them. */
   async refresh(ledger: Ledger | null): Promise<void> {
+    // A visitor's stored consent always has the part `own`, with the terms under which their examples may be used.
     this.terms = ledger?.agreement.own!.terms ?? this.terms;
     if (this.terms) this.#claimed = await usedRounds(this.terms);
   }
@@ -80,10 +83,12 @@ export class TrainRepeatedly implements Rule {
     return [];
   }
 
+  /** Return the first round in which the gateway has accepted an update with this example, or null. */
   arrivedIn(_: Ledger, entry: Entry): number | null {
     return entry.countedIn;
   }
 
+  /** Return whether an example has used up its rounds, and will not be sent again. */
   isFinished(_: Ledger, entry: Entry): boolean {
     return entry.rounds.length >= VISITOR_ROUNDS;
   }
@@ -93,7 +98,10 @@ export class TrainRepeatedly implements Rule {
     return [];
   }
 
-  /** Return whether the terms allow training in this round. This only asks, and records nothing. */
+  /**
+   * Return whether the terms allow training in this round, without recording anything. The claim is `granted`, `spent`
+   * if no round is left, or `too_close` if the update could end up in the same sum as an earlier one of this browser.
+   */
   #claim(round: number): Claim {
     return this.terms ? decideClaim(this.#claimed, round, this.terms) : 'granted';
   }

@@ -7,6 +7,13 @@
  * 3. After each change of the ledger and each poll of the run, the run's `Rule` decides whether the visitor needs a
  *    place. A place is one of the tasks of a round, for which visitors queue at the gateway.
  * 4. The `Courier` asks for the place, computes an update, and uploads it once `#record` has noted it in the ledger.
+ *
+ * `#kept` is this browser tab's copy of the stored data. Its `contents` map the id of each example to its tensors (a
+ * `shard`). Its `ledger` is null before the first answer, and contains:
+ * - `entries`: for each example its `id`, the `index` of its class, and whether the first prediction `wasWrong`.
+ * - `agreement`: the consent, with the text that the visitor has read (`offer`), the least privacy that tasks must have
+ *   (`policy`), and the run and the privacy terms for which the examples are given (`own`).
+ * - `name`, the browser's name at the gateway, and `tab`, the id of the only browser tab that may send.
  */
 import { sleep } from '../../objects/requests';
 import { offerOf, readStatement } from '../../privacy/offer';
@@ -58,8 +65,9 @@ interface Owner {
  */
 function ruleOf(line: RunLine, gateway: Gateway): Rule {
   if (line.has_class_sums) return new CountOnce(gateway.token, (round) => gateway.receipt(line.run, round));
-  const offer = offerOf(line, readStatement);
-  return new TrainRepeatedly(offer.state === 'open' ? offer.terms : null);
+  // The terms are known in the state `open`. If they are not signed yet, the rule later takes them from the consent.
+  const signing = offerOf(line, readStatement);
+  return new TrainRepeatedly(signing.state === 'open' ? signing.terms : null);
 }
 
 const isEqual = (first: unknown, second: unknown): boolean => JSON.stringify(first) === JSON.stringify(second);
@@ -68,6 +76,7 @@ export class Visitor {
   readonly #tabId = secretName();
   /** The browser's name at the gateway, if the ledger does not contain one yet. */
   readonly #newName = secretName();
+  /** The run's entry in the gateway's list. `run` is its name, and `started_at` tells runs with one name apart. */
   readonly #run: RunLine;
   readonly #kept: Kept;
   readonly #rule: Rule;
@@ -77,6 +86,7 @@ export class Visitor {
   /** The number of polling intervals since the ledger or the run has changed. */
   #quietPolls = 0;
   #hasPollFailed = false;
+  /** The end of the queue in which changes of the ledger wait for each other. */
   #lastChange: Promise<unknown> = Promise.resolve();
   /** The changes of the ledger that the next decision has to wait for. */
   #openChanges = 0;
@@ -85,18 +95,20 @@ export class Visitor {
   #shown: VisitorState | null = null;
 
   /**
-   * `model` is the run's state as of the last poll. Its `places` describe the open round, and are null after the end.
+   * `survey` is what the gateway has reported about the token's runs. The caller has checked that there is just one,
+   * `survey.only`. `state` is that run's state as of the last poll. Its `artifacts` refer to the model's manifest. Its
+   * `places` give the number of the open round and the most examples in an update, and are null after the run's end.
    */
   constructor(
     private readonly owner: Owner,
     readonly survey: Survey,
-    private model: SharedModel,
+    private state: SharedModel,
   ) {
     this.#run = survey.only!;
     this.#kept = new Kept(owner.gateway.url + this.#run.run, this.#run.started_at);
     this.#rule = ruleOf(this.#run, owner.gateway);
     this.#courier = new Courier({
-      open: (identity, listeners) => this.#openTab(identity, listeners),
+      open: (identity, listeners) => this.#openVisit(identity, listeners),
       load: (round) => this.#load(round),
       record: (update, load, predictions) => this.#record(update, load, predictions),
       onReturn: (accepted) => void this.#onReturn(accepted),
@@ -169,7 +181,7 @@ export class Visitor {
 
   /** Return whether the visitor agrees. The model opens while they read, because that is the slowest step. */
   async #askForConsent(agreement: Agreement): Promise<boolean> {
-    const { artifacts } = this.model;
+    const { artifacts } = this.state;
     const { lingerMs } = this.#rule;
     // `lingerMs` is how long an idle engine stays open. Before the consent, no large download may begin.
     if (lingerMs > 0 && this.owner.downloadedArtifacts.has(artifacts.sha256)) {
@@ -257,12 +269,12 @@ export class Visitor {
   /** Fetch the state of the run, and note what has become of earlier updates. A failure is shown as an outage. */
   async #poll(): Promise<void> {
     try {
-      const model = await this.owner.gateway.model(this.#run.run);
+      const state = await this.owner.gateway.model(this.#run.run);
       const { ledger } = this.#kept;
-      const edits = ledger ? await this.#rule.review(ledger, model) : [];
+      const edits = ledger ? await this.#rule.review(ledger, state) : [];
       for (const edit of edits) await this.#editOrStop(edit);
-      if (!isEqual(model, this.model)) this.#quietPolls = 0;
-      this.model = model;
+      if (!isEqual(state, this.state)) this.#quietPolls = 0;
+      this.state = state;
       this.#hasPollFailed = false;
     } catch {
       this.#hasPollFailed = true;
@@ -273,7 +285,7 @@ export class Visitor {
   /** Whether the visitor needs a place in this round (`now`), in a `later` one, or `none`. */
   get #need(): Need {
     const { ledger } = this.#kept;
-    const { places } = this.model;
+    const { places } = this.state;
     return ledger && places ? this.#rule.need(ledger, places) : 'none';
   }
 
@@ -309,27 +321,30 @@ export class Visitor {
   // One place: the courier calls these four methods, in this order
 
   /** Create the courier's `Visit`, which contains engine and connection. It refuses tasks that break the agreement. */
-  #openTab({ name, agreement }: Identity, listeners: VisitListeners): Visit {
+  #openVisit({ name, agreement }: Identity, listeners: VisitListeners): Visit {
     const { gateway } = this.owner;
     // Measuring the device would take longer than the sums of a few examples.
     const settings = { ...this.owner.settings, isVisitor: true, skipsMeasuring: this.#rule.sendsClassSums };
     const options = { ...this.owner.options, name };
-    const tab = new Visit(settings, options, gateway, this.survey, this.#courier.updates, listeners);
-    tab.follow(agreement.policy);
-    return tab;
+    const visit = new Visit(settings, options, gateway, this.survey, this.#courier.updates, listeners);
+    visit.follow(agreement.policy);
+    return visit;
   }
 
   /** Return the examples for a place in this round, or null if there is nothing to send any more. */
   #load(round: number): Load | null {
     const { ledger, contents } = this.#kept;
-    const { places } = this.model;
+    const { places } = this.state;
     if (ledger === null || places === null) return null;
+    // Copy the entries, so that `isOutdated` can later compare them with a ledger that is edited in place.
     const entries = structuredClone(this.#rule.batch(ledger, { ...places, round }));
     if (entries.length === 0) return null;
     // The update reports how many of the visitor's examples a model has predicted, and how many of them wrongly.
     const { judged, corrected } = ledger;
     const own = {
       ...ledger.agreement.own!,
+      // Anybody can read a page's token. This flag makes the worker refuse runs that store state for each user, since
+      // strangers could download that state.
       isPublic: true,
       sendsClassSums: this.#rule.sendsClassSums,
       shard: joinShards(entries.map(({ id }) => contents.get(id)!.shard)),
@@ -349,6 +364,7 @@ export class Visitor {
       if (ledger.tab !== this.#tabId || isOutdated(load, ledger)) return;
       isAllowed = entriesOf(ledger, load.entries).every((entry) => this.#rule.maySend(ledger, entry, update.round));
       if (!isAllowed) return;
+      // Add the round to each entry, and count the first prediction of an example as right or wrong.
       noteUse(ledger, load.entries, update.round, predictions);
       this.#rule.noteSent(ledger, update);
     });
@@ -382,18 +398,19 @@ export class Visitor {
   }
 
   get #phase(): Phase {
-    if (!this.model.is_open) return 'finished';
+    if (!this.state.is_open) return 'finished';
     if (this.#courier.load !== null) return 'training';
     return this.#courier.isConnecting ? 'connecting' : 'waiting';
   }
 
   /** Report the status to the page. A stopped client keeps the phase that `Client` has set. */
   #show(): void {
-    const state = describe(this.#kept, this.#rule, this.model, this.#activity);
-    const isModelStatusStale = this.#awaitedPolls > 0 && state.status.model !== null;
+    const display = describe(this.#kept, this.#rule, this.state, this.#activity);
+    // `status.model` is the news about the next model, such as that it waits for more visitors, or null without any.
+    const isModelStatusStale = this.#awaitedPolls > 0 && display.status.model !== null;
     if (isModelStatusStale) return;
     // The client compares by identity, so an equal state must remain the same object.
-    if (!isEqual(state, this.#shown)) this.#shown = state;
+    if (!isEqual(display, this.#shown)) this.#shown = display;
     const visitor = this.#shown;
     this.owner.show(this.#session.aborted ? { visitor } : { visitor, phase: this.#phase });
   }

@@ -56,8 +56,8 @@ export class Converter {
       return writeVectors({ count: examples.length, size, data });
     }
     if ('tokens' in model) return writeTokens(await this.#texts.rows(examples as Text[], proceed));
-    // With `false`, images on a light background are not inverted.
-    const images = toImages(examples as ImageBitmapSource[], targetOf(this.manifest, model), false, proceed);
+    const target = targetOf(this.manifest, model);
+    const images = toImages(examples as ImageBitmapSource[], target, /* invertsLightImages */ false, proceed);
     return writeImages(await images.catch(refuseImage));
   }
 
@@ -65,6 +65,7 @@ export class Converter {
   #check(examples: readonly SentExample[], size: number): void {
     const input = inputOf(this.manifest);
     const count = examples.length;
+    // Pixels are bytes, while vectors are float32 and token ids int32.
     const bytesPerValue = input === 'images' ? 1 : 4;
     const most = Math.min(MAX_EXAMPLES, Math.floor(MAX_BYTES / size / bytesPerValue));
     if (count === 0) throw new InputError('examples', 'there are no examples', 'Give at least one.');

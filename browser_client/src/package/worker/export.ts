@@ -3,7 +3,7 @@
  * weights. Its manifest lists the files by their roles, and the roles that each engine needs.
  */
 import { zipSync } from 'fflate';
-import { sha256Hex } from '../../objects/store';
+import { sha256Hex } from '../../objects/digest';
 import { ORT_TRAINING } from '../../schemas/generated/constants';
 import { offered } from '../../training/manifest';
 import type { Classes } from './classes';

@@ -2,7 +2,11 @@
  * Carries out `Model.fit` in the worker, with the engines that also train a gateway's tasks.
  *
  * All examples first pass through the model's frozen layers, once. The epochs then train the remaining layers on the
- * results, which are called features. fit_plan.ts decides on the batches.
+ * results, which are called features. The `FitPlan` divides the indices of the examples into `trained` and `heldOut`,
+ * and gives the batches of each epoch.
+ *
+ * The `Loaded` model has the current `parameters`, and a `pool` that provides a working engine for its `job`. Its
+ * `scores` compare logits with labels. `call` is the page's request: `emit` calls one of the page's callbacks.
  */
 import type { Engine } from '../../training/engine';
 import { Features } from '../../training/features';
@@ -30,7 +34,8 @@ export async function fit(model: Loaded, request: FitRequest, call: Call): Promi
   const plan = planFit(request, manifest.optimizer.learning_rate, model.trainedEpochs);
   const sets = [request.training, request.validation].filter(isLabelled);
   const count = sets.reduce((sum, { examples }) => sum + examples.length, 0);
-  const most = Math.floor(MAX_FEATURE_BYTES / Float32Array.BYTES_PER_ELEMENT / sizeOf(manifest.step!.features));
+  const featuresPerExample = sizeOf(manifest.step!.features);
+  const most = Math.floor(MAX_FEATURE_BYTES / Float32Array.BYTES_PER_ELEMENT / featuresPerExample);
   // The manifest calls the graph of the frozen layers `prefix`.
   const hasFrozenLayers = Boolean(manifest.files.prefix);
   if (hasFrozenLayers && count > most) {
@@ -85,7 +90,7 @@ class Training {
     }
   }
 
-  /** Pass all examples through the frozen layers. */
+  /** Pass all examples through the frozen layers, in parts of `atOnce` examples that fit into memory. */
   async #prepare(engine: Engine, layers: FrozenLayers | null): Promise<Prepared[]> {
     const { model, call } = this;
     const total = this.data.reduce((sum, { shard }) => sum + shard.count, 0);
@@ -136,7 +141,8 @@ class Training {
   #step(engine: Engine, { shard, truths, features }: Prepared, indices: readonly number[]): Promise<number> {
     const { scores, classes } = this.model;
     const inputs = features.ofExamples(indices);
-    // A regression model has an output for each of several values, and is trained towards a weight for each output.
+    // Only a regression model has a `quantity`. It has an output for each of several fixed values, and `targetsOf`
+    // expresses a true value as weights of these outputs.
     if (scores.quantity !== null) {
       const quantities = indices.map((index) => truths[index]!);
       return engine.trainTowards!(inputs, scores.targetsOf(quantities));
@@ -150,6 +156,7 @@ class Training {
     return engine.trainStep(inputs, targets);
   }
 
+  /** Return the loss and the accuracy of the engine's current parameters on the examples at these indices. */
   async #validate(engine: Engine, data: Prepared, indices: readonly number[]): Promise<Evaluation> {
     const { model } = this;
     const truths = indices.map((index) => data.truths[index]!);

@@ -1,8 +1,9 @@
 /**
  * Carries out `Model.load` in the worker: opens a model's files with the first engine that works on this device.
  *
- * An engine is a runtime, such as onnxruntime on the GPU. The model's manifest offers named sets of files, and each
- * engine `opens` one of them. A shared model is the current model of a federated run, whose gateway has the files.
+ * An engine is a runtime, such as onnxruntime on the GPU. The model's manifest has named sets of files (`offered`), and
+ * each engine's `maker` names the set that it `opens`. The `EnginePool` chooses among the engines, and replaces one
+ * that fails. A shared model is the current model of a federated run, whose gateway has the files.
  */
 import { MemoryFeatures } from '../../objects/feature_cache';
 import { withRetries } from '../../objects/requests';
@@ -37,16 +38,19 @@ export interface Loaded {
   /** Identifies the model to `pool`, which keeps a working engine open for it. */
   readonly job: Job;
   readonly pool: EnginePool;
+  /** Decodes converted examples for this kind of model, such as an image classifier. */
   readonly taskType: TaskType;
+  /** The `names` of the classes that the page uses, and the index of the model's output for each (`outputs`). */
   readonly classes: Classes;
   /** Turns the page's examples into the model's inputs. */
   readonly converter: Converter;
   /** Turns the model's outputs into predictions and evaluations. */
   readonly scores: Scores;
+  /** Reads and writes the files of `Model.restore` and `Model.save`. */
   readonly weightFiles: WeightFiles;
   /** What the frozen layers computed in earlier calls. It is never written to the device. */
   readonly results: MemoryFeatures;
-  /** The run of a shared model, with the loaded version. */
+  /** For a shared model, the name of its `run` and the loaded version (`shared`). Otherwise null. */
   run: SharedSource | null;
   parameters: Float32Array<ArrayBuffer>;
   trainedEpochs: number;
@@ -69,16 +73,18 @@ export async function load(
     onProgress(bytes);
   });
   const { manifest } = files;
-  const run = typeof request.source !== 'string' && 'run' in request.source ? request.source : null;
+  // The source is a URL, a list of files, or a run.
+  const runSource = typeof request.source !== 'string' && 'run' in request.source ? request.source : null;
   // If the run trains on a table, the page can give rows by their column names.
-  const table = run && Table.of(run);
+  const table = runSource && Table.of(runSource);
   const hasEngine = [...engines.values()].some(({ opens }) => opens in offered(manifest));
   if (!hasEngine) {
     const hint = 'Build it again with `fedbus artifacts build`.';
     throw new InputError('engine_unavailable', "only the gateway's own page can train this model", hint);
   }
   const classes = classesOf(manifest, request.classes);
-  const taskType = taskTypeOf(manifest)(manifest.model);
+  const openTaskType = taskTypeOf(manifest);
+  const taskType = openTaskType(manifest.model);
 
   // 2. Set up the engines. Remember any runtime file that fails to load. If no engine starts, step 3 reports that file
   // as the cause.
@@ -89,9 +95,10 @@ export async function load(
       throw new Error(`${url} did not load`);
     });
   const pool = new EnginePool({ ...poolOptions(settings, engines), retry }, files, (event) => {
+    // The pool sends `ready` whenever it has settled on an engine.
     if (event.type !== 'ready') return;
     const usesGpu = event.engine.includes('webgpu');
-    const isLimited = !usesGpu && !crossOriginIsolated;
+    const isLimitedToOneThread = !usesGpu && !crossOriginIsolated;
     describe({
       name: manifest.name,
       input: inputOf(manifest),
@@ -100,11 +107,13 @@ export async function load(
       ...(table && { columns: table.fields }),
       engine: event.engine,
       threads: usesGpu ? 1 : settings.threads,
-      reason: event.reason + (isLimited ? '; more threads need a cross-origin isolated page' : ''),
+      reason: event.reason + (isLimitedToOneThread ? '; more threads need a cross-origin isolated page' : ''),
     });
   });
 
   // 3. Download the rest, and open the model.
+  // The pool only compares `artifacts` to notice another model, so the name is enough. It checks the memory for a
+  // `batch` of one example here, and `fit` checks again with its batch size.
   const job = { artifacts: manifest.name, manifest, batch: 1 };
   const [trainable, tokenizer] = await open().catch((error: unknown) => {
     if (error instanceof EngineChoiceError && missingUrl) throw new InputError('files', `${missingUrl} did not load`);
@@ -120,24 +129,28 @@ export async function load(
       if (preferred.name.includes('webgpu')) await pool.measure();
     }
     const { maker } = await pool.choose(job);
-    const weightsFile = run?.shared.weights ?? manifest.files[TRAINABLE]!;
+    // A shared model starts from the run's current weights, and any other from the initial ones in its folder.
+    const weightsFile = runSource?.shared.weights ?? manifest.files[TRAINABLE]!;
     const tokenizerFile = manifest.files[TOKENIZER] ?? null;
     const needed = [weightsFile, ...filesOf(manifest, maker.opens).values()];
     if (tokenizerFile) needed.push(tokenizerFile);
+    // A ZIP file contains all of these, so its progress has been reported already.
     const report = wasZipDownloaded ? () => undefined : onProgress;
     return files.reporting(needed, report, () =>
-      Promise.all([files.get(weightsFile, run?.run), tokenizerFile && files.get(tokenizerFile), pool.open(job)]),
+      Promise.all([files.get(weightsFile, runSource?.run), tokenizerFile && files.get(tokenizerFile), pool.open(job)]),
     );
   }
 
+  // `base` describes the PyTorch module that the model was built from, which determines the names of saved tensors.
   const { base } = JSON.parse(files.json) as { base?: Origin };
   return {
-    run,
+    run: runSource,
     files,
     job,
     pool,
     taskType,
     classes,
+    // The tokenizer is the only file that a converter reads. `quantityOf` is null unless the model is a regression.
     converter: new Converter(manifest, classes.names, async () => tokenizer!, table),
     scores: new Scores(classes.names, quantityOf(manifest), classes.outputs),
     weightFiles: new WeightFiles(manifest, classes, base ?? {}),

@@ -1,8 +1,12 @@
 /**
  * The worker's side of the public class `Model`: each method here answers the method of the same name in ../model.ts.
  * `Client` also calls `convert` and `convertEach`, which turn examples into a shard, the file that a task trains on.
+ *
+ * The `Loaded` model (load.ts) has the trained `parameters` as one vector, `weightFiles` to read and write them, and
+ * `scores`, which turns logits into predictions and evaluations. If it comes from a federated run, its `run` has that
+ * run's name, and as `shared` the loaded version: a round and a reference to its weights.
  */
-import { sha256Hex } from '../../objects/store';
+import { sha256Hex } from '../../objects/digest';
 import type { SharedModel } from '../../schemas/generated/gateway';
 import type { Engines } from '../../training/choice';
 import { splitShard } from '../../training/shards';
@@ -49,6 +53,7 @@ export class LocalModel {
 
   async load(request: LoadRequest, call: Call): Promise<void> {
     const { source, settings } = request;
+    // `renamed` maps the package's own files, such as the engines' binaries, to their URLs.
     const urls = Object.values(settings.renamed ?? {});
     if (typeof source === 'string') urls.push(source);
     this.page.watch(urls);
@@ -70,18 +75,19 @@ export class LocalModel {
   /** Load the weights of a run's newest model. Return false if they are loaded already. */
   async update(shared: SharedModel): Promise<boolean> {
     const model = this.#model;
-    const run = model.run!;
+    const source = model.run!;
     // The artifacts are the model's graphs and frozen weights, which stay the same in all rounds of a run.
-    if (shared.artifacts.sha256 !== run.artifacts.sha256) {
+    if (shared.artifacts.sha256 !== source.artifacts.sha256) {
       throw new InputError('weights', 'the run was started again with another model', 'Load the model again.');
     }
-    if (shared.round === run.shared.round && shared.weights.sha256 === run.shared.weights.sha256) return false;
-    model.parameters = model.weightFiles.read(await model.files.get(shared.weights, run.run));
-    model.run = { ...run, shared };
+    if (shared.round === source.shared.round && shared.weights.sha256 === source.shared.weights.sha256) return false;
+    model.parameters = model.weightFiles.read(await model.files.get(shared.weights, source.run));
+    model.run = { ...source, shared };
     this.#describe();
     return true;
   }
 
+  /** Return the `top` most probable classes of each example. `top` must be Infinity, or an integer from 1 to 2³². */
   async predict(
     request: { examples: readonly SentExample[]; top: number | undefined },
     call: Call,
@@ -93,6 +99,7 @@ export class LocalModel {
     return forward(model, shard, call, (logits) => model.scores.predictions(logits, top));
   }
 
+  /** Compare each example's logits with its true label, and combine the results into one loss and accuracy. */
   async evaluate(request: Labelled, call: Call): Promise<Evaluation> {
     const model = this.#model;
     const { shard, truths } = await dataOf(model, request, call);
@@ -123,6 +130,7 @@ export class LocalModel {
   /**
    * Convert a visitor's examples for the model of a run at a gateway. In the result, `labels` are class indices.
    * `names` are the labels for display: class names, or for a regression model the numbers as they were given.
+   * `noun` is the word for the examples in the text of the consent.
    */
   async convert(request: ConvertRequest, call: Call): Promise<Converted & { names: Labelled['labels'] }> {
     const { files, converter } = await this.#converterFor(request);
@@ -157,9 +165,9 @@ export class LocalModel {
     }
     const { noun, labels, names, shard: all } = await this.convert(request, call);
     const keepables: Keepable[] = [];
-    for (const [index, shard] of splitShard(all).entries()) {
-      const content = { shard, example: await smallCopy(request.examples[index]!) };
-      keepables.push({ id: await sha256Hex(shard), label: names[index]!, index: labels[index]!, content });
+    for (const [position, shard] of splitShard(all).entries()) {
+      const content = { shard, example: await smallCopy(request.examples[position]!) };
+      keepables.push({ id: await sha256Hex(shard), label: names[position]!, index: labels[position]!, content });
     }
     return { noun, each: keepables };
   }

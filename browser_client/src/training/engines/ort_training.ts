@@ -3,6 +3,9 @@
  *
  * For each task, the caller sets the parameters with `begin`, and passes the examples through the frozen layers with
  * `features`. It then predicts and trains on those features, and reads the result with `parameters`.
+ *
+ * A model can be split into its frozen first layers, the "prefix", and the trained rest, the "suffix". Then
+ * `manifest.prefix` has the names of the prefix's `input` and `output`, and the `shape` of one example's output.
  */
 import type * as Ort from 'onnxruntime-web-training/training';
 import { ORT_TRAINING } from '../../schemas/generated/constants';
@@ -22,6 +25,7 @@ export const ENGINE: EngineMaker = {
   opens: ORT_TRAINING,
   // This is the lowest preference, so any other engine that can train the model is chosen first.
   preference: 0,
+  // `onCpu` builds the other members from a loader of the runtime, the name of its binary, and a way to open a model.
   ...onCpu(
     () => import('onnxruntime-web-training/training'),
     'ort-training-wasm-simd-threaded',

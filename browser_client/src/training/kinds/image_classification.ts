@@ -1,9 +1,13 @@
 /**
- * Image classification. A step trains on one image and its augmented copies. If the spec sets a batch size, it trains
- * on a batch of images without copies.
+ * The task type for image classification. It turns a user's images into the model's standardised inputs, and into the
+ * batches of an epoch. There are two ways to train. Without a `batch_size` in the spec, each step takes one image and
+ * its augmented copies. With one, each step takes so many different images, without copies.
  *
  * A task has the labels of one user, and its spec has the settings of the round. `chosen` are the indices of the images
  * to train on, such as the misclassified ones.
+ *
+ * A `Batch` names the user's images by their `indices`, and adds the copies as `generatedInputs`. Its `targets` are the
+ * labels of both, in this order.
  */
 import { CheckError } from '../../schemas/checks';
 import { FROM_IMAGES } from '../../schemas/generated/constants';
@@ -20,6 +24,7 @@ import { type Images, readImages, sliceImages } from '../shards';
  * images, and `exhibit` is the form in which a page shows them.
  */
 export const openKind: OpenKind = (model) => {
+  // Only the description of an image model has a mean and a standard deviation for each channel.
   if (!('mean' in model)) throw new CheckError('manifest.model: not an image model');
   const table = pixelTable(model.mean, model.std);
   return {
@@ -57,28 +62,29 @@ function* augmentedBatches(
   task: Task,
   spec: TaskSpec,
 ): Iterable<Batch> {
-  const { augmentations, augmentation } = spec;
+  const { augmentations: copyCount, augmentation: limits } = spec;
   const hasFixedCopies = task.seed === FROM_IMAGES;
   // The setting `corrections: fast` thins the copies, which means that a Vision Transformer skips every second patch.
-  const isThinned = hasFixedCopies && augmentations > 0 && spec.corrections === 'fast';
+  const isThinned = hasFixedCopies && copyCount > 0 && spec.corrections === 'fast';
   // The outputs of the frozen layers for fixed copies are cached under the image and this description.
-  const recipe = JSON.stringify([augmentations, augmentation, ...(isThinned ? ['thinned'] : [])]);
+  const recipe = JSON.stringify([copyCount, limits, ...(isThinned ? ['thinned'] : [])]);
   // Thinned copies are less like their image, so the batch has the image once for each copy: half of the step's weight.
-  const times = isThinned ? augmentations : 1;
+  const originalCount = isThinned ? copyCount : 1;
   for (const index of chosen) {
     yield {
-      indices: new Array<number>(times).fill(index),
+      indices: new Array<number>(originalCount).fill(index),
       // This is a getter because making the copies takes longer than the rest of the step. It is not called if the
       // outputs of the frozen layers for them are cached.
       get generatedInputs() {
         return toPixelValues(copiesOf(images, index, task, spec), table);
       },
-      generatedCount: augmentations,
-      targets: new Array<number>(times + augmentations).fill(task.labels[index]!),
-      ...(hasFixedCopies && { recipe, isThinned, repeated: times - 1 }),
+      generatedCount: copyCount,
+      targets: new Array<number>(originalCount + copyCount).fill(task.labels[index]!),
+      ...(hasFixedCopies && { recipe, isThinned, repeated: originalCount - 1 }),
     };
   }
-  if (!hasFixedCopies || augmentations === 0 || chosen.length === 0) return;
+  if (!hasFixedCopies || copyCount === 0 || chosen.length === 0) return;
+  // Rehearse the labelled images that were not chosen.
   for (const [index, label] of task.labels.entries()) {
     if (label === null || chosen.includes(index)) continue;
     const nothing = { generatedInputs: new Float32Array(), generatedCount: 0 };
@@ -91,12 +97,12 @@ function* augmentedBatches(
  * Then the image's checksum is their seed, so that the frozen layers need to process them only once.
  */
 function copiesOf(images: Images, index: number, { seed }: Task, spec: TaskSpec): Images {
-  const { augmentations, augmentation } = spec;
+  const { augmentations: copyCount, augmentation: limits } = spec;
   const image = sliceImages(images, index, index + 1);
   const batch =
     seed === FROM_IMAGES
-      ? augment(image, 0, augmentations, crc32(image.data), augmentation)
-      : augment(images, index, augmentations, seed, augmentation);
+      ? augment(image, 0, copyCount, crc32(image.data), limits)
+      : augment(images, index, copyCount, seed, limits);
   // The first image is the original.
   return sliceImages(batch, 1, batch.count);
 }

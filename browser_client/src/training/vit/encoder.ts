@@ -9,9 +9,21 @@
  * `shared`, and each has its own `scratch`. threads.ts distributes the parts of each stage.
  *
  * In the methods, `first` and `count` select rows. `width` is the number of values in a token, and `patch` the side of
- * a patch in pixels. `Rows` are the address of a first row and the bytes from one row to the next (the stride). The
- * kernel `copyRows(from, fromStride, count, bytes, to, toStride)` repeats one row if `fromStride` is 0, and
- * `addRows(from, count, bytes, to, toStride)` adds one row to `count` others.
+ * a patch in pixels. `Rows` are the address of a first row and the bytes from one row to the next (the stride).
+ *
+ * In `shared`, `tokens`, `qkv` and `attended` (the output of the attention) are `Rows`, as is `scratch.classToken`. A
+ * `Linear` has the addresses of its `panels` and `bias`, and the numbers of its `outputs` and of its input `blocks`.
+ * Every other number in `shared`, `scratch` and `weights` is an address. The kernels take these arguments, in which
+ * `bytes` is the size of one row:
+ * - `copyRows(from, fromStride, count, bytes, to, toStride)` copies rows.
+ * - `addRows(from, count, bytes, to, toStride)` adds one row to `count` others.
+ * - `normalize(from, bytes, parameters, epsilon, to)` writes the layer norm of one row.
+ * - `quantize(from, blocks, to, toStride)` turns consecutive blocks into int8, and writes them `toStride` apart.
+ * - `transposeToPanels(from, fromStride, count, bytes, to)` makes rows the columns of panels.
+ * - `exponentials(rows, count, bytes, usedValues, scale, factors)` and `gelu(values, totalBytes)` work in place.
+ * - `scaleRows(from, factors, count, bytes, to, toStride)` copies rows, each multiplied by its factor.
+ * - The product of integers `(rows, tiles, blocks, panel, to, toStride)` adds to its output, and that of floats
+ *   `(rows, stride, tiles, inputs, panel, to, toStride)` overwrites it.
  */
 import { BLOCK, type Kernels, PANEL, PANEL_BLOCK, type Products, ROW_BLOCK, TILE } from './kernels';
 import { type Layout, type Linear, MAX_ROWS, roundedUp, type Rows } from './layout';
@@ -33,6 +45,8 @@ export interface Pass {
 type Layer = Layout['weights']['layers'][number];
 
 const FLOAT_BYTES = 4;
+/** A stride that stays on one row. As the source of `copyRows`, this row is repeated. */
+const SAME_ROW = 0;
 
 const rowsFrom = ({ address, stride }: Rows, row: number): Rows => ({ address: address + row * stride, stride });
 const tilesOf = (rows: number): number => Math.ceil(rows / TILE);
@@ -45,7 +59,7 @@ export class Encoder {
    * The tokens of an image that the pass uses, as `kept_tokens` in artifacts/engines/thinned.py returns them. Token 0
    * is the class token, and token 1 + n belongs to patch n.
    */
-  readonly #kept = [0];
+  readonly #keptTokens = [0];
 
   constructor(
     private readonly layout: Layout,
@@ -60,17 +74,21 @@ export class Encoder {
     for (let patch = 0; patch < tokens - 1; patch++) {
       // A thinned pass keeps the patches on one colour of a chessboard.
       const isOnKeptColour = (Math.floor(patch / columns) + (patch % columns)) % 2 === 0;
-      if (!pass.isThinned || isOnKeptColour) this.#kept.push(1 + patch);
+      if (!pass.isThinned || isOnKeptColour) this.#keptTokens.push(1 + patch);
     }
   }
 
-  /** Return the stages that turn the shared pixels into the shared features. */
+  /**
+   * Return the stages that turn the shared pixels into the shared features. Attention needs the keys and values of all
+   * tokens of an image, so it is a stage of its own, divided by image and head. All work between two attentions treats
+   * each row by itself, and is one stage that is divided into groups of rows.
+   */
   *stages(): Iterable<Stage> {
     const { sizes, weights, shared, scratch } = this.layout;
     const { heads, width } = sizes;
     const { images } = this.pass;
-    const tokens = this.#kept.length;
-    const rows = images * tokens;
+    const tokensPerImage = this.#keptTokens.length;
+    const rows = images * tokensPerImage;
     // A group has at most `MAX_ROWS` rows, which fit into a thread's scratch. The number of groups is a multiple of the
     // number of threads (`scratch.length`), so that none is left without work.
     const groups = roundedUp(rows / MAX_ROWS, scratch.length);
@@ -83,14 +101,14 @@ export class Encoder {
         const count = Math.min(groupRows, rows - part * groupRows);
         work(first, count);
         this.#quantize(rowsFrom(shared.tokens, first), count, next.attentionNorm);
-        this.#write(next.qkv, 0, 3 * width, count, rowsFrom(shared.qkv, first));
+        this.#writeLinear(next.qkv, /* start */ 0, 3 * width, count, rowsFrom(shared.qkv, first));
       },
     });
     yield stageBefore(weights.layers[0]!, (first, count) => this.#embed(first, count));
     for (const [index, layer] of weights.layers.entries()) {
       const next = weights.layers[index + 1];
       // The classifier reads only the class token, so the last layer skips the others.
-      const queries = next ? tokens : 1;
+      const queries = next ? tokensPerImage : 1;
       yield { parts: images * heads, run: (part) => this.#attend(Math.floor(part / heads), part % heads, queries) };
       if (next) {
         yield stageBefore(next, (first, count) =>
@@ -105,14 +123,14 @@ export class Encoder {
         // the next image and so to another thread. The token is therefore copied into a tile of this thread.
         const token = this.#scratch.classToken;
         this.kernels.copyRows(
-          rowsFrom(shared.tokens, image * tokens).address,
-          0,
+          rowsFrom(shared.tokens, image * tokensPerImage).address,
+          SAME_ROW,
           TILE,
           FLOAT_BYTES * width,
           token.address,
           token.stride,
         );
-        this.#finishLayer(weights.layers.at(-1)!, image * tokens, 1, token);
+        this.#finishLayer(weights.layers.at(-1)!, image * tokensPerImage, /* count */ 1, token);
         this.kernels.normalize(
           token.address,
           FLOAT_BYTES * width,
@@ -132,21 +150,23 @@ export class Encoder {
     for (let row = 0; row < count; row++) this.#copyPatch(first + row, rowsFrom(patches, row).address / FLOAT_BYTES);
     this.#multiplyFloats(patches, count, inputs, weights.patches, sizes.width, rowsFrom(shared.tokens, first));
     for (let row = first; row < first + count; row++) {
-      const position = weights.positions + FLOAT_BYTES * sizes.width * this.#kept[row % this.#kept.length]!;
-      this.kernels.addRows(position, 1, FLOAT_BYTES * sizes.width, rowsFrom(shared.tokens, row).address, 0);
+      const position = weights.positions + FLOAT_BYTES * sizes.width * this.#keptTokens[row % this.#keptTokens.length]!;
+      const token = rowsFrom(shared.tokens, row).address;
+      this.kernels.addRows(position, /* count */ 1, FLOAT_BYTES * sizes.width, token, SAME_ROW);
     }
   }
 
   /** Copy the pixels of a row's patch to `to`, an index in `#floats` and not an address. A class token gets zeros. */
   #copyPatch(row: number, to: number): void {
     const { columns, patch, channels, imageHeight, imageWidth } = this.layout.sizes;
-    const tokens = this.#kept.length;
+    const tokensPerImage = this.#keptTokens.length;
     const floats = this.#floats;
-    const image = Math.floor(row / tokens);
-    const patchIndex = this.#kept[row % tokens]! - 1;
+    const image = Math.floor(row / tokensPerImage);
+    const patchIndex = this.#keptTokens[row % tokensPerImage]! - 1;
     if (patchIndex < 0) return void floats.fill(0, to, to + channels * patch ** 2);
     const top = Math.floor(patchIndex / columns) * patch;
     const left = (patchIndex % columns) * patch;
+    // Pixels are stored as [image, channel, y, x]. A plane is one channel of one image.
     for (let plane = image * channels; plane < (image + 1) * channels; plane++) {
       for (let y = top; y < top + patch; y++) {
         const start = this.layout.shared.pixels / FLOAT_BYTES + (plane * imageHeight + y) * imageWidth + left;
@@ -159,29 +179,35 @@ export class Encoder {
   #attend(image: number, head: number, queries: number): void {
     const { kernels, layout } = this;
     const { width, heads } = layout.sizes;
-    const tokens = this.#kept.length;
+    const tokensPerImage = this.#keptTokens.length;
     const { keys, values, factors } = this.#scratch;
     const headWidth = width / heads;
     const ofHead = ({ address, stride }: Rows): Rows =>
-      rowsFrom({ address: address + FLOAT_BYTES * headWidth * head, stride }, image * tokens);
+      rowsFrom({ address: address + FLOAT_BYTES * headWidth * head, stride }, image * tokensPerImage);
     const qkv = ofHead(layout.shared.qkv);
     const attended = ofHead(layout.shared.attended);
-    const scores = { address: this.#scratch.scores, stride: FLOAT_BYTES * roundedUp(tokens, PANEL) };
+    const scores = { address: this.#scratch.scores, stride: FLOAT_BYTES * roundedUp(tokensPerImage, PANEL) };
     const mixed = { address: this.#scratch.mixed, stride: FLOAT_BYTES * headWidth };
     // A row of `qkv` holds the queries, then the keys, then the values. Keys and values are rearranged as panels.
-    kernels.transposeToPanels(qkv.address + FLOAT_BYTES * width, qkv.stride, tokens, FLOAT_BYTES * headWidth, keys);
+    kernels.transposeToPanels(
+      qkv.address + FLOAT_BYTES * width,
+      qkv.stride,
+      tokensPerImage,
+      FLOAT_BYTES * headWidth,
+      keys,
+    );
     for (let column = 0; column < headWidth; column += PANEL) {
       const source = qkv.address + FLOAT_BYTES * (2 * width + column);
-      const panel = values + FLOAT_BYTES * column * tokens;
-      kernels.copyRows(source, qkv.stride, tokens, FLOAT_BYTES * PANEL, panel, FLOAT_BYTES * PANEL);
+      const panel = values + FLOAT_BYTES * column * tokensPerImage;
+      kernels.copyRows(source, qkv.stride, tokensPerImage, FLOAT_BYTES * PANEL, panel, FLOAT_BYTES * PANEL);
     }
     // Compute softmax(Q Kᵀ / √headWidth) V. `exponentials` leaves out the division of the softmax, and writes the
     // inverse of each row's sum into `factors`. `scaleRows` applies those after the product with V.
     for (let first = 0; first < queries; first += MAX_ROWS) {
       const count = Math.min(MAX_ROWS, queries - first);
-      this.#multiplyFloats(rowsFrom(qkv, first), count, headWidth, keys, tokens, scores);
-      kernels.exponentials(scores.address, count, scores.stride, tokens, 1 / Math.sqrt(headWidth), factors);
-      this.#multiplyFloats(scores, count, tokens, values, headWidth, mixed);
+      this.#multiplyFloats(rowsFrom(qkv, first), count, headWidth, keys, tokensPerImage, scores);
+      kernels.exponentials(scores.address, count, scores.stride, tokensPerImage, 1 / Math.sqrt(headWidth), factors);
+      this.#multiplyFloats(scores, count, tokensPerImage, values, headWidth, mixed);
       kernels.scaleRows(
         mixed.address,
         factors,
@@ -199,16 +225,18 @@ export class Encoder {
    */
   #finishLayer({ out, mlpNorm, up, down }: Layer, first: number, count: number, tokens: Rows): void {
     const { quantized, hiddenBlock, hidden } = this.#scratch;
-    this.#quantize(rowsFrom(this.layout.shared.attended, first), count, null);
-    this.#add(out, quantized, count, tokens);
+    this.#quantize(rowsFrom(this.layout.shared.attended, first), count, /* norm */ null);
+    this.#addLinear(out, quantized, count, tokens);
     this.#quantize(tokens, count, mlpNorm);
     // Only one block of the hidden layer exists as float32 at a time, so it stays in the cache.
     for (let block = 0; block < down.blocks; block++) {
-      this.#write(up, block * BLOCK, BLOCK, count, { address: hiddenBlock, stride: FLOAT_BYTES * BLOCK });
+      this.#writeLinear(up, block * BLOCK, BLOCK, count, { address: hiddenBlock, stride: FLOAT_BYTES * BLOCK });
       this.kernels.gelu(hiddenBlock, FLOAT_BYTES * BLOCK * count);
-      this.kernels.quantize(hiddenBlock, count, hidden + block * roundedUp(count, TILE) * ROW_BLOCK, ROW_BLOCK);
+      // `hidden` has the first block of all rows, then the second, as `#quantize` describes.
+      const quantizedBlock = hidden + block * roundedUp(count, TILE) * ROW_BLOCK;
+      this.kernels.quantize(hiddenBlock, count, quantizedBlock, ROW_BLOCK);
     }
-    this.#add(down, hidden, count, tokens);
+    this.#addLinear(down, hidden, count, tokens);
   }
 
   /** Write rows into `scratch.quantized`, after a layer norm if its address is given. */
@@ -226,18 +254,18 @@ export class Encoder {
   }
 
   /** Write so many `outputs` of a linear layer, from `start` on, for the rows in `scratch.quantized`. */
-  #write({ panels, blocks, bias }: Linear, start: number, outputs: number, count: number, to: Rows): void {
+  #writeLinear({ panels, blocks, bias }: Linear, start: number, outputs: number, count: number, to: Rows): void {
     for (let column = start; column < start + outputs; column += PANEL) {
       const panel = panels + (column / PANEL) * blocks * PANEL_BLOCK;
       const out = to.address + FLOAT_BYTES * (column - start);
       // The integer product adds to its output, so the output starts as the bias.
-      this.kernels.copyRows(bias + FLOAT_BYTES * column, 0, count, FLOAT_BYTES * PANEL, out, to.stride);
+      this.kernels.copyRows(bias + FLOAT_BYTES * column, SAME_ROW, count, FLOAT_BYTES * PANEL, out, to.stride);
       this.kernels[this.pass.products.integers](this.#scratch.quantized, tilesOf(count), blocks, panel, out, to.stride);
     }
   }
 
   /** Apply a linear layer to the quantized rows at the address `rows`, and add the result to `to` as a residual. */
-  #add({ panels, blocks, bias, outputs }: Linear, rows: number, count: number, to: Rows): void {
+  #addLinear({ panels, blocks, bias, outputs }: Linear, rows: number, count: number, to: Rows): void {
     this.kernels.addRows(bias, count, FLOAT_BYTES * outputs, to.address, to.stride);
     for (let column = 0; column < outputs; column += PANEL, panels += blocks * PANEL_BLOCK) {
       this.kernels[this.pass.products.integers](

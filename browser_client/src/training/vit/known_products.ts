@@ -44,7 +44,8 @@ export function correctVariants(kernels: Kernels, memory: WebAssembly.Memory): V
   const rows = floats(AT.rows, TILE * BLOCK);
   rows.set(rows.map((_, index) => sample(index)));
   const out = floats(AT.out, TILE * PANEL);
-  const gives = (expected: readonly number[], multiply: () => void): boolean => {
+  /** Return whether a kernel's call leaves the expected values in `out`. */
+  const computes = (expected: readonly number[], multiply: () => void): boolean => {
     out.fill(0);
     multiply();
     return expected.every((value, index) => Math.abs(out[index]! - value) <= TOLERANCE * Math.abs(value));
@@ -61,10 +62,10 @@ export function correctVariants(kernels: Kernels, memory: WebAssembly.Memory): V
   const blocks = 1;
   const variants = {
     integers: INTEGER_PRODUCTS.filter((name) =>
-      gives(integerProduct, () => kernels[name](AT.quantized, tiles, blocks, AT.panel, AT.out, outStride)),
+      computes(integerProduct, () => kernels[name](AT.quantized, tiles, blocks, AT.panel, AT.out, outStride)),
     ),
     floats: FLOAT_PRODUCTS.filter((name) =>
-      gives(floatProduct, () => kernels[name](AT.rows, rowStride, tiles, FLOAT_INPUTS, AT.rows, AT.out, outStride)),
+      computes(floatProduct, () => kernels[name](AT.rows, rowStride, tiles, FLOAT_INPUTS, AT.rows, AT.out, outStride)),
     ),
   };
   new Uint8Array(memory.buffer, 0, AT.end).fill(0);
@@ -76,10 +77,12 @@ export function correctVariants(kernels: Kernels, memory: WebAssembly.Memory): V
 
 /** Quantize the rows, write a panel of integers with the scale 1, and return their product. */
 function prepareIntegers(kernels: Kernels, memory: WebAssembly.Memory): number[] {
+  // Each of the tile's rows is one block, so this quantizes `TILE` blocks and writes them `ROW_BLOCK` bytes apart.
   kernels.quantize(AT.rows, TILE, AT.quantized, ROW_BLOCK);
   const bytes = new Int8Array(memory.buffer, 0, AT.end);
   // The shift by 7 gives each column different weights.
   const weightOf = (input: number, column: number): number => sample(input + 7 * column);
+  // A panel is stored as [group of inputs, column, input within the group].
   for (let input = 0; input < BLOCK; input++) {
     const group = AT.panel + Math.floor(input / GROUP) * GROUP * PANEL;
     for (let column = 0; column < PANEL; column++) {

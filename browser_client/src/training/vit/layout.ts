@@ -1,7 +1,10 @@
 /**
  * Places the weights and activations of a Vision Transformer in one WebAssembly memory, for encoder.ts. Addresses and
- * sizes are in bytes, so a factor 4 is the size of a float32. Arrays are padded to the units in which the kernels work:
- * tiles of 4 rows, panels of 16 columns, and blocks of 128 quantized values.
+ * sizes are in bytes. Arrays are padded to the units in which the kernels work: tiles of 4 rows, panels of 16 columns,
+ * and blocks of 128 quantized values.
+ *
+ * The memory contains, in this order: room for timing the kernels, the file of `weights` as it is, the activations that
+ * all threads use (`shared`), the `scratch` of each thread, and the threads' `counters`.
  */
 import { CheckError, integer, real, record } from '../../schemas/checks';
 import type { Manifest } from '../../schemas/generated/manifest';
@@ -18,7 +21,9 @@ export const MAX_ROWS = 64;
  * sets.
  */
 const LINE = 64;
+const FLOAT_BYTES = 4;
 
+/** Validates the fields of Hugging Face's configuration that are needed, each with its least and largest value. */
 const Config = record({
   hidden_size: integer(PANEL, 2 ** 14),
   intermediate_size: integer(1, 2 ** 16),
@@ -77,74 +82,77 @@ export function planMemory(manifest: Manifest, file: Uint8Array<ArrayBuffer>, th
   // The most images in one forward pass.
   const images = forwardBatch(manifest);
   const patchValues = channels * patch ** 2;
-  const headBytes = (4 * width) / heads;
+  const headBytes = (FLOAT_BYTES * width) / heads;
   // The start of the memory is reserved for timing the variants of the kernels.
   let end = TIMER_BYTES;
   /** Reserve the next bytes, and return their address. */
-  const take = (bytes: number): number => {
+  const reserve = (bytes: number): number => {
     const start = end;
     end += roundedUp(bytes, LINE);
     return start;
   };
 
+  // `offsetOf` finds a tensor in the file, and checks that it has the given type and shape.
   const { contents, offsetOf } = locateTensors(file);
-  const address = take(contents.length);
-  const floats = (name: string, ...shape: number[]): number => address + offsetOf(name, 'F32', shape);
+  const address = reserve(contents.length);
+  const addressOfFloats = (name: string, ...shape: number[]): number => address + offsetOf(name, 'F32', shape);
   const linear = (name: string, outputs: number, inputs: number): Linear => {
     const blocks = Math.ceil(inputs / BLOCK);
     const panels = address + offsetOf(name, 'U8', [outputs / PANEL, blocks, PANEL_BLOCK]);
-    return { outputs, blocks, panels, bias: floats(`${name}.bias`, outputs) };
+    return { outputs, blocks, panels, bias: addressOfFloats(`${name}.bias`, outputs) };
   };
-  // A layer norm has two rows, its scale and its bias. `up` and `down` are the two matrices of the MLP.
+  // `patches` embeds a patch, and is stored in float32 panels. A layer norm has two rows, its scale and its
+  // bias. `out` projects the result of the attention, and `up` and `down` are the two matrices of the MLP.
   const weights = {
     address,
-    patches: floats('patches', width / PANEL, patchValues, PANEL),
-    positions: floats('positions', tokens, width),
+    patches: addressOfFloats('patches', width / PANEL, patchValues, PANEL),
+    positions: addressOfFloats('positions', tokens, width),
     layers: Array.from({ length: sizes.layers }, (_, layer) => ({
-      attentionNorm: floats(`${layer}.attention_norm`, 2, width),
+      attentionNorm: addressOfFloats(`${layer}.attention_norm`, 2, width),
       qkv: linear(`${layer}.qkv`, 3 * width, width),
       out: linear(`${layer}.out`, width, width),
-      mlpNorm: floats(`${layer}.mlp_norm`, 2, width),
+      mlpNorm: addressOfFloats(`${layer}.mlp_norm`, 2, width),
       up: linear(`${layer}.up`, hidden, width),
       down: linear(`${layer}.down`, width, hidden),
     })),
-    norm: floats('norm', 2, width),
+    norm: addressOfFloats('norm', 2, width),
   };
 
   // Reserve a row for each token of each image. Kernels read whole blocks and write whole tiles, so rows are padded
   // with zeros, and a spare tile follows the last one.
   const rows = (values: number): Rows => {
-    const stride = 4 * roundedUp(values, BLOCK) + LINE;
-    return { address: take((images * tokens + TILE) * stride), stride };
+    const stride = FLOAT_BYTES * roundedUp(values, BLOCK) + LINE;
+    return { address: reserve((images * tokens + TILE) * stride), stride };
   };
-  // All threads work on these arrays, on different rows.
+  // All threads work on these arrays, on different rows. `qkv` has a token's query, key and value side by side,
+  // `attended` the output of the attention, and `features` the result for each image.
   const shared = {
-    pixels: take(4 * images * channels * sizes.imageHeight * sizes.imageWidth),
+    pixels: reserve(FLOAT_BYTES * images * channels * sizes.imageHeight * sizes.imageWidth),
     tokens: rows(width),
     qkv: rows(3 * width),
     attended: rows(width),
-    features: take(4 * images * width),
+    features: reserve(FLOAT_BYTES * images * width),
   };
   // Each thread has its own room for intermediate results.
   const scratch = Array.from({ length: threads }, () => ({
     // The last layer finishes only the class token, in a tile of its own.
-    classToken: { address: take(4 * TILE * width), stride: 4 * width },
-    patches: take(4 * MAX_ROWS * patchValues),
+    classToken: { address: reserve(FLOAT_BYTES * TILE * width), stride: FLOAT_BYTES * width },
+    patches: reserve(FLOAT_BYTES * MAX_ROWS * patchValues),
     // The input of a linear layer: one row after the layer norm, and all rows after quantization.
-    normalized: take(4 * roundedUp(width, BLOCK)),
-    quantized: take(MAX_ROWS * Math.ceil(width / BLOCK) * ROW_BLOCK),
+    normalized: reserve(FLOAT_BYTES * roundedUp(width, BLOCK)),
+    quantized: reserve(MAX_ROWS * Math.ceil(width / BLOCK) * ROW_BLOCK),
     // The MLP's hidden layer: one block as float32, and all blocks quantized.
-    hiddenBlock: take(4 * MAX_ROWS * BLOCK),
-    hidden: take(MAX_ROWS * (hidden / BLOCK) * ROW_BLOCK),
+    hiddenBlock: reserve(FLOAT_BYTES * MAX_ROWS * BLOCK),
+    hidden: reserve(MAX_ROWS * (hidden / BLOCK) * ROW_BLOCK),
     // One attention head. `mixed` is `scores` times `values`, and `factors` normalise the softmax of each row
     // afterwards.
-    keys: take(roundedUp(tokens, PANEL) * headBytes),
-    values: take(tokens * headBytes),
-    scores: take(4 * MAX_ROWS * roundedUp(tokens, PANEL)),
-    factors: take(4 * MAX_ROWS),
-    mixed: take(MAX_ROWS * headBytes),
+    keys: reserve(roundedUp(tokens, PANEL) * headBytes),
+    values: reserve(tokens * headBytes),
+    scores: reserve(FLOAT_BYTES * MAX_ROWS * roundedUp(tokens, PANEL)),
+    factors: reserve(FLOAT_BYTES * MAX_ROWS),
+    mixed: reserve(MAX_ROWS * headBytes),
   }));
   // Threads share out the work through atomic counters at this address (threads.ts).
-  const counters = take(LINE);
+  const counters = reserve(LINE);
   return { layout: { sizes, weights, shared, scratch, counters, bytes: end }, contents };
 }

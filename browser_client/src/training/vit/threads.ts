@@ -22,6 +22,7 @@ const STALL_MS = 60_000;
 /** Indices of the shared counters: the parts of a pass that threads have taken, and those that are done. */
 const TAKEN = 0;
 const DONE = 1;
+const COUNTER_COUNT = 2;
 
 /** The first message to a further thread. `layout` has the addresses of all arrays in the shared memory. */
 interface Setup {
@@ -79,7 +80,7 @@ export function servesAsThread(): boolean {
   // The first message is the setup, and each later one a pass. The thread answers each with null when it is done.
   self.onmessage = async ({ data: { layout, memory, thread } }: MessageEvent<Setup>) => {
     const kernels = await loadKernels(memory);
-    const counters = new Int32Array(memory.buffer, layout.counters, 2);
+    const counters = new Int32Array(memory.buffer, layout.counters, COUNTER_COUNT);
     self.onmessage = ({ data: pass }: MessageEvent<Pass>) => {
       work(new Encoder(layout, memory, kernels, pass, thread).stages(), counters);
       self.postMessage(null);
@@ -98,7 +99,7 @@ export async function openVit(manifest: Manifest, file: Uint8Array<ArrayBuffer>,
   const memory = newMemory(layout.bytes);
   new Uint8Array(memory.buffer).set(contents, layout.weights.address);
   const kernels = await loadKernels(memory);
-  const counters = new Int32Array(memory.buffer, layout.counters, 2);
+  const counters = new Int32Array(memory.buffer, layout.counters, COUNTER_COUNT);
   // The timer picks the fastest kernels for matrix products, among those that compute correctly on this device.
   const timer = new ProductTimer(kernels, correctVariants(kernels, memory));
   // A thread joins when it has loaded. If it never does, the others do its work.
@@ -115,7 +116,7 @@ export async function openVit(manifest: Manifest, file: Uint8Array<ArrayBuffer>,
       counters.fill(0);
       const pass = { images, isThinned, products: timer.fastest() };
       const others = Promise.all(ready.map((worker) => ask(worker, pass)));
-      work(new Encoder(layout, memory, kernels, pass, 0).stages(), counters);
+      work(new Encoder(layout, memory, kernels, pass, /* thread */ 0).stages(), counters);
       await others;
       return new Float32Array(memory.buffer, layout.shared.features, images * layout.sizes.width).slice();
     },

@@ -1,5 +1,5 @@
 import { describe, expect, test } from 'vitest';
-import { sha256Hex } from '../../../src/objects/store';
+import { sha256Hex } from '../../../src/objects/digest';
 import { parseJson } from '../../../src/schemas/checks';
 import { type AugmentationSpec, type Task, TaskSpec } from '../../../src/schemas/generated/protocol';
 import { augment } from '../../../src/training/augment';
