@@ -1,6 +1,7 @@
 """Define the settings of an artifact build: the parameters to train, the optimizer and the engines.
 
 A build turns a torch model into artifacts, the ONNX files with which clients train. An engine is a way to run them.
+The constants here are the settings that no option changes, and the models that fedbus recommends for a build.
 """
 
 from __future__ import annotations

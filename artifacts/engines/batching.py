@@ -6,6 +6,9 @@ A value that belongs to a user gets a further first axis, that of the users. Mos
 for this, and the others run in a loop over the users. The users share all other values, such as frozen weights, so that
 one matrix product serves all of them. Small models gain most: their steps consist of many operators that each take only
 microseconds.
+
+The step of one user is first read as a `StaticGraph`, which has the `shapes` of all values, small `constants`, and
+large `weights`. A `GraphBuilder` collects the new graph: its methods add a node, and return the name of the result.
 """
 
 from __future__ import annotations
@@ -88,7 +91,7 @@ def batch_users(graph: StaticGraph, user_inputs: Collection[str], outputs: Colle
     # The graph reads the number of users from the first axis of any of their inputs. `min` picks one reproducibly.
     users = builder.add("Shape", [min(user_inputs)], {"start": 0, "end": 1}) if user_inputs else ""
     values = {name: Value(name, graph.shapes[name], name in user_inputs) for name in graph.inputs}
-    values |= {name: Value(name, graph.shapes[name], False) for name in graph.weights}
+    values |= {name: Value(name, graph.shapes[name], is_per_user=False) for name in graph.weights}
 
     def value_of(name: str) -> Value | None:
         """Return a node's input in the new graph, and add a constant at its first use. "" is an omitted input."""
@@ -96,7 +99,7 @@ def batch_users(graph: StaticGraph, user_inputs: Collection[str], outputs: Colle
             return None
         if name not in values:
             constant = graph.constants[name]
-            values[name] = Value(builder.constant(constant), constant.shape, False, constant)
+            values[name] = Value(builder.constant(constant), constant.shape, is_per_user=False, constant=constant)
         return values[name]
 
     for node in graph.nodes:
@@ -255,9 +258,9 @@ def _slice(call: Call) -> list[str]:
     ends = call.constant(2) or []
     axes = call.constant(3) or list(range(len(starts)))
     steps = call.constant(4) or [1] * len(axes)
-    places = [_integers(call, starts), _integers(call, ends)]
+    bounds = [_integers(call, starts), _integers(call, ends)]
     shifted = _integers(call, [axis % rank + 1 for axis in axes])
-    return call.emit([call.operands[0].name, *places, shifted, _integers(call, steps)])
+    return call.emit([call.operands[0].name, *bounds, shifted, _integers(call, steps)])
 
 
 def _pad(call: Call) -> list[str]:
@@ -297,8 +300,8 @@ def _gather(call: Call) -> list[str]:
     if not data.is_per_user:
         return call.emit([data.name, indices.name])
     # Each user's indices choose from that user's data.
-    places = call.reshaped(indices.name, (*indices.shape, 1))
-    return [call.builder.add("GatherND", [data.name, places], {"batch_dims": 1})]
+    index_tuples = call.reshaped(indices.name, (*indices.shape, 1))
+    return [call.builder.add("GatherND", [data.name, index_tuples], {"batch_dims": 1})]
 
 
 def _layer_norm(call: Call) -> list[str]:

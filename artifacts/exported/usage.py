@@ -144,6 +144,9 @@ photo = Image.alpha_composite(Image.new("RGBA", photo.size, "white"), photo).con
 def _resizing_program(resizing: Resizing, target: ImageFormat) -> str:
     """Return the lines that resize `photo` and crop its centre as `picture`, exactly as ``decoding.read_image`` does.
 
+    The photo is scaled so that its shorter side is `resizing.shortest_edge`, or to the height and width
+    `resizing.whole`. With neither, it is scaled straight to the target, and nothing is cropped.
+
     Libraries differ in which length they round to the nearest pixel instead of down. `resizing.rounded` names it: the
     margin of the "crop", or the longer "edge".
     """
@@ -244,6 +247,7 @@ from transformers import pipeline
 classify = pipeline("text-classification", model=".", truncation=True, max_length={manifest.model.input_shape[0]})
 print(classify({_EXAMPLE_TEXTS}))
 ```"""
+    # The head takes the mean token of each of the `layers`, centred and then scaled to the norm `length`.
     return f"""With transformers, which has no class for this model, because its head takes the mean of all tokens:
 
 ```python

@@ -52,6 +52,8 @@ class TorchEngine:
         assert manifest.step is not None, "the files of this engine come with their description"
         self._manifest = manifest
         self._spec = manifest.step
+        """The step's description: the shapes of one example's `features` and `outputs`, and as `state` the number of
+        vectors that the optimizer keeps between steps, such as 2 for AdamW and 0 for plain SGD."""
         self._device = device
         outputs = {
             "prefix": [names.FEATURES],
@@ -59,7 +61,6 @@ class TorchEngine:
             "step": [names.LOSS, names.NEW_PARAMETERS],
         }
         if self._spec.state:
-            # The optimizer keeps this many vectors between steps, such as AdamW's two moments.
             outputs["step"].append(names.NEW_STATE)
         with beside_weights(files) as paths, computing(device):
             weights = DeviceWeights(device, str(Path(paths["step"]).parent))

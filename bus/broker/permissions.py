@@ -3,6 +3,9 @@
 An agent is a server process of fedbus, and logs in with its role as the user name. An edge site is a remote location
 whose own broker connects to the central one, the hub. A dead letter records a message that could not be handled, in
 the dead-letter queue (DLQ). Objects are stored files, with chunks on ``$O.….C`` and metadata on ``$O.….M``.
+The stream of *deletions* records why objects were deleted, and ``gc`` is the garbage collector of objects. *Live*
+messages are not stored. JetStream takes its requests on subjects below ``$JS.API``, so the permission to publish on
+such a subject is the permission to make that request.
 
 - An agent may publish only the messages whose classes name its role (``fedbus.bus.schemas.payload``), and dead letters
   only for malformed messages and for events of its own consumer. Edge sites may publish them for any consumer.
@@ -216,9 +219,6 @@ def _users(passwords: Mapping[str, str]) -> list[dict[str, object]]:
         }
         for role in roles()
     ]
-
-
-# Brokers that still have the logins and permissions of an earlier version
 
 
 def outdated_error(address: str) -> BrokerOutdatedError:

@@ -1,7 +1,9 @@
 """Find inputs that give the label away together, although each may say little alone. `leaks.py` reports them.
 
 `survey.labels` contains each example's class index, or its number if the label is a quantity (regression).
-`survey.sample` contains the indices of some random examples.
+`survey.sample` contains the indices of some random examples, and `survey.label` is the label's name. A column's
+`values` have each example's number, or the index of its word, with infinity for an empty cell. Its `tally` lists the
+`distinct` values of the sample with their counts.
 
 A *flag* is a column that has one usual value in most rows. It is *set* in the other rows, and so marks them. Two kinds
 of flag leak a class. An *exact* flag is set almost only in that class. A *test* has two values and agrees with a rare
@@ -103,16 +105,16 @@ def _flags_of_class(survey: Survey, inputs: Sequence[Column]) -> Leak | None:
     """
     totals = np.bincount(survey.labels)
     outside_largest = totals.sum() - totals.max()
-    for label, flags in _flags_by_class(survey, inputs, totals).items():
-        if label == totals.argmax() or totals[label] < _MAIN_CLASS_SHARE * outside_largest:
+    for class_index, flags in _flags_by_class(survey, inputs, totals).items():
+        if class_index == totals.argmax() or totals[class_index] < _MAIN_CLASS_SHARE * outside_largest:
             continue
         is_marked = np.any(list(flags.values()), axis=0)
-        in_class = survey.labels == label
+        in_class = survey.labels == class_index
         recall = is_marked[in_class].mean()
         precision = in_class[is_marked].mean()
         needed_recall = _MIN_RECALL_IF_PRECISE if precision > _PRECISE else _MIN_RECALL
         if recall >= needed_recall:
-            inside = f"{recall:.0%} of the class {quoted(survey.classes[label])}"
+            inside = f"{recall:.0%} of the class {quoted(survey.classes[class_index])}"
             outside = f"only {is_marked[~in_class].mean():.0%} of the other examples"
             names = listed(column.name for column in flags)
             return Leak(list(flags), f"{inside}, but {outside}, are marked by {names}")
@@ -129,15 +131,15 @@ def _flags_by_class(survey: Survey, inputs: Sequence[Column], totals: Indices) -
         is_set = column.values != values[counts.argmax()]
         marked = np.bincount(survey.labels[is_set], minlength=len(totals))
         # Judge the column as a flag of the class of which it marks the largest share.
-        label = int((marked / totals).argmax())
-        hits = marked[label]
+        class_index = int((marked / totals).argmax())
+        hits = marked[class_index]
         precision = hits / max(1, marked.sum())
-        class_share = totals[label] / totals.sum()
+        class_share = totals[class_index] / totals.sum()
         test_precision = max(_TEST_PRECISION, _TEST_LIFT * class_share)
         is_test = len(values) == 2 and hits >= _TEST_MIN_ROWS and precision >= test_precision
         is_exact = precision >= _EXACT_PRECISION and hits >= _EXACT_MIN_ROWS and class_share**hits < _EXACT_MAX_CHANCE
         if is_test or is_exact:
-            flags.setdefault(label, {})[column] = is_set
+            flags.setdefault(class_index, {})[column] = is_set
     return flags
 
 
@@ -149,6 +151,7 @@ def _factors_of_classes(survey: Survey, inputs: Sequence[Column]) -> Leak | None
     Limits: one mistyped cell hides a column. Small classes are not judged, since they can be constant by chance.
     """
     _, first_of_class = np.unique(survey.labels, return_index=True)
+    # The sample needs on average `MIN_PAIRS` examples of each class.
     if len(first_of_class) > len(survey.sample) / MIN_PAIRS:
         return None
     # Compare each sampled example with the first example of its class.

@@ -5,6 +5,10 @@ examples, such as a patient, a lesion or a machine.
 
 A *user* is a person whom the data declare, for example by `--user`. `person_column` looks for undeclared ones.
 
+A `Survey` holds the training examples followed by the held-out ones. Of each of its columns, `values` has every
+example's number, or the index of its word. `tally` has the `distinct` values in a random sample, with their counts, and
+`content` describes the whole column. A `finding` is a warning with its evidence, advice, and the options that mend it.
+
 To judge a column, the `Survey` sorts a sample of the examples by it, and pairs each with the next. The pairs in
 `column.neighbours.equal` have the same value, and those in `unequal` have adjacent values. There are two measures:
 
@@ -147,7 +151,8 @@ def _has_recurring_names(survey: Survey, column: Column) -> bool:
     has_fractions = (values % 1).any()
     if len(values) < MIN_USERS or has_fractions or column.is_time or column.is_in_array:
         return False
-    if 2 * counts.sum() < len(survey.sample):
+    is_mostly_empty = 2 * counts.sum() < len(survey.sample)
+    if is_mostly_empty:
         return False
     return column.content.distinct <= _MAX_DISTINCT_SHARE * column.content.filled
 
@@ -161,7 +166,8 @@ def _groups_share_label(survey: Survey, column: Column, explained: float, distan
     by_next_value = 0.0
     if column.content.kind != "words":
         # There is only one such pair for each value. Counting each twice lets `MIN_GROUPS` values reach `MIN_PAIRS`.
-        by_next_value = max(0, survey.explained(np.tile(column.neighbours.unequal, (2, 1))))
+        adjacent_pairs_twice = np.tile(column.neighbours.unequal, (2, 1))
+        by_next_value = max(0, survey.explained(adjacent_pairs_twice))
     decides_label = explained > _DECIDING + _NEXT_VALUE_WEIGHT * by_next_value
     closest_input = distances[0]
     return decides_label and bool(column.distinct > _MAX_CATEGORIES or closest_input < _ALIKE_IN_ONE_INPUT)

@@ -5,6 +5,10 @@ dataset with `save_to_disk`, as a folder with Arrow files and a JSON file that d
 
 Each format has a function `_load_…`, which runs in a child process with limits, since a damaged file can crash the
 library that parses it. "Features" are the column types that `datasets` declares, such as the names of class ids.
+
+A `Table` has an array for each column. Its `classes` give the names for columns of class ids, and `nameless` lists the
+columns without a real name, such as the index of pandas. `reading(path, TableError, …)` turns the further exceptions
+that it lists into a TableError.
 """
 
 from __future__ import annotations

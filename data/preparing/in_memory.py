@@ -4,6 +4,9 @@ These are pairs (x, y), dictionaries of columns or of splits, data frames, and d
 are recognised by their attributes, so that none of these libraries has to be installed or imported.
 
 A "part" is a split that the object brings along, such as train or test. A "user" is the owner of some examples.
+
+A `Table` has arrays as its `columns`, and can name one as its `label` and one as its `user`. `noting` returns
+it with further notes for the caller. A `Preparation` has the source, and the `SourceOptions` on how to read it.
 """
 
 from __future__ import annotations
@@ -156,6 +159,7 @@ def _items(dataset: Any) -> dict[str, Any]:
         return columns
     classes = getattr(dataset, "classes", None)
     if isinstance(classes, list | tuple):
+        # This is no column of examples. `array_parts` later takes it as the list of class names.
         columns["classes"] = list(map(str, classes))
     return columns
 

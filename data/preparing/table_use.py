@@ -5,6 +5,10 @@ they are set. Otherwise the cells do, and a note tells the person how to choose 
 
 A *user* is the person to whom a row belongs. `options.label` and `options.user` are columns that the command names,
 while `table.label` and `table.user` are those that the file's format declares.
+
+`Contents` parses the columns on demand. The `Content` of one has the `kind` of its cells, such as "words", and the
+numbers of `filled` cells and `distinct` values. `usual_label` finds a label by its name alone. `find_label` also judges
+the contents, and raises QuestionError if the person has to choose. `options.without` lists columns to leave out.
 """
 
 from __future__ import annotations
@@ -81,15 +85,17 @@ def find_use(table: Table, options: SourceOptions, folder: Path, *, note: Note) 
         return TableUse("rows", label=declared)
     if files := file_column(table, folder):
         return TableUse("files", files, _label_of_images(table, options, files, note))
-    others = [name for name in table.columns if name not in (options.label, options.user, table.user, *options.without)]
-    candidates = [name for name in others if name != declared]
+    free_columns = [
+        name for name in table.columns if name not in (options.label, options.user, table.user, *options.without)
+    ]
+    candidates = [name for name in free_columns if name != declared]
     if pixels := _pixels(table, candidates):
         return TableUse("pixels", pixels, declared or _label_of_images(table, options, pixels, note))
-    texts = [name for name in others if _has_texts(table, name)]
+    texts = [name for name in free_columns if _has_texts(table, name)]
     if not texts:
         return TableUse("rows", label=declared)
-    label = options.label or declared or usual_label(others)
-    return _use_with_texts(table, texts, label, others, options, note)
+    label = options.label or declared or usual_label(free_columns)
+    return _use_with_texts(table, texts, label, free_columns, options, note)
 
 
 def _has_texts(table: Table, column: str) -> bool:
@@ -107,7 +113,7 @@ def _use_with_texts(
     text = TEXT_COLUMN if TEXT_COLUMN in texts else texts[0]
     others = [name for name in columns if name not in (*texts, label)]
     contents = Contents(table, likely_notation(table, others))
-    # Texts without a label are continued only if they clearly are the table's subject. Otherwise, a label is guessed.
+    # Without a label, texts are continued if their column is named "text" or stands alone. Else a label is guessed.
     if label is None and (text == TEXT_COLUMN or not others):
         _note_further_texts(text, texts, "", note)
         labels = possible_labels(contents, others)

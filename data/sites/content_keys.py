@@ -6,6 +6,9 @@ file moves no other example between training and evaluation. Any change to this 
 A key must also survive an export in another format or notation, so cells are hashed by their meaning: 1, "1.0" and
 "yes" are equal. A column is either a typed array or `Cells`, which lists the distinct `values`, and in `codes` each
 row's index among them. A gap is an empty cell, or a word of `NONE` such as "missing". Sums of keys wrap around.
+
+`Contents` maps the names of a `table`'s columns to their parsed cells. Its `notation` is the table's decimal sign and
+its order of day and month.
 """
 
 from __future__ import annotations
@@ -117,6 +120,7 @@ def paired_keys(first: Keys, second: Keys) -> Keys:
 
 def _gaps(cells: NDArray[Any] | Cells) -> NDArray[np.bool_]:
     if isinstance(cells, Cells):
+        # `without` turns these words into gaps, whose code is -1.
         return cells.without(NONE).codes < 0
     return np.isnan(cells) if cells.dtype.kind in "fM" else np.zeros(len(cells), bool)
 
@@ -134,6 +138,7 @@ def _cell_keys(cells: NDArray[Any] | Cells, notation: Notation) -> Keys:
             return _number_keys(cells)
         return text_keys(map(str, cells.ravel().tolist()))
     cells = without_unit(cells.without(NONE))
+    # Read each distinct value as a number, else as a date, else as yes or no. NaN marks those that are still unread.
     numbers = numbers_in(cells.values, notation.decimal)
     words = {index: as_text(cells.values[index]) or "" for index in np.flatnonzero(np.isnan(numbers)).tolist()}
     dates = [index for index, word in words.items() if is_date(word)]

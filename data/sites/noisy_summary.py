@@ -6,6 +6,10 @@ square root of that share before the noise is added. The shares sum to 1, so the
 
 Merely naming a rare word would reveal its row. So a word is reported only if its noisy count is so large that the word
 of a single row almost never reaches it (Wilkins et al. 2022, arXiv 2202.01100).
+
+A *site* is an institution that keeps its data. The `Cells` of a column are its distinct values, with the `counts` of
+their rows, which add up to `filled`. `numbers_of` reads each row as one kind, such as a date, and gives NaN if it
+cannot. `Notation` is the table's decimal sign and its order of day and month.
 """
 
 from __future__ import annotations
@@ -89,16 +93,16 @@ def _part_of(noise: Noise, share: float) -> Noise:
 def _column(name: str, cells: Cells, notation: Notation) -> _Column:
     """Choose a column's type and unit by majority. They are reported without noise, so one odd cell must not decide."""
     # Words such as "missing" count as empty cells here.
-    filled = cells.without(NONE)
-    majority = max(_DECIDING_CELLS, filled.filled / 2)
+    present = cells.without(NONE)
+    majority = max(_DECIDING_CELLS, present.filled / 2)
 
     def fits(kind: CellKind) -> bool:
         return bool(np.count_nonzero(~np.isnan(numbers_of(kind, cells, notation))) >= majority)
 
-    if filled.filled < _DECIDING_CELLS or fits("number"):
+    if present.filled < _DECIDING_CELLS or fits("number"):
         return _Column(name, cells, "number", "")
     units = Counter[str]()
-    for word, count in _word_counts(filled).items():
+    for word, count in _word_counts(present).items():
         units[unit_of(word)] += count
     ((unit, count),) = units.most_common(1)
     if unit and count >= majority:
@@ -121,7 +125,9 @@ def _described(column: _Column, notation: Notation, noise: Noise) -> ColumnSumma
         summary = summary.model_copy(update={"unit": column.unit})
     if column.kind in ("words", "yes-no"):
         return summary.model_copy(update={"frequent": _frequent(column.cells, noise)})
-    counts = noise.add(magnitudes_of(numbers_of(column.kind, column.cells, notation, column.unit)))
+    numbers = numbers_of(column.kind, column.cells, notation, column.unit)
+    # The histogram's bins are fixed orders of magnitude, because bins that followed the data would reveal them.
+    counts = noise.add(magnitudes_of(numbers))
     return summary.model_copy(update={"magnitudes": tuple(map(round, counts.tolist()))})
 
 

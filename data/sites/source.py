@@ -3,6 +3,8 @@
 A site is an institution that trains on its own data, and `reading.py` creates its `SiteSource` from files. Each example
 has a key, a hash of its content, which decides its *side*: training or held out. A `Split` records how the keys were
 computed, so that a run divides the data alike after a restart.
+For a table, `Split.columns` names the columns that are hashed. `Keys` and `Rows` are arrays of keys and of indices.
+A *running text* is the whole text of one user for a language model, and is divided by `divide_texts`.
 
 Earlier versions of fedbus chose the side by an example's position in the file. Runs that began then keep that division
 (`Split.by_position`). For them, `Split.first_keys` records which example was at each position.

@@ -2,6 +2,11 @@
 
 `fedbus data prepare` calls this for a table that has no schema yet. Every other column gets a reason why it is left
 out, which the user sees. An empty reason marks an input.
+
+A `Content` is a parsed column, whose `kind` is "number", "date", "yes-no" or "words". Its `numbers` [n, ...] have NaN
+for empty cells, and dates as days since 1970. For words, `cells` has the distinct `values` and their `counts`.
+`why_useless` returns the reason against a column, such as `CONSTANT` or `ID`. An example's *width* is its number of
+values, in which each category counts as one.
 """
 
 from __future__ import annotations

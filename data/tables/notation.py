@@ -1,6 +1,9 @@
 """Read numbers, dates and amounts with a unit, such as `80 MB`, in the notations that people and programs use.
 
 The decimal sign and the order of day and month are settled once for a whole table.
+
+`Table.cells` returns a typed array for a column that needs no parsing, and otherwise `Cells`: the distinct `values`,
+and in `codes` each row's index among them. A QuestionError asks the user to settle an ambiguity with an option.
 """
 
 from __future__ import annotations
@@ -65,7 +68,8 @@ class Notation(NamedTuple):
 def _number_pattern(decimal: str, thousands: str) -> re.Pattern[str]:
     """Return the pattern of a number. Signs between thousands must have groups of three digits behind them.
 
-    A number does not begin with 0 and another digit: 01234 is a code.
+    A number does not begin with 0 and another digit: 01234 is a code. The groups are its `sign`, its `whole` part, the
+    separator of thousands (`group`), and the `rest` with the decimals and the exponent.
     """
     return re.compile(
         rf"(?P<sign>[-+−]?)\s*{_CURRENCY}?\s*(?=[{decimal}]?\d)"
@@ -113,8 +117,8 @@ def numbers_in(values: Sequence[Any], decimal: Decimal) -> NDArray[np.float64]:
         if match := _NUMBERS[decimal].fullmatch(_signed(text, whole=has_minus_behind)):
             sign = match["sign"].replace("−", "-")
             whole = match["whole"] or "0"
-            rest = match["rest"]
-            numbers[index] = float(sign + whole.replace(match["group"] or " ", "") + rest.replace(",", "."))
+            digits = whole.replace(match["group"] or " ", "")
+            numbers[index] = float(sign + digits + match["rest"].replace(",", "."))
     # Models compute in float32, where larger numbers would be infinite.
     numbers[~(np.abs(numbers) <= np.finfo(np.float32).max)] = np.nan
     return numbers
@@ -175,9 +179,12 @@ def _find_decimal(columns: Mapping[str, Cells], *, usual: Decimal | None, commas
         elif any(map(_AMBIGUOUS_NUMBER.fullmatch, texts)):
             doubts.append((name, texts))
     if len(proofs) == 2:
-        one, comma = proofs[","]
-        other, point = proofs["."]
-        raise _question(f"{one} has {quoted(comma)}, but {other} has {quoted(point)}: which sign is the decimal sign?")
+        comma_column, comma = proofs[","]
+        point_column, point = proofs["."]
+        raise _question(
+            f"{comma_column} has {quoted(comma)}, but {point_column} has {quoted(point)}: "
+            "which sign is the decimal sign?"
+        )
     if proofs:
         return next(iter(proofs))
     if usual is not None or not doubts:
@@ -283,8 +290,9 @@ def _find_day_first(columns: Mapping[str, Cells], *, usual: bool | None) -> bool
                 doubt = name, value
     if doubt is None or usual is not None:
         return bool(usual)
+    column, example = doubt
     raise QuestionError(
-        f"{doubt[0]} has {quoted(doubt[1])}, and no date of the table shows whether the day or the month comes first",
+        f"{column} has {quoted(example)}, and no date of the table shows whether the day or the month comes first",
         hint=f"add --dates {DAY_FIRST} or --dates {MONTH_FIRST} to the command",
         option="dates",
         choices=(DAY_FIRST, MONTH_FIRST),

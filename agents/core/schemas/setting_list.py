@@ -2,7 +2,6 @@
 
 Settings are given as tables in tables, as in a run file. A *path* names one by its fields, as events do:
 ``training.select``. A *key* names it as run files and Python do: ``training.train_on``.
-The last two functions use the list to translate a config, or its validation error, from paths to keys.
 """
 
 from __future__ import annotations

@@ -2,6 +2,7 @@
 
 The *operator*, whom sites know as the coordinator, has a login for the broker. A *researcher* has only a token, and
 works through the gateway. Commands for the operator alone use ``connected``, and those for both use ``reached``.
+Once connected, ``warn_of_restore`` tells the operator if the broker has gone back to a backup.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """Define how the phones of a school class train in ``fedbus lesson``.
 
 The model's classes are called *things*. A *saboteur* is a phone that swaps its labels, and it *shouts* by scaling up
-its update.
+its update. A *defended* round aggregates robustly, and ``ignored_users`` tells which phones that has left out.
 
 The pupils have to see three effects: the model learns at once, shouting saboteurs ruin it, and robust aggregation
 (Multi-Krum) repairs it. Three choices make that hold for any number of phones and earlier rounds:
