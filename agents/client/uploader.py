@@ -3,6 +3,9 @@
 A small update travels in one frame. For a large one, the client sends ``UploadBegin``, the chunks and ``UploadCommit``,
 and the gateway acknowledges the received bytes with ``UploadOffset``. In both cases, the gateway's last answer is its
 *verdict*: ``UploadAccepted`` or ``UploadRejected``.
+
+A ``TaskUpload`` is the result of a task: the update's bytes (``data``), its ``metrics``, and for a masked update the
+encrypted seeds of its masks (``seals``). A ``crash_point`` does nothing, unless a test asks to kill the process there.
 """
 
 from __future__ import annotations

@@ -2,6 +2,15 @@
 
 ``BatchLabeller`` calls ``LabelApi.ask`` for each batch. Each request first reserves its possible cost. If the server
 refuses a parameter, later requests avoid it.
+
+``LabelApi`` coordinates these objects:
+
+- ``RequestForm`` has the parameters and the most images of a request, as learned from refusals.
+- ``CostBudget.hold`` reserves dollars, between a highest and a lowest useful amount. ``settle`` replaces this ``Hold``
+  by the real cost. ``_facts`` has the model's prices, and gives the cost None if they are unknown.
+- ``Messages`` words errors for the operator. It is unrelated to the chat ``messages`` that ``Prompt`` builds.
+- A ``Reply`` has an *answer* for each image, which is the text that names its class, or else a ``failure``. After
+  ``too_many``, the caller can try fewer images. Its ``problem`` says why the server's text could not be read.
 """
 
 from __future__ import annotations
@@ -92,6 +101,7 @@ class LabelApi:
         self._messages = Messages(settings, model, command)
         self._free = asyncio.Semaphore(concurrency)
         self._blocked_until = 0.0
+        """The monotonic time until which a rate limit delays all requests."""
         self._has_answered = False
         self._last_reply_at = self._longest_silence_s = 0.0
         self._warned: dict[str, float] = {}
@@ -132,7 +142,7 @@ class LabelApi:
             if ended is not None:
                 raise ended
             if self.form.most_images and len(images) > self.form.most_images:
-                return Reply(None, "too_many")
+                return Reply(answers=None, failure="too_many")
             while True:
                 parameters = self.form.parameters(self._prompt, len(images))
                 try:
@@ -208,7 +218,8 @@ class LabelApi:
         highest_cost = self._facts.cost(prompt_tokens, tokens or expected.completion_tokens) or 0.0
         expected_cost = self._facts.cost(prompt_tokens, expected.completion_tokens) or 0.0
         may_lower = limit_name is not None and self.form.may_lower(limit_name)
-        hold = await self._budget.hold(highest_cost, min(highest_cost, expected_cost) if may_lower else highest_cost)
+        lowest_useful = min(highest_cost, expected_cost) if may_lower else highest_cost
+        hold = await self._budget.hold(highest_cost, lowest_useful)
         if limit_name is not None and hold.amount < highest_cost:
             parameters = {**parameters, limit_name: self._facts.completion_tokens(hold.amount, prompt_tokens)}
         return parameters, hold
@@ -267,7 +278,7 @@ class LabelApi:
         """
         kind = kind_of(error)
         if kind == "content":
-            return Reply(None, "refused")
+            return Reply(answers=None, failure="refused")
         if kind == "request" and self.form.avoid(error, parameters):
             return None
         if kind in ("size", "request") and len(images) > 1:
@@ -275,22 +286,24 @@ class LabelApi:
                 "%d images in one request were refused, so fewer are sent: %s", len(images), self._messages.text(error)
             )
             if kind == "size":
-                self.form.limit_images(min(most_images(error) or len(images) // 2, len(images) - 1))
+                # Use the limit that the error states, or else half the images.
+                limit = most_images(error) or len(images) // 2
+                self.form.limit_images(min(limit, len(images) - 1))
             else:
                 self.form.try_fewer_images(len(images) // 2)
-            return Reply(None, "too_many")
+            return Reply(answers=None, failure="too_many")
         if kind == "size" and self.form.allow_fewer_tokens(parameters, self._prompt.most_answer_tokens(len(images))):
             return None
         # ``refused_own`` returns a parameter that the operator has set, if the error names one. That needs no probe.
         if kind == "request" and self.form.refused_own(error) is None:
             # The message may not show whether the image is the reason. A request with a grey image does.
             grey = np.full_like(images[0], _GREY)
-            other = await self._reply_about(grey, parameters)
-            if other is not None:
+            grey_reply = await self._reply_about(grey, parameters)
+            if grey_reply is not None:
                 # The image was the cause, so undo ``try_fewer_images``.
                 self.form.restore_limit()
                 log.warning("the API refused an image, which gets no label: %s", self._messages.text(error))
-                return Reply(None, "refused", other.prompt_tokens, other.completion_tokens)
+                return Reply(None, "refused", grey_reply.prompt_tokens, grey_reply.completion_tokens)
             # Some servers refuse the parameter ``store``, which asks them not to keep the request, without naming it.
             plain = {name: value for name, value in parameters.items() if name != STORE}
             if STORE in parameters and await self._reply_about(grey, plain) and self.form.leave_out(STORE, parameters):

@@ -6,6 +6,10 @@ one was *lost*.
 
 The page also shows one ``Correction``: a training step on a misclassified photo and its augmented copies. A *shard* is
 the stored object with all examples of one user.
+
+A ``Compared`` is the photo with the index ``at`` in the shard of a ``task``. It has the photo's label, and the classes
+that the base model (``before``) and the trained one (``after``) predict. ``Predictions`` maps each user to a task and
+to the metrics that its client reported. A *protected* run masks its updates.
 """
 
 from __future__ import annotations
@@ -110,10 +114,11 @@ async def read_photos(bus: EventBus, started: RunStarted) -> Photos:
     if not has.user_figures:
         return Photos(missing="a protected run reports no predictions")
     models = await find_models(bus, started)
+    # These are the rounds whose models have predictions, the nearest to the best model first.
     rounds = predicted_rounds(models.models, models.scores.values())
     if not rounds:
         return Photos(missing="the predictions of a trained model are known only after two rounds")
-    before = await _predictions(bus, started, models, 0)
+    before = await _predictions(bus, started, models, number=0)
     for number in rounds[:MAX_ROUNDS]:
         after = await _predictions(bus, started, models, number)
         if examples := await asyncio.to_thread(compared, before, after):
@@ -146,6 +151,7 @@ async def _with_images(bus: EventBus, number: int, examples: Sequence[Compared],
     spec = await read_document(bus, examples[0].task.spec, TaskSpec)
     groups = {}
     for outcome in GROUPS:
+        # ``varied`` orders the photos so that every label comes once before any comes again.
         groups[outcome] = varied(example for example in examples if example.outcome == outcome)
     shown = [example for group in groups.values() for example in group[:MAX_PHOTOS]]
     trained = _first_trained(shown, before, spec)
@@ -199,13 +205,16 @@ def _has_trained_copies(example: Compared, before: Predictions, spec: TaskSpec) 
     """Return whether the client trained on copies of all chosen images. A time limit can end its training earlier."""
     _, metrics = before[example.task.user]
     chosen = metrics.examples if spec.select == "all" else metrics.mismatched_images
+    # With a batch size, clients train on plain batches. Without one, each step is an image with its augmented copies.
     has_copies = spec.batch_size is None and spec.augmentations > 0
     return has_copies and metrics.trained_images >= chosen * (1 + spec.augmentations)
 
 
 def _batch(images: NDArray[np.uint8], example: Compared, spec: TaskSpec, model: ImageSpec) -> tuple[str, ...]:
     """Return a photo and its augmented copies. The clients' own code makes them, so they equal the trained ones."""
-    made = next(ImageClassification(model).batches(images, [example.at], example.task, spec)).made
+    step = next(ImageClassification(model).batches(images, [example.at], example.task, spec))
+    # ``made`` is either the copies as model inputs [n, channels, height, width], or a ``Copies`` that computes them.
+    made = step.made
     inputs = made.make() if isinstance(made, Copies) else made
     channels_last = inputs[: MAX_BATCH - 1].transpose(0, 2, 3, 1)
     # Undo the normalisation of the model's inputs.

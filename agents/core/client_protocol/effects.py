@@ -9,6 +9,7 @@ Results may arrive in any order, and also after the connection has closed. If th
 result. ``CheckToken`` may also get none if its connection has closed.
 
 A *lease* is the right of one client to work on one task. A *sequence* is an event's position in the broker's stream.
+A *frame* is one WebSocket message. A *helper* is a party of secure aggregation, which unmasks the sum of a round.
 """
 
 from __future__ import annotations
@@ -174,7 +175,8 @@ class CommitUpdate:
             seals=self.seals,
         )
         # A run with masked updates does not publish how long a task took, because that depends on the data.
-        return event.model_copy(update={"times": protection_of(self.expected.config).public(lease.times(now))})
+        public_times = protection_of(self.expected.config).public(lease.times(now))
+        return event.model_copy(update={"times": public_times})
 
 
 @dataclass(frozen=True)

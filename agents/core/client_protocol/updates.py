@@ -1,5 +1,8 @@
 """Follow an update from its first frame to the gateway's answer, which ends the client's lease of the task.
 
+A *lease* is one client's right to do one task. Its ``record`` names the task and the client, and its ``key`` is the
+task's run, round and user. An ``Upload`` is one attempt to send the update, under a number that the client chooses.
+
 1. ``begin`` finds the lease and checks the size. It may wait until the gateway has read the round's plan.
 2. If the first frame does not contain the bytes, ``Uploads`` receives them in chunks, and ``complete`` follows.
 3. The gateway *commits* the update: it checks the bytes, stores them and publishes ``update.submitted``.
@@ -56,6 +59,13 @@ class Updates:
 
     While an update is being committed or rejected its lease is ``committing``, and nothing else may end it. The answer
     goes to the connection that the client has by then.
+
+    Args:
+        clients: the connected clients, and the counts of rejections that lead to a ban.
+        presence: closes connections.
+        pool: owns the leases. ``finish`` ends a lease whose task needs no more work, and ``give_back`` ends one whose
+            task the broker has to deliver again. Both can record an outcome, which ``_answer_late`` reads later.
+        runs: the state of all runs, from the events up to the position ``runs.sequence`` in the broker's stream.
 
     Attributes:
         accepted: number of updates accepted so far.
@@ -119,7 +129,8 @@ class Updates:
         except UpdateRefusedError as error:
             self._reject(lease, error)
             return
-        upload = Upload(connection, lease, message.upload, message.sha256, Progression(size, 0), data=data)
+        progression = Progression(size=size, offset=0)
+        upload = Upload(connection, lease, message.upload, message.sha256, progression, data=data)
         if isinstance(message, WholeUpdate):
             self.whole_bytes += size
             self._commit(upload, message, now)
@@ -135,6 +146,7 @@ class Updates:
         """
         upload = self._uploads.take(connection, message)
         if not self._answer_late(connection, message):
+            # This raises ``unknown_lease`` unless the client still has the lease.
             self._pool.lease_of(connection.client, message.lease)
             self._commit(upload, message, now)
 
@@ -201,6 +213,7 @@ class Updates:
         else:
             self.accepted += 1
             self._pool.finish(lease, "accepted")
+            # An accepted update improves the client's reputation, and clears its count of rejections.
             self._pool.credit(lease)
             self._clients.forgive(lease.record.client, lease.record.token, lease.address)
             self._pool.send(lease, UploadAccepted(lease=lease.id, upload=lease.upload))
@@ -210,7 +223,7 @@ class Updates:
     def _reject(self, lease: Lease, error: UpdateRefusedError) -> None:
         """Reject the lease's update. The lease ends when the gateway calls ``finish_rejection``."""
         lease.committing = True
-        self._publish_rejection(lease, error, None)
+        self._publish_rejection(lease, error, asker=None)
 
     def task_failed(self, connection: ClientSession, message: TaskFailed, now: float) -> None:
         """Handle a client's report that it cannot do a task, or does not take part in its run.
@@ -234,7 +247,9 @@ class Updates:
         """Count a fault of the client. Return its task to the broker, or abandon the task if no client can do it."""
         self._pool.reputation.record_fault(lease.record.client, lease.record.token)
         declined = self._pool.declined
-        delay_s = declined.decline(lease.key, lease.record.client, self._pool.able(lease.record.task, now), now)
+        able_clients = self._pool.able(lease.record.task, now)
+        # This gives the seconds until the task's next delivery, or None if the task is to be abandoned.
+        delay_s = declined.decline(lease.key, lease.record.client, able_clients, now)
         if delay_s is None and self._runs.visitor_round(lease.record.task.run, lease.record.task.round):
             # Any visitor of a website may take this task, and the next one may succeed. So it is never abandoned.
             delay_s = MAX_DELAY_S
@@ -332,7 +347,8 @@ class Updates:
             return
         client = lease.record.client
         token = lease.record.token
-        if self._clients.count_rejection(client, token, lease.address, now):
+        is_banned = self._clients.count_rejection(client, token, lease.address, now)
+        if is_banned:
             connection = self._clients.get(client)
             if connection is not None:
                 self._presence.close(connection, SHUT_OUT, now)

@@ -7,6 +7,10 @@ step, this code need not give the same bits on every machine, so it may use fast
 The ``Basis`` turns blocks of n rows into transposed design matrices [width, n]. The linear *predictors* [outputs, n]
 have an output for each class but the first, which is the reference. The ``Support`` collects the rows' weights, so that
 a site can refuse to send sums that a few rows dominate, and that would reveal those rows.
+
+``Rows`` has the inputs and ``labels`` of a table, and its ``study`` describes the columns. In ``Derivatives``, the
+deviance is -2 times the log-likelihood, ``gradient`` is that of the log-likelihood, and ``hessian`` is the negative of
+its Hessian. ``Floats`` is an array of float64.
 """
 
 from __future__ import annotations

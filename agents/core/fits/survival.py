@@ -3,6 +3,9 @@
 These rows are one stratum with its own baseline hazard, so no risk set spans two sites, and the server can add up their
 derivatives. ``rows.labels`` are the times, and ``rows.events`` is 1 for an event and 0 for a censored row. The *risk*
 of a row is the exponential of its linear predictor.
+
+The ``Basis`` turns n rows into their transposed design matrix [width, n], or into their linear predictors [1, n].
+``Derivatives.hessian`` is the negative Hessian of the log-likelihood.
 """
 
 from __future__ import annotations
@@ -33,6 +36,8 @@ class _RiskSets:
     """
 
     def __init__(self, times: Floats, events: Floats, risks: Floats) -> None:
+        # Times are referred to by their index among the distinct times. ``reduceat`` sums the rows of each time, and
+        # the cumulative sum adds all longer times. ``at_risk``, ``leaving`` and ``ties`` have a value for each event.
         _, first_rows, self._time_of_row = np.unique(-times, return_index=True, return_inverse=True)
         self.bounds = np.append(first_rows, len(times))
         self._events = events
@@ -81,7 +86,9 @@ def cox_derivatives(rows: Rows, basis: Basis, coefficients: Floats, support: Sup
 
     # The Hessian subtracts the square of each event's mean input, (at_risk - share * leaving) / size. Expanding it
     # gives at_risk², at_risk * leaving and leaving², with these three factors for each time.
-    of_at_risk, of_both, of_leaving = (sets.by_time(sets.shares**power / sets.sizes**2) for power in range(3))
+    at_risk_factors, mixed_factors, leaving_factors = (
+        sets.by_time(sets.shares**power / sets.sizes**2) for power in range(3)
+    )
     # The rows of earlier blocks have longer times, so their weighted sum belongs to every risk set of a later block.
     longer_lived = np.zeros((basis.width, 1))
     for times in sets.blocks():
@@ -92,11 +99,11 @@ def cox_derivatives(rows: Rows, basis: Basis, coefficients: Floats, support: Sup
         at_risk = longer_lived + np.add.reduceat(weighted, first_rows, axis=1).cumsum(axis=1)
         leaving = np.add.reduceat(weighted * events[block], first_rows, axis=1)
         longer_lived = at_risk[:, -1:]
-        mixed = (at_risk * of_both[times]) @ leaving.T
+        mixed = (at_risk * mixed_factors[times]) @ leaving.T
         total.gradient += design @ (events[block] - expected_events[block])
         total.hessian += (design * expected_events[block]) @ design.T
-        total.hessian -= (at_risk * of_at_risk[times]) @ at_risk.T
-        total.hessian -= (leaving * of_leaving[times]) @ leaving.T
+        total.hessian -= (at_risk * at_risk_factors[times]) @ at_risk.T
+        total.hessian -= (leaving * leaving_factors[times]) @ leaving.T
         total.hessian += mixed + mixed.T
     return total
 
@@ -113,8 +120,9 @@ def concordance(rows: Rows, predictors: Floats) -> float | None:
     """
     has_event = rows.events > 0
     # ``ends`` orders the rows by time. A row that is censored at the time of an event has outlived it, so it gets +1.
-    ends = 2 * np.unique(rows.labels, return_inverse=True)[1] + ~has_event
-    ranks = np.unique(predictors, return_inverse=True)[1]
+    _, time_ranks = np.unique(rows.labels, return_inverse=True)
+    ends = 2 * time_ranks + ~has_event
+    _, risk_ranks = np.unique(predictors, return_inverse=True)
     pairs = 0
     concordant = 0.0
     # Comparing all pairs would take quadratic time. Instead, each pair is counted at the highest bit in which its two
@@ -123,29 +131,35 @@ def concordance(rows: Rows, predictors: Floats) -> float | None:
     for bit in range(int(ends.max()).bit_length()):
         is_later = (ends >> bit) % 2 == 1
         is_earlier = has_event & ~is_later
-        groups = (ends >> (bit + 1)) * len(rows)
-        keys = groups + ranks
-        later = np.sort(keys[is_later])
-        first = later.searchsorted(groups[is_earlier])
-        lower = later.searchsorted(keys[is_earlier]) - first
-        lower_or_equal = later.searchsorted(keys[is_earlier], "right") - first
-        pairs += int((later.searchsorted(groups[is_earlier] + len(rows)) - first).sum())
+        # Each group has its own range of ``len(rows)`` keys.
+        lowest_keys = (ends >> (bit + 1)) * len(rows)
+        keys = lowest_keys + risk_ranks
+        later_keys = np.sort(keys[is_later])
+        group_starts = later_keys.searchsorted(lowest_keys[is_earlier])
+        group_stops = later_keys.searchsorted(lowest_keys[is_earlier] + len(rows))
+        lower = later_keys.searchsorted(keys[is_earlier]) - group_starts
+        lower_or_equal = later_keys.searchsorted(keys[is_earlier], "right") - group_starts
+        pairs += int((group_stops - group_starts).sum())
+        # A lower risk is in both counts and an equal one only in the second, so halving gives them 1 and 0.5.
         concordant += float((lower + lower_or_equal).sum()) / 2
     return concordant / pairs if pairs else None
 
 
 def horizon_of(study: Study) -> float:
-    """Return the time at which the calibration compares risks: the mean time of the schema, with two digits."""
+    """Return the *horizon*, the time at which predicted and observed probabilities of an event are compared.
+
+    It is the mean time in the study's description of the label, rounded to two significant digits.
+    """
     return float(f"{study.label.centre:.2g}")
 
 
-def predicted_risks(predictors: Floats, training: Rows, of_training: Floats) -> Floats:
+def predicted_risks(predictors: Floats, training: Rows, training_predictors: Floats) -> Floats:
     """Return the probability of an event until the horizon, with Breslow's baseline hazard of the training rows.
 
-    ``predictors`` are the linear predictors of the rows to predict, and ``of_training`` those of the training rows.
+    ``predictors`` belong to the rows to predict, and ``training_predictors`` to the training rows.
     """
-    highest = of_training.max()
-    baseline = _hazards_until_horizon(training, np.exp(_log_risks(of_training, highest))).sum()
+    highest = training_predictors.max()
+    baseline = _hazards_until_horizon(training, np.exp(_log_risks(training_predictors, highest))).sum()
     return np.asarray(-np.expm1(-baseline * np.exp(_log_risks(predictors, highest))))
 
 

@@ -75,7 +75,8 @@ def aucs(
     for label in np.flatnonzero(np.bincount(labels)).tolist():
         # Each part has a column with the class's probability for all its examples. The *positives* are its entries for
         # the examples that really have the class.
-        columns = list(map(probabilities[:, label].copy().take, parts))
+        class_probabilities = probabilities[:, label].copy()
+        columns = [class_probabilities.take(part) for part in parts]
         positives = [
             np.sort(column.compress(part_labels == label))
             for column, part_labels in zip(columns, labels_by_part, strict=True)
@@ -84,9 +85,11 @@ def aucs(
         lowest = min(values[0] for values in positives if len(values))
         upper = [(np.sort(column.compress(column >= lowest)), len(column)) for column in columns]
         # ``ranks[i][j]`` ranks the positives of part i in part j. The diagonal ranks each part by itself.
-        ranks = [[_doubled_ranks(values, *column) for column in upper] for values in positives]
+        ranks = [[_doubled_ranks(values, largest, size) for largest, size in upper] for values in positives]
         # Like ``results`` and ``sizes``, the next two lists begin with all examples, and then have each part.
-        doubled = [sum(map(sum, ranks)), *(row[part] for part, row in enumerate(ranks))]
+        ranks_among_all = sum(map(sum, ranks))
+        ranks_within_parts = [row[part] for part, row in enumerate(ranks)]
+        doubled = [ranks_among_all, *ranks_within_parts]
         counts = [sum(map(len, positives)), *map(len, positives)]
         for result, total, count, size in zip(results, doubled, counts, sizes, strict=True):
             if 0 < count < size:

@@ -7,6 +7,9 @@ in float64, and rounded to float32 once.
 
 The result is the mean of FedAvg (McMahan et al. 2017, arXiv 1602.05629). Updates are deltas from the round's base
 model, weighted by each user's number of examples.
+
+``FRACTION_BITS`` is the 32 above. For speed, values are rounded by adding ``_ROUNDER`` and reading the float's bits as
+an integer. That integer is too large by ``_ROUNDER_BITS``, so ``_total`` is right only after ``_subtract_rounders``.
 """
 
 from __future__ import annotations
@@ -43,6 +46,7 @@ _ROUNDER_LIMIT = 2.0**51
 """``_ROUNDER`` rounds only values of a smaller magnitude."""
 _ROUNDER_BITS = int(np.float64(_ROUNDER).view(np.int64))
 """The bits of ``_ROUNDER`` as an integer. Subtracting them from the bits of the sum leaves the rounded integer."""
+_CACHE_LINE_BYTES = 64
 
 
 class AggregationOverflowError(FedbusError):
@@ -68,7 +72,7 @@ class FixedPointSum:
         self.size = size
         self.weight = 0
         self.updates = 0
-        self._total: NDArray[np.int64] = _aligned(1, size)[0].view(np.int64)
+        self._total: NDArray[np.int64] = _aligned(rows=1, columns=size)[0].view(np.int64)
         self._rounders: Counter[tuple[int, int]] = Counter()
         """For the start and end of a block, how often ``_total`` still contains ``_ROUNDER_BITS`` there.
 
@@ -76,6 +80,7 @@ class FixedPointSum:
         self._magnitude = 0.0
         """An upper bound on the magnitude of every integer in the sum, with which an overflow is ruled out."""
         self._scratch = _aligned(_THREADS, max(1, min(size, _BLOCK)))
+        """A row of working memory for each thread. Row 0 belongs to the calling thread."""
 
     def add_update(self, parts: Sequence[UpdatePart], weight: int) -> None:
         """Add one update that is read part by part, by several threads if it is large.
@@ -103,10 +108,11 @@ class FixedPointSum:
             magnitude = self._magnitude_of(max(result.largest for result in results), weight)
             self._check_bound(self._magnitude + magnitude)
         except Exception:
-            # Undo the parts that each thread has added. ``measured_part`` returns a part and its largest magnitude.
+            # Undo the parts that each thread has added.
             for result in results:
                 for index in range(result.indices.start, result.end, result.indices.step):
-                    self._add_part(*measured_part(parts, index), weight, -1, self._scratch[0])
+                    part, largest = measured_part(parts, index)
+                    self._add_part(part, largest, weight, sign=-1, scratch=self._scratch[0])
             raise
         self._magnitude += magnitude
         self.weight += weight
@@ -128,6 +134,7 @@ class FixedPointSum:
         if deltas.shape != (len(weights), self.size):
             return False
         factors = np.array(weights, np.float64)[:, None] * 2.0**FRACTION_BITS
+        # This is the bound of ``_magnitude_of``, with 1 for the rounding of each update.
         magnitude = self._magnitude + sum(largest * factor + 1.0 for factor in factors[:, 0].tolist())
         can_round = largest * factors.max(initial=0.0) < _ROUNDER_LIMIT
         if magnitude >= _SUM_LIMIT or not can_round or min(weights, default=0) < 0:
@@ -254,7 +261,8 @@ class FixedPointSum:
         scratch = self._scratch[indices.start]
         try:
             for index in indices:
-                largest = max(largest, self._add_part(*measured_part(parts, index), weight, 1, scratch))
+                largest_in_part = self._add_part(*measured_part(parts, index), weight, sign=1, scratch=scratch)
+                largest = max(largest, largest_in_part)
         except Exception as error:
             return _ThreadResult(indices, index, largest, error)
         return _ThreadResult(indices, indices.stop, largest, None)
@@ -314,6 +322,7 @@ class _ThreadResult(NamedTuple):
 
 def _aligned(rows: int, columns: int) -> NDArray[np.float64]:
     """Return zeros that start at a cache line. The CPU writes them faster than with numpy's default alignment."""
-    memory = np.zeros(8 * rows * columns + 64, np.uint8)
-    start = -memory.ctypes.data % 64
-    return memory[start : start + 8 * rows * columns].view(np.float64).reshape(rows, columns)
+    size_bytes = np.dtype(np.float64).itemsize * rows * columns
+    memory = np.zeros(size_bytes + _CACHE_LINE_BYTES, np.uint8)
+    start = -memory.ctypes.data % _CACHE_LINE_BYTES
+    return memory[start : start + size_bytes].view(np.float64).reshape(rows, columns)

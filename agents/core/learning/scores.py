@@ -5,6 +5,9 @@ A model that estimates a *quantity*, which is a numeric label, has R² and the m
 
 The examples are also scored in two *halves*. The *selection* half chooses a run's best round, and the *report* half
 measures that round's model without the bias of this choice.
+
+``ModelScores`` is the complete result, and contains the ``ClassScores``. A ``Score`` is its summary for events, with
+one number for each measure. ``Halves`` is a pair of such summaries.
 """
 
 from __future__ import annotations
@@ -265,7 +268,8 @@ def log_odds(logits: NDArray[np.float32]) -> NDArray[np.float64]:
     # Add the classes to the left of each class, and then those to its right. Subtracting from a total would cancel.
     others = np.full_like(values, -np.inf)
     others[:, 1:] = np.logaddexp.accumulate(values[:, :-1], axis=1)
-    others[:, :-1] = np.logaddexp(others[:, :-1], np.logaddexp.accumulate(values[:, :0:-1], axis=1)[:, ::-1])
+    from_the_right = np.logaddexp.accumulate(values[:, :0:-1], axis=1)[:, ::-1]
+    others[:, :-1] = np.logaddexp(others[:, :-1], from_the_right)
     return values - others
 
 

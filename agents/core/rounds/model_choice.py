@@ -46,7 +46,9 @@ class RoundModel(NamedTuple):
     Attributes:
         parent: the round whose model it continues.
         answers: how many examples it has learned from. In a trained model, an example counts again in each round.
-        head, sums: only with class sums: the counts of the answers, and the reference to the stored sums.
+        head: only with class sums: the counts of the answers. Those from before its round ``first_removable`` can no
+            longer be taken out.
+        sums: only with class sums: the reference to the stored sums.
     """
 
     weights: Ref
@@ -70,7 +72,8 @@ class ModelChoice:
 
     def __init__(self, started: RunStarted) -> None:
         answers = started.head.answers if started.head else 0
-        self.models = {0: RoundModel(started.base_model, 0, answers, started.head, started.server_state)}
+        base = RoundModel(started.base_model, parent=0, answers=answers, head=started.head, sums=started.server_state)
+        self.models = {0: base}
         self.round = self.newest = self.planned = 0
         self.weights = started.base_model
         self.held_back: dict[int, Literal["unevaluated", "failed", "worse"]] = {}
@@ -78,6 +81,7 @@ class ModelChoice:
         self.taken_out: dict[int, Removal] = {}
         self._waits_for_scores = started.config.visitors is not None and started.config.has_held_out
         self._made_in = {started.base_model.sha256: 0}
+        """The latest round that has made each model, by the SHA-256 of its weights."""
         self._requested: set[int] = set()
         """The rounds for which the operator has named a model."""
         self._ended: float = 0
@@ -169,6 +173,7 @@ class ModelChoice:
     def _fold_score(self, evaluated: ModelEvaluated) -> None:
         """Record a score, and share its model if that was held back and is not clearly worse than the best."""
         number = evaluated.round
+        # The event has the scores of the base model and of this round's (``updated``), on ``images`` examples.
         criterion = deciding_criterion(evaluated)
         self._merits[0] = criterion.merit(evaluated.base)
         merit = criterion.merit(evaluated.updated)
@@ -177,7 +182,8 @@ class ModelChoice:
             return
         # The operator can choose a model without a score. The base model always has one.
         best = self._merits.get(self._best, self._merits[0])
-        if merit < lowest_merit(best, criterion, evaluated.images):
+        is_clearly_worse = merit < lowest_merit(best, criterion, examples=evaluated.images)
+        if is_clearly_worse:
             self.held_back[number] = "worse"
         elif number > self._decided:
             if merit > best:

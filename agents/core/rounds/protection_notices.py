@@ -1,10 +1,17 @@
 """Judge a protected run before it starts: refuse one that cannot work, and tell the operator what the others promise.
 
-In a protected run, clients clip and mask their updates. *Helpers* remove the masks from each round's sum and add noise,
-which gives every user (ε, δ)-differential privacy. Commands respell a setting in backticks as their option.
+In a protected run, clients clip and mask their updates. *Helpers*, which are separate parties, remove the masks from
+each round's sum and add noise. The *promise* is the resulting (ε, δ)-differential privacy for every user. The users are
+simulated, or they are *sites* (institutions) or the *visitors* of a website.
 
-A run's ``Terms`` are its privacy settings with the defaults filled in. Their ``epsilon`` is None without noise. The
-*noise share* is the norm of all the run's noise, divided by the farthest that its users can move the model.
+A run's ``Terms`` are its privacy settings with the defaults filled in:
+
+- ``noise`` is each helper's noise multiplier, and ``epsilon`` is None if that is 0.
+- ``sensitivity`` is the number of clip norms by which one user can change a sum, so it divides the effective noise.
+- ``min_users`` is the fewest users in a sum, and ``max_participations`` the most sums that contain one user.
+
+The *noise share* is the norm of all the run's noise, divided by the farthest that its users can move the model.
+The texts name settings in backticks, which each command replaces by its own options.
 """
 
 from __future__ import annotations
@@ -119,8 +126,8 @@ def _promise(config: RunConfig, terms: Terms) -> Iterator[Notice]:
     norm = f"{config.clip_norm:g}"
     if config.protection and config.protection.adaptive_clipping:
         norm += " at first"
-    # Regressions of tables (``fit``) and class sums send sums over examples, which are never clipped. For other runs,
-    # ``MAX_CLIP_NORM`` stands for no clipping.
+    # With ``sends_sums``, an update is sums over examples, as for the regression of a table (``fit``), and is never
+    # clipped. For other runs, ``MAX_CLIP_NORM`` stands for no clipping.
     if config.sites:
         noun = "rows" if config.fit else "examples"
         weights = f"Sites weigh by their {noun}" if config.sends_sums else "All sites weigh the same"
@@ -223,16 +230,16 @@ def _weaknesses(config: RunConfig, terms: Terms, parameters: int, earlier: RunCo
 
 def _last_round(config: RunConfig, terms: Terms) -> int:
     """Return the last round that has enough users with a budget, if every selected user takes part."""
-    full, left = divmod(config.users * terms.max_participations, config.round_updates)
-    return full + 1 if left >= terms.min_users else full
+    full_rounds, users_left = divmod(config.users * terms.max_participations, config.round_updates)
+    return full_rounds + 1 if users_left >= terms.min_users else full_rounds
 
 
 def _useful_epsilon(config: RunConfig, share: float) -> int | None:
     """Return a whole ε with which the run gets no warning about its noise, or None if it is too large for a promise."""
     terms = terms_of(config)
-    epsilon = epsilon_of(
-        terms.noise / terms.sensitivity * WARNED_NOISE_SHARE / share, terms.max_participations, terms.delta
-    )
+    # The noise share is proportional to the noise multiplier.
+    bearable_noise = terms.noise / terms.sensitivity * WARNED_NOISE_SHARE / share
+    epsilon = epsilon_of(bearable_noise, terms.max_participations, terms.delta)
     return math.ceil(epsilon) if epsilon <= LARGEST_USEFUL_EPSILON else None
 
 

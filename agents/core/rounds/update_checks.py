@@ -4,6 +4,10 @@ The gateway runs these checks before it publishes an update, and a replay repeat
 
 A task usually comes with the examples and labels of a simulated user, so the server can recompute the client's counts.
 A *real user* keeps its examples. It is a *site* (an institution) or a *visitor* of a website.
+
+In a client's metrics, ``examples`` counts the labelled examples, ``mismatched_images`` the misclassified ones, and
+``trained_images`` all that went through training, with augmented copies and in all epochs. These names also apply to
+examples that are not images. ``own_examples`` is set if the client has trained on examples that the server lacks.
 """
 
 from __future__ import annotations
@@ -131,6 +135,7 @@ def _check_task_examples(metrics: UpdateMetrics, expected: Expected, has_predict
         raise UpdateRefusedError("metrics", f"a prediction must be a class from 0 to {top - 1}")
     steps = config.steps
     training = config.training
+    # Under a time limit, a client may stop early. ``account`` accepts its count if a training step ends there.
     stopped_after = None if training.time_limit_s is None else metrics.trained_images
     epochs = expected.epochs or training.epochs
     predictions: Sequence[int] = metrics.predictions

@@ -5,11 +5,19 @@ Each call of ``setting`` declares one setting completely, with its option, its f
 - ``name`` is its key in run files, and ``spellings`` maps values as users write them to the stored ones.
 - ``is_main`` shows it in ``--help``, and ``first_screen`` is its position among the main fields of the web form.
 - ``why_no_option`` and ``why_no_form`` leave it out of the command line or the form, and give the reason.
+- ``labellers`` lists the sources of labels to which it applies, and ``old_option`` is a former name of its option.
 - ``always_stored`` writes it to events even if it has its default. A run is identified by the digest of its settings as
   JSON. So never set this for a new setting, and never reorder the fields.
 
-A run's users are simulated, or they are *sites* (institutions) or the *visitors* of a website. A *protected* run masks
-its updates. A *fit* is a regression of a table. With *own code*, a researcher's Python functions do the training.
+The descriptions use these terms:
+
+- A *user* owns examples, and a *client* is a program that trains on them. Users are simulated, or they are *sites*
+  (institutions) or the *visitors* of a website. A visitor takes one of a round's *places*, its slots for updates.
+- A *protected* or *masked* run uses secure aggregation, so that the server sees only the sum of a round's updates.
+- A *fit* is a regression of a table. With *class sums*, the server solves for a linear head from the summed features of
+  each class. With *own code*, a researcher's Python functions do the training.
+- *Held-out* examples are the test set of the whole run. *Held-back* ones are a part of each simulated user's examples.
+- The *artifacts* are the files of the trainable model. A *quantity* is a numeric label.
 """
 
 from __future__ import annotations

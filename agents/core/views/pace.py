@@ -1,5 +1,9 @@
 """Estimate how long a run still takes, from its pace so far.
 
+A ``RunView`` is the run's state according to its events, with a ``RoundView`` for each round. A round is requested at
+``started_at``, and gets its tasks at ``planned_at``. It needs ``quorum`` updates, and has ``counted`` so far, the
+latest at ``counted_at``. ``paused_s`` is the time in which nobody worked on it. ``about`` words the estimate.
+
 ``browser_client/src/runs/pace.ts`` does the same for the dashboard. ``tests/vectors/run_views.json`` has the expected
 results for both.
 """

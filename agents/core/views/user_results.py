@@ -147,13 +147,17 @@ def user_results(events: Sequence[Stored], details: EvaluationDetails | None) ->
 
 
 def _by_class(labelled: LabelledUsers, details: EvaluationDetails, newest: int) -> UserResults:
-    """Measure on the held-out examples, weighted by the classes of each user's labels."""
+    """Measure on the held-out examples, weighted by the classes of each user's labels.
+
+    ``details`` has the accuracy of each class for the ``base`` model and for the newest one, which is ``updated``.
+    """
     owners, classes = _flat(labelled.labels)
     base, updated = (_accuracies(scores.per_class) for scores in (details.base, details.updated))
     # An example counts if both models have an accuracy for its class.
     has_accuracy = np.isfinite(base) & np.isfinite(updated)
-    counted = classes < len(has_accuracy)
-    counted[counted] = has_accuracy[classes[counted]]
+    is_known_class = classes < len(has_accuracy)
+    counted = is_known_class.copy()
+    counted[is_known_class] = has_accuracy[classes[is_known_class]]
     owners_counted = owners[counted]
     classes_counted = classes[counted]
     measured = np.bincount(owners_counted, minlength=len(labelled.labels))
@@ -185,6 +189,7 @@ def _on_held_back(events: Sequence[Stored], labelled: LabelledUsers) -> UserResu
                 updates.append(data)
             case _:
                 pass
+    # An update's ``base_model`` is the model that its round started from, and so the one that made its predictions.
     measurable = [update for update in updates if held_back.get(update.user)]
     with_base = {update.user: update for update in measurable if update.base_model == base}
     comparable = [update for update in updates if update.user in with_base]

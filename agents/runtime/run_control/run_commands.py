@@ -4,6 +4,9 @@ Commands, the dashboard and Python programs share these functions. Each checks t
 so that the operator gets an error at once, and then publishes the one event to which the agents react.
 
 Sites are institutions that train on their own data, and visitors are people who train in a web page.
+The *labeller* is the agent that labels the examples of a new run. A round with visitors has a fixed number of *places*,
+which they take as they arrive. ``bus.publish`` raises ``ConflictingEventError`` if an event for the same step, such as
+the start of this run, exists with other data.
 """
 
 from __future__ import annotations

@@ -8,6 +8,17 @@ twice: the *first* one at the first model, and the *second* one near the optimum
 The label is a class (it then has ``levels``) or a number, called a *quantity*. k classes are coded as the *corners* of
 a simplex with k - 1 dimensions and edges of length 1, so no residual is longer than 1. The model has one *output* for
 each dimension. The *slopes* are the derivatives of the residuals by the outputs: p(1 - p) for two classes.
+
+The ``Study`` lists the table's inputs and its label. The model is written in two coordinate systems:
+
+- The sites compute with the scaled *features*. They get these and the coefficients as a ``Predictor``.
+- The result is reported in the ``Basis``, which has the usual columns of a design matrix, one *term* for each input.
+
+An ``Encoding`` links the two for one input. Its ``values`` [features, knots + 1] are the unscaled features at each knot
+and for a missing value (a *gap*). They equal ``columns`` times the term's columns, plus ``offsets``.
+
+``product(a, b)`` and ``applied(a, vector)`` stand for ``@``, and ``dot`` sums the products of all elements. Unlike
+numpy's, they give the same bits on every processor, which the replay of a run needs.
 """
 
 from __future__ import annotations
@@ -72,9 +83,9 @@ class Design(ABC):
 
     def __init__(self, study: Study, state: NoisyState) -> None:
         self.study = study
-        *of_inputs, self._label_histogram = state.histograms
-        found = map(self._encoding, range(len(of_inputs)), study.inputs, of_inputs)
-        self._encodings = [encoding for encoding in found if encoding is not None]
+        *input_histograms, self._label_histogram = state.histograms
+        encodings = map(self._encoding, range(len(input_histograms)), study.inputs, input_histograms)
+        self._encodings = [encoding for encoding in encodings if encoding is not None]
         if not self._encodings:
             raise FitFailedError("no input stands out from the noise; use more rows, or a larger ε")
         self.basis = Basis(has_intercept=True, terms=tuple(encoding.term for encoding in self._encodings))
@@ -104,15 +115,18 @@ class Design(ABC):
         """Return the Hessian for the intervals: that of ``cleaned``, less the information that may not be there."""
 
     def first_predictor(self) -> Predictor:
-        """Return the model that predicts the same for all rows."""
+        """Return the model that predicts the same for all rows.
+
+        Its ``constant`` is the feature that the intercept multiplies. A quantity is measured from ``centre`` in units
+        of ``reach``. Sites multiply their Hessian by ``hessian_scale``, so that a typical row nearly fills its bound.
+        """
         coefficients = np.zeros((self.study.outputs, len(self._moments)))
         centre = 0.0
         deviation = 1.0
         if classes := len(self.study.label.levels):
             # Unlike that of a float, the logarithm of a decimal has the same digits on every machine.
             logits = np.array([float(Decimal(share).ln()) for share in self._class_shares()])
-            # ``applied`` multiplies a matrix by a vector. As ``corners.T @ corners`` is half the identity, twice the
-            # transpose turns logits into outputs.
+            # As ``corners.T @ corners`` is half the identity, twice the transpose turns logits into outputs.
             coefficients[:, 0] = 2 * applied(corners_of(classes).T, logits) / self._scale
         else:
             centre, deviation = moments_of(self._label_histogram)
@@ -156,6 +170,7 @@ class Design(ABC):
 
     def expected_hessian(self, rows: float) -> Floats:
         """Return the first Hessian if the inputs were independent."""
+        # Scale the moments so that each row has the squared length 1, which is its bound.
         moments = self._moments * (rows / math.fsum(self._moments.diagonal()))
         return np.kron(self._first_slopes(), moments).astype(np.float64)
 
@@ -194,6 +209,7 @@ class _AdditiveDesign(Design):
         return additive_encoding(index, variable, histogram)
 
     def _usual_effect(self) -> float:
+        # The variances of independent effects add up.
         return _TOTAL_EFFECT / math.sqrt(len(self.study.variables))
 
     def cleaned(self, hessian: Floats, noise: float, rows: float) -> Floats:

@@ -6,6 +6,9 @@ the following rounds.
 Near the optimum b, the gradient at c is H (b - c) plus two errors. The sampling error of the rows has the variance φ H,
 where φ is the dispersion, and the noise has the variance s². With a prior of the variance t², the best estimate has the
 penalty (φ + s² / H) / t². So it is shrunk most in those directions in which the noise outweighs the data.
+
+``product(a, b)`` and ``applied(a, vector)`` stand for ``@``, and ``dot`` is the inner product. Unlike numpy's, they
+give the same bits on every processor, which the replay of a run needs.
 """
 
 from __future__ import annotations
@@ -40,6 +43,7 @@ class Steps:
         design: the model's features. Its ``prior`` returns t for each coefficient.
         curvature: the Hessian and the gradients. Its ``noise`` is the largest eigenvalue of the Hessian's noise. Each
             gradient has the coefficients ``at`` which it was measured, and the standard deviation of its own ``noise``.
+            Its ``values`` are the gradient itself, and ``squares`` is the noisy sum of the squared residuals.
         planned: the number of gradients that will follow this Hessian.
     """
 
@@ -49,6 +53,7 @@ class Steps:
         self._gradients = curvature.gradients
         self._hessian = symmetric_of(np.array(curvature.hessian))
         self._identity = np.eye(len(self._hessian))
+        # In the average, the gradients weigh 1, 2, 3, 3, 3 and so on. ``_noise_variance`` is the s² of that average.
         weights = np.minimum(np.arange(1, len(self._gradients) + 1), _SETTLING_STEPS + 1)
         self._weights = weights / weights.sum()
         noises = self._weights * [gradient.noise for gradient in self._gradients]
@@ -76,6 +81,7 @@ class Steps:
         # Sites multiply the sum of squared residuals by SIDE_WEIGHT before they add noise, so its error is larger.
         uncertainty = math.sqrt(self._noise_variance) / SIDE_WEIGHT
         mean_square = (max(squares, 0.0) + uncertainty) / self._curvature.rows
+        # Sites cut off each residual at 1, so a larger mean square can only be noise.
         return enlarged * min(max(mean_square, _SMALLEST_DISPERSION), 1.0)
 
     def _change(self, position: Floats, gradient: Floats) -> Floats:
@@ -103,7 +109,7 @@ class Steps:
         # Intervals must not be too narrow. So ``cautious`` removes curvature that may be due to noise, and the factor
         # ``interval_prior`` can widen the prior.
         hessian = self._design.cautious(self._hessian, self._curvature.noise)
-        of_gradient = self._dispersion * hessian + self._noise_variance * self._identity
-        information = product(hessian, product(inverse(of_gradient), hessian))
+        gradient_covariance = self._dispersion * hessian + self._noise_variance * self._identity
+        information = product(hessian, product(inverse(gradient_covariance), hessian))
         prior = self._design.prior() * self._design.interval_prior
         return inverse(information + np.diag(1 / (prior * prior)))

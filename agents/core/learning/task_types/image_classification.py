@@ -1,10 +1,13 @@
 """Decode images and make their training batches, for clients that train an image classifier.
 
-A training step is a plain batch of images, or one image with its augmented copies. A ``Batch`` consists of the indices
-of original images, the inputs of the copies, and the targets of both. ``repeated`` is the number of its entries that
-the client does not report as trained.
+A run trains in one of two ways. If it trains on all images, its spec has a ``batch_size``, and a step is a plain batch.
+If it only corrects misclassified images, ``batch_size`` is None, and a step is one image with its augmented copies.
+``spec.augmentations`` is the number of these copies, and ``spec.augmentation`` has the ranges of their random changes.
 
-With the setting ``corrections=fast``, copies are *thinned*: the frozen layers of a ViT skip half of their patches.
+A ``Batch`` consists of the indices of original images (``own``), the inputs of the copies (``made``), and the targets
+of both. ``repeated`` is the number of its entries that the client does not report as trained.
+
+With ``corrections=fast``, copies are *thinned*: the frozen layers of a vision transformer skip half of their patches.
 """
 
 from __future__ import annotations
@@ -68,10 +71,10 @@ class ImageClassification(TaskType):
             for index in chosen:
                 copies = self._copies_of(np.ascontiguousarray(examples[index]), spec)
                 targets = np.full(times + spec.augmentations, task.labels[index], np.int64)
-                yield Batch(np.full(times, index), copies, targets, repeated=times - 1)
+                yield Batch(own=np.full(times, index), made=copies, targets=targets, repeated=times - 1)
             for index, label in enumerate(task.labels):
                 if label is not None and index not in chosen:
-                    yield Batch(np.array([index]), NO_INPUTS, np.array([label]), repeated=1)
+                    yield Batch(own=np.array([index]), made=NO_INPUTS, targets=np.array([label]), repeated=1)
             return
         batches = augment(
             examples, np.array(chosen, np.int64), copies=spec.augmentations, seed=task.seed, spec=spec.augmentation
@@ -79,7 +82,7 @@ class ImageClassification(TaskType):
         for index, images in zip(chosen, batches, strict=True):
             targets = np.full(len(images), task.labels[index], np.int64)
             # The first of ``images`` is the original, which the batch names by its index.
-            yield Batch(np.array([index]), self.inputs(images[1:]), targets)
+            yield Batch(own=np.array([index]), made=self.inputs(images[1:]), targets=targets)
 
     def _copies_of(self, image: NDArray[np.uint8], spec: TaskSpec) -> Copies:
         """Return the cache key of an image's copies, and a function that makes them if the cache lacks the key."""
@@ -87,8 +90,8 @@ class ImageClassification(TaskType):
         def make() -> NDArray[np.float32]:
             # The copies depend only on the pixels: these give the seed, and the image is always number 0 of its set.
             seed = zlib.crc32(image.data)
-            only = np.zeros(1, np.int64)
-            (batch,) = augment(image[None], only, copies=spec.augmentations, seed=seed, spec=spec.augmentation)
+            indices = np.zeros(1, np.int64)
+            (batch,) = augment(image[None], indices, copies=spec.augmentations, seed=seed, spec=spec.augmentation)
             return self.inputs(batch[1:])
 
         recipe = f"{spec.augmentations} {spec.augmentation.model_dump_json()} {image.shape}"
