@@ -1,4 +1,7 @@
-"""Give each class a unique name, and find it by the spellings that files and labels have."""
+"""Give each class a unique name, and find it by the spellings that files and labels have.
+
+A class's *id* is its position in the list of classes. A *label* is the text by which one example names its class.
+"""
 
 from __future__ import annotations
 

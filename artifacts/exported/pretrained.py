@@ -4,6 +4,10 @@
 transformers. What only those libraries know, such as the configuration and the names of saved tensors, was recorded in
 the field `base` of the artifacts' manifest when they were built. The artifacts are the ONNX graphs and weights with
 which clients train, and the base model is the pretrained model from which they were built.
+
+`manifest.base` can have these keys: "config" is the content of `config.json`, "source" the base model's name or path,
+and "tensors" maps saved tensor names to those in `Weights`, the model's arrays by name. "own" marks a `fedbus.Model`,
+and `POOLING_KEY` a head that averages all tokens. `manifest.mode` says what is trained; for LoRA, its size is the rank.
 """
 
 from __future__ import annotations

@@ -8,6 +8,10 @@ a faulty or hostile process can write false metadata for any name. Older metadat
 ``reader.py`` tries the candidates until the bytes match the digest.
 
 In a cluster, reads from any replica are fast but may be outdated. The stream's leader has the current state.
+
+A *sequence* is a message's position in the stream, from 1. Metadata is written by compare-and-set: the broker stores it
+only if ``replaces`` is still the last sequence on its subject, where 0 demands an empty subject. ``stream_state``
+counts the messages of each matching subject, and ``connection.persist`` repeats a request until the broker replies.
 """
 
 from __future__ import annotations
@@ -278,7 +282,8 @@ class Bucket:
             because the acknowledgement is missing.
         """
         await self.connection.connected()
-        ack = await self._pipeline.send_batch([message for new in objects for message in _short_object(*new, 0)])
+        messages = [message for ref, nuid, data in objects for message in _short_object(ref, nuid, data, replaces=0)]
+        ack = await self._pipeline.send_batch(messages)
         try:
             await _wait_for_ack(ack)
         except (nats.errors.Error, TimeoutError):

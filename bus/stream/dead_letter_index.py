@@ -11,6 +11,11 @@ and the ``sequence`` of a message, are positions in the DLQ.
 Most subjects name the event that their message is about. There are two exceptions: reports of the broker
 (advisories) that an event was never acknowledged, and floods. In a flood, one sender causes so many malformed
 messages that their dead letters share one subject, the flood subject, which keeps only the newest.
+
+A ``DlqSubject`` is the parsed form of a subject that names its event: a kind, a consumer and the event's sequence. The
+kinds "given_up" and "malformed" are dead letters, and "retry" and "handled" are records. For the two exceptions,
+``parse_dlq_subject`` returns None. In a flood, the header ``SEQUENCE`` names the event, and ``COUNT`` is a running
+total of the subject's dead letters.
 """
 
 from __future__ import annotations

@@ -3,6 +3,9 @@
 The check advises `--gap-code`, with which `fedbus data prepare` treats such numbers as empty cells (gaps). It reads the
 examples through a `Survey`. There, a column's `values` contain infinity for a gap, and its `tally` lists the distinct
 values of a random sample in ascending order, with their counts. A "quantity" is the label of a regression.
+
+`survey.sample` has the indices of that sample. If the examples come from a table, `survey.label` is the name of its
+label column, and `survey.origin.contents` has each parsed column. A `Finding` is a warning with evidence and advice.
 """
 
 from __future__ import annotations

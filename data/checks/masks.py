@@ -2,6 +2,10 @@
 
 The *flatness* of an image is the share of its pixel values that equal the one above. It is near 1 for a mask, and much
 lower for a photo, which has noise.
+
+The `Survey` gives access to the dataset. Its `sample` has random indices of examples, and `examples` returns their
+pixels [n, height, width, channels]. `labels` has each example's class, and `entries[i].source` the path of its file.
+The type `Mask` is an array of booleans, and not a segmentation mask. A `Finding` is a warning with evidence and advice.
 """
 
 from __future__ import annotations

@@ -2,6 +2,10 @@
 
 `dialects.py` finds the separator, and `layout.py` the header. pandas then parses the rows, because it is fast. Python's
 csv module reads them again only to check quotes, or to find the row of a mistake.
+
+A `Dialect` is the separator, and whether quotes enclose cells. The separator `BLANKS` stands for any run of whitespace.
+`rows_in` returns a `csv.reader` for a dialect, and `LINE` matches one line with its line break. Callers first pass the
+text through `without_comments`, which removes the comment lines above the table.
 """
 
 from __future__ import annotations

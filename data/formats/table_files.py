@@ -1,4 +1,8 @@
-"""Recognise the format of a table's file, which may be compressed, and pass it to the reader for this format."""
+"""Recognise the format of a table's file, which may be compressed, and pass it to the reader for this format.
+
+A `Table` has an array for each named column, and `numbers` has each row's number in the file. `noting` returns it with
+further notes for the user. `read_unpacked` decompresses a file, and `unpacked_name` drops an ending such as `.gz`.
+"""
 
 from __future__ import annotations
 

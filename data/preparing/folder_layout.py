@@ -7,6 +7,10 @@ coat on level 1 and patient1 on level 2. The guess has two steps:
 2. `_guess_levels` chooses among the others. If that is unsafe, it raises an error that asks for `--classes-from`.
 
 The functions speak of images, but the readers of folders with texts and with NPY files use them too.
+
+`part_name` finds the part that a name mentions, or `WHOLE` if it mentions none, and the name's other meaningful
+`words`. `group_by_part` sorts names by their parts. `Folders` is the path of one folder, and `counts` always has the
+number of images that each such folder contains directly.
 """
 
 from __future__ import annotations

@@ -6,6 +6,9 @@ the user to whom each row belongs. The options `--label`, `--column` and `--with
 
 `part_name` splits a name into its `part` and the `rest`, such as train and "y". The part is `WHOLE` if the name
 mentions none. Its `words` are the set of meaningful words in the rest.
+
+`options.column` has the inputs that `--column` chooses, whereas `options.column_names` has the names in all options.
+A table's `source` is its file. Its `label` and `user` name columns, and `classes` has the class names by column.
 """
 
 from __future__ import annotations

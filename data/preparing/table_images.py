@@ -4,7 +4,11 @@
 - encoded files, as the library `datasets` stores them: `image_column` and `image_sources`;
 - arrays of pixels: `images_of`.
 
-The first two give an `ImageSource` for each image, whose file is opened and decoded later.
+The first two give an `ImageSource` for each image: its name, its label, a function that opens its file later, its owner
+and the index of its row. For the first form, `table_of` also finds the table that belongs to a folder of images.
+
+A `Table` has an array for each of its `columns`. `table.row(index)` names a row for messages. `table.texts` and
+`table.column` read a column, and their second argument is the option to suggest if there is no such column.
 """
 
 from __future__ import annotations
@@ -108,7 +112,7 @@ def named_images(
     images = []
     contradictions = []
     for name, rows in rows_by_file.items():
-        distinct = dict.fromkeys(map(labels.__getitem__, rows))
+        distinct = dict.fromkeys(labels[row] for row in rows)
         file_labels = [label for label in distinct if label is not None]
         if len(file_labels) > 1:
             contradictions.append(_unusable(name, f"rows give it different labels: {some_of(file_labels)}"))

@@ -5,7 +5,11 @@ Sites, such as hospitals, keep their rows and send only summaries. `merging.py` 
 squares of the column's numbers, and `frequent` counts each value that has at least the site's `--min-count` rows.
 
 A label has classes, or is a *quantity* for regression. Training rounds a quantity to fixed values, its *levels*.
+Its `low` and `high` are no true extremes, but lie `SPREAD` standard deviations to each side of the mean.
 A disagreement that would spoil training raises an error, and lesser ones are passed to `conflict` as sentences.
+
+`moments` pools sums into a mean and a standard deviation. `sites_by_value` returns for each frequent value the sites
+that have it, and joins spellings with the same key. A survival label also has an event column, see `check_events`.
 """
 
 from __future__ import annotations

@@ -5,6 +5,10 @@ manifest without examples lets it build a model and start a run in the usual way
 
 A schema describes a table (`SchemaFile`), or images or texts (`ExampleSchema`). Only the second has a key "kind".
 A table's label has classes, or for a regression *levels*: the numbers to which it is rounded, which serve as classes.
+
+Each column of a table becomes one or more numeric inputs of the model, its *values*, which `names_of` lists. A category
+has several, and a number has `width`. The `scaling` has a mean and a deviation for each value. A column's `gap` is the
+number that replaces its empty cells.
 """
 
 from __future__ import annotations

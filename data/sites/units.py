@@ -3,6 +3,10 @@
 Sites, such as hospitals, share only the sums and sums of squares of their columns. The coordinator compares them when
 it writes the schema, by which all sites scale their numbers. The callback `conflict` gets a sentence on each doubt.
 Later, each site compares its own numbers with that schema, with `has_other_scale`.
+
+`BySite` maps each site to its `ColumnSummary` of one column. There, `count` is the number of filled cells. `sums` has
+an entry for each number in a cell, so usually one, whose `summed` counts the cells that went into it. `moments` turns
+such entries into a mean and a standard deviation.
 """
 
 from __future__ import annotations
@@ -54,7 +58,8 @@ def in_usual_unit(name: str, columns: BySite, conflict: Note) -> BySite:
     # The site with the median mean has the usual unit. An even number of sites has two in the middle, of which the one
     # with more filled cells counts.
     middle = len(ranked) // 2
-    usual = max(ranked[-1 - middle], ranked[middle], key=lambda site: columns[site].count)
+    middle_sites = ranked[-1 - middle], ranked[middle]
+    usual = max(middle_sites, key=lambda site: columns[site].count)
     odd = [site for site, scale in scales.items() if _is_multiple(scale, scales[usual])]
     advice = "if so, convert it there and write the schema again"
     if odd:

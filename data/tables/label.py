@@ -1,9 +1,12 @@
 """Guess which column of a table is the label, for `fedbus data prepare` without `--label`.
 
 A column is taken without asking only if the case is clear. Otherwise a `QuestionError` proposes the likeliest columns,
-which the command prints and the dashboard offers as choices.
+which the command prints and the dashboard offers as choices. `check_recurring` asks the same question if a chosen
+label turns out to have hardly any recurring class.
 
 A `Content` is a parsed column. `filled` counts its cells that are not empty, and `distinct` its different values.
+Unless it has words, `numbers` has its cells, with a second axis for arrays. `cells.values` lists the distinct cells,
+but a column that was stored as numbers has no `cells`.
 """
 
 from __future__ import annotations

@@ -3,6 +3,9 @@
 The rules judge a column by its name and its `Content`, the parsed cells. There, `filled` counts the cells that are not
 empty, and `distinct` the different values. `fedbus data prepare` leaves out what `why_useless` finds, and prints the
 reason. The `may_be_` rules are less certain, so it keeps those columns.
+
+For a numeric column, `content.numbers` has the cells, with NaN for an empty one, and a second axis for arrays.
+The columns of a file without a header are called "column 1", "column 2" and so on.
 """
 
 from __future__ import annotations

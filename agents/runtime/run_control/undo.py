@@ -6,6 +6,9 @@ visitors apart, so such a *part* can be subtracted again.
 
 Both ways to undo are published as the request for the next round, and that request ends the open round. So they take
 effect without waiting for a visitor, and a replay of the run's events repeats them.
+
+The *dispatcher* is the agent that turns a round's request (``RoundStarted``) into its plan (``RoundPlanned``). Each
+round can be requested only once, so a second, different request raises ``ConflictingEventError``.
 """
 
 from __future__ import annotations

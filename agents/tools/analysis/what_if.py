@@ -9,6 +9,10 @@ round.
 Three kinds of run are special. A *protected* run masks its updates, so only their sum is known. A *fit* solves a
 statistical model from sums over table rows. With *class sums*, updates are sums of features, and the server state is
 their running total, from which a linear head is solved.
+
+The work is done by the aggregator's own classes. ``RunAggregation`` has a ``RoundAggregation`` for each round, to which
+``fold`` applies events. Its ``wanted`` then lists the updates whose bytes it lacks, ``add_all`` takes these bytes, and
+``made`` computes the model. ``Objects`` are the recording's stored bytes by SHA-256, which events refer to by ``Ref``.
 """
 
 from __future__ import annotations
@@ -162,7 +166,7 @@ class AggregatedRound:
         self._objects = objects
         self._before = before
         self.users = tuple(aggregation.state.accepted())
-        self.model, self.server_state = self._made()
+        self.model, self.server_state = self._aggregate()
 
     @property
     def is_recorded(self) -> bool:
@@ -172,14 +176,15 @@ class AggregatedRound:
     def without(self, user: str) -> Model:
         """Return the model that the round would have without the update of this user."""
         pending = self._aggregation.state.counted[user]
-        with self._aggregation.without(pending, self._update(pending)):
-            model, _ = self._made()
+        # The update is taken out of the sum only within this block.
+        with self._aggregation.without(pending, self._update_bytes(pending)):
+            model, _ = self._aggregate()
             return model
 
-    def _made(self) -> tuple[Model, Any]:
+    def _aggregate(self) -> tuple[Model, Any]:
         """Add the updates that the sum still lacks, and return the model and the strategy's new server state."""
         aggregation = self._aggregation
-        updates = [(pending, self._update(pending)) for pending in aggregation.wanted()]
+        updates = [(pending, self._update_bytes(pending)) for pending in aggregation.wanted()]
         # `add_all` reports the updates that it has refused. The first one ends the analysis.
         for _, error in aggregation.add_all(updates):
             raise error
@@ -194,8 +199,9 @@ class AggregatedRound:
             return parameters_of(self._objects, base), self._before
         return made.model, None if made.server_state is None else made.server_state.tobytes()
 
-    def _update(self, pending: PendingUpdate) -> bytes:
-        return find_object(self._objects, pending.update.update)
+    def _update_bytes(self, pending: PendingUpdate) -> bytes:
+        submitted = pending.update
+        return find_object(self._objects, submitted.update)
 
 
 def aggregate_again(

@@ -61,6 +61,7 @@ async def list_clients(
         for entry in clients:
             typer.echo(json.dumps(entry))
         return
+    # ``sides`` aligns each column to the left (<) or to the right (>).
     table = plain_table(("client", "engine", "GFLOP/s", "current tasks", "since"), sides="<<>><")
     # At this width, the heading "current tasks" wraps onto two lines, which keeps the table narrow.
     table.columns[3].max_width = len("current")

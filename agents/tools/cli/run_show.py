@@ -1,7 +1,12 @@
 """``fedbus run show``: print the settings and the progress of one run, as rows with a label and a text.
 
 The rows are first built for an ordinary run with simulated users. The flags in ``summary.has`` then adapt them to other
-kinds of runs. A helper that needs more than the summary opens its own connection with ``reached``.
+kinds of runs. A function that needs more than the summary opens its own connection to the bus with ``reached``.
+
+The ``summary`` is the run's entry in the list of runs: its events ``started`` and ``finished``, its number of
+``models``, and the ``score`` of the round ``evaluated``. Its *metric* is the main score, such as accuracy, and
+its *criterion* selects the ``best`` round. The ``halves`` of that round are its scores on two halves of the held-out
+examples, of which one has selected the round, and the other measures it without that bias.
 """
 
 from __future__ import annotations
@@ -88,13 +93,13 @@ def _rows(summary: ListedRun) -> dict[str, str]:
         rows |= asyncio.run(_device_row(summary.started.run))
     if has.named_users:
         # The users are sites, such as hospitals.
-        rows = _with_named_users(summary, rows)
+        rows = _for_sites(summary, rows)
     if has.places:
         # The users are the visitors of a website, who take the free places of a round.
-        rows = asyncio.run(_with_places(summary, rows))
+        rows = asyncio.run(_for_visitors(summary, rows))
     if not has.interim_models:
         # The run is a statistical fit, whose rounds are only iterations towards one result.
-        rows = _with_one_result(summary, rows)
+        rows = _for_fit(summary, rows)
     if not has.training_steps:
         # Clients send sums over their examples, so no setting of the training applies.
         rows = {name: value for name, value in rows.items() if name.partition(".")[0] != "training"}
@@ -162,7 +167,7 @@ async def _device_row(run: str) -> dict[str, str]:
     return {"status": f"{NO_DEVICE_STATUS}: {NO_CLIENT}"} if is_waiting else {}
 
 
-def _with_named_users(summary: ListedRun, rows: dict[str, str]) -> dict[str, str]:
+def _for_sites(summary: ListedRun, rows: dict[str, str]) -> dict[str, str]:
     """Adapt the rows to a run at sites. With a quorum below 100 %, a round can excuse an absent site and go on."""
     config = summary.started.config
     quorum = config.quorum
@@ -179,7 +184,7 @@ def _with_named_users(summary: ListedRun, rows: dict[str, str]) -> dict[str, str
     return {name: value for name, value in rows.items() if name not in unused}
 
 
-def _with_one_result(summary: ListedRun, rows: dict[str, str]) -> dict[str, str]:
+def _for_fit(summary: ListedRun, rows: dict[str, str]) -> dict[str, str]:
     """Adapt the rows to a run that goes on until it has converged, so that no round is the best."""
     unused = {"best", "best_by", "strategy", "class means", summary.has.metric.name}
     rows["models"] = str(summary.models)
@@ -187,7 +192,7 @@ def _with_one_result(summary: ListedRun, rows: dict[str, str]) -> dict[str, str]
     return {name: value for name, value in rows.items() if name not in unused}
 
 
-async def _with_places(summary: ListedRun, rows: dict[str, str]) -> dict[str, str]:
+async def _for_visitors(summary: ListedRun, rows: dict[str, str]) -> dict[str, str]:
     """Adapt the rows to a run with visitors, whose rounds have no deadline, and add what the visitors report."""
     # Import them here, because they take long and other runs do not need them.
     from fedbus.agents.core.views.run import RunView

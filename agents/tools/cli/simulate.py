@@ -5,6 +5,10 @@ files. ``fedbus fork`` shares the last two steps, as ``simulate_and_write``.
 
 Two options sound alike: ``--device`` is the processor on which torch trains, and ``--devices`` describes the users'
 simulated phones. A *fit* is a statistical model, such as a regression, whose rounds are only the steps of a solver.
+
+``with_settings`` gives the command an option for each setting of a run, and passes their values as ``options``. These
+become a ``PreparedRun``. The result is a ``SimulatedBus``: a ``bus`` in memory with the run's events and objects, and
+the events ``started`` and ``finished``. A *recording* saves them to a file.
 """
 
 from __future__ import annotations
@@ -140,11 +144,11 @@ def simulate_command(
     choice = round_to_start_from(from_run, from_round, config_file)
     with temporary_folder("simulate") as folder:
         if from_run:
-            file, copies = asyncio.run(_from_run(options, from_run, choice, folder))
+            prepared, copies = asyncio.run(_from_run(options, from_run, choice, folder))
         else:
-            file = prepare_in_terminal(request_of(options, config_file))
+            prepared = prepare_in_terminal(request_of(options, config_file))
             copies = None
-        simulate_and_write(run, file, simulation_options, copies, outputs)
+        simulate_and_write(run, prepared, simulation_options, copies, outputs)
 
 
 @dataclass(frozen=True)
@@ -178,23 +182,25 @@ class Outputs:
 
 
 def simulate_and_write(
-    run: str, file: PreparedRun, options: SimulationOptions, copies: CopiedSources | None, outputs: Outputs
+    run: str, prepared: PreparedRun, options: SimulationOptions, copies: CopiedSources | None, outputs: Outputs
 ) -> None:
     """Simulate a run with a progress bar, print its summary, and write the outputs. Exit with 1 if it failed.
 
     Args:
-        file: the run's settings, and the sources of its data and its model.
+        prepared: the run's settings, and the sources of its data and its model.
         copies: the data and the model of an earlier run, if this one starts from them.
     """
-    print_notices(without_waiting(start_notices(file, copies.objects if copies else None, is_simulated=True)))
-    if not options.predictions and (reason := reason_for_predictions(file.config)):
+    stored_objects = copies.objects if copies else None
+    # These objects are in memory, so the coroutine needs no event loop.
+    print_notices(without_waiting(start_notices(prepared, stored_objects, is_simulated=True)))
+    if not options.predictions and (reason := reason_for_predictions(prepared.config)):
         errors.print(f"--no-predictions has no effect: {reason}", soft_wrap=True)
     first_status = "evaluating the base model, and training round 1"
     if options.cluster:
         first_status = "waiting for the cluster's results"
-    with _progress(file.config.planned_rounds, first_status) as watch:
+    with _progress(prepared.config.planned_rounds, first_status) as watch:
         chosen = replace(options, keeps_updates=outputs.include != "summary", watch=watch)
-        simulated = simulate(run, file.config, file.sources, chosen, copies)
+        simulated = simulate(run, prepared.config, prepared.sources, chosen, copies)
     # The workers that measure the users' accuracies are forked, which neither CUDA nor the threads of torch survive.
     uses_torch = options.device or options.engine == "torch"
     asyncio.run(_write(simulated, outputs, workers=1 if uses_torch else available_cores()))
@@ -217,8 +223,10 @@ async def _from_run(
         if successor.warning:
             errors.print(successor.warning, soft_wrap=True)
         console.print(f"the simulation starts from {successor}", soft_wrap=True)
-        assert not isinstance(successor.file.sources, RunSources | SiteSources)
-        return successor.file, await copy_sources(source.bus, successor.file.sources, folder)
+        prepared = successor.file
+        # The model of a continued run is in the object store, and not in local files.
+        assert not isinstance(prepared.sources, RunSources | SiteSources)
+        return prepared, await copy_sources(source.bus, prepared.sources, folder)
 
 
 async def _write(simulated: SimulatedBus, outputs: Outputs, workers: int) -> None:

@@ -3,6 +3,10 @@
 A *study* is a request of the coordinator: a run, or the summary of the site's data. The running site writes requests
 into the ``StudyBook`` in its folder, and reads the decisions from there, so these commands need no connection. An
 approval holds for one exact content. The ``Ledger`` has the privacy budget that each study has spent.
+
+A *site* is an institution with its own data, and the *coordinator* runs the server. A ``Decision`` is what the owner
+has entered. A *verdict* is what now holds for a request: "approved", "declined", "undecided", or "unasked" if it needs
+no approval. A request's ``digest`` identifies its content, ``lines`` describe it, and ``progress`` words its state.
 """
 
 from __future__ import annotations

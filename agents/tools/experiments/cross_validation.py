@@ -5,6 +5,10 @@ group's examples. It gets its own copy of the datasets, standardised without the
 
 An *owner* is the user to whom the dataset assigns an example. A *central baseline* trains on a fold's examples in one
 place. ``manifest.images`` lists the examples of any kind.
+
+``Examples`` has an array of ``values``, and for each row an entry with its label and its owner (``user``). ``at``
+selects rows. A ``scaling`` is the mean and deviation of each column, by which the values were standardised.
+``counts_of`` counts each owner's examples by class, and ``folds_of`` divides the owners into groups by these counts.
 """
 
 from __future__ import annotations
@@ -82,6 +86,8 @@ def plan_folds(
     held out once. A run that uses all users, or all their examples, does so in each fold.
 
     Args:
+        file: the settings of the run to validate, and the sources of its data and its model.
+        devices, speed: the users' simulated devices, and how the simulation computes. Each run gets them unchanged.
         folds: their number, or ``EACH_USER``.
         central: whether each fold gets a central baseline.
         progress: called with the number of folds that are written, and the number of all.
@@ -105,7 +111,8 @@ def plan_folds(
     if code and code.data:
         # Only the requester's own training code can read these data. So each user counts as one unlabelled example,
         # and nothing is copied. `unseen` names the users who evaluate instead of training.
-        equal_counts = counts_of([*code.data], [None] * config.users)
+        # `code.data` has a path for each user's name.
+        equal_counts = counts_of(owners=list(code.data), labels=[None] * config.users)
         groups = folds_of(equal_counts, _count(folds, config.users), config.seed)
         for number, group in enumerate(groups, 1):
             fold_code = replace(code, unseen=tuple(sorted(map(str, group))))

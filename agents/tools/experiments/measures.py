@@ -6,6 +6,7 @@ For example, ``best-f1`` is the F1 of the best round, and ``rounds-until-0.8`` c
 
 Three types have similar names. A ``Criterion`` selects a score of one model, such as ``recall:fraud``. A ``Measure``
 has a score's name and format. A ``RunMeasure``, which this module defines, reduces a whole run to one number.
+``criterion.metric(main)`` returns the criterion's ``Measure``, given that of the run's main score.
 """
 
 from __future__ import annotations
@@ -49,7 +50,11 @@ class Unit(NamedTuple):
 
 POINTS = Unit(factor=100, digits=1, suffix=" points", detect=0.005)
 PLAIN = Unit(factor=1, digits=3, suffix="", detect=0.01)
-COSTS = {"rounds": Unit(1, 1, " rounds", 1), "megabytes": Unit(1, 2, " MB", 1), "seconds": Unit(1, 1, " s", 1)}
+COSTS = {
+    "rounds": Unit(factor=1, digits=1, suffix=" rounds", detect=1),
+    "megabytes": Unit(factor=1, digits=2, suffix=" MB", detect=1),
+    "seconds": Unit(factor=1, digits=1, suffix=" s", detect=1),
+}
 
 
 class RunMeasure(NamedTuple):

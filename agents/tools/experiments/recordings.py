@@ -2,6 +2,8 @@
 
 A recording is a file with the events of one run. Its name ends in the run's digest, a hash of all that decides the
 result, so a repeated experiment finds it and does not simulate that run again.
+
+Several processes can fill the same folder. Each *claims* a run before it simulates it, so that no run is done twice.
 """
 
 from __future__ import annotations

@@ -6,6 +6,10 @@ have two halves: the selection half chooses the best round, and the report half 
 
 A *criterion* names one score, such as the loss or the recall of a class. A *curve* has its value for each round, with
 NaN where it is unknown. A *central* baseline trains on all examples in one place.
+
+A ``ScoredRound`` has a round's ``score`` on all held-out examples, its scores on the two ``halves`` if there are any,
+and as ``reported`` that on the report half. In an evaluation, ``updated`` is the round's model, and ``images`` counts
+the held-out examples. *Held-back* examples are different: each user keeps them out of its own training.
 """
 
 from __future__ import annotations
@@ -166,6 +170,7 @@ def scores_of(events: Sequence[Stored], details: Mapping[str, EvaluationDetails]
     newest = details_by_round.get(last.round)
     of_classes = _ClassScores(examples={}, curves={}, reported={})
     by_user = []
+    # Only task types that predict classes have scores by class and by user.
     if newest is not None and traits_of(config.kind).classes:
         of_classes = _class_scores(details_by_round, last.round)
         if not is_central:
@@ -203,6 +208,7 @@ def scores_of(events: Sequence[Stored], details: Mapping[str, EvaluationDetails]
         # Runs that differ only in their seeds have the same text here.
         method=f"{config.model_dump_json(exclude={'seed'})} {started.partition} {started.artifacts.sha256} {devices}",
         selection=curves({scored.round: scored.halves.selection for scored in rounds if scored.halves}),
+        # This is the criterion whose target value ends the run, if it has a target.
         stops_by=frozenset([config.criterion] if config.stop_at else []),
         best_by=Criterion.parse(last.best_by),
         has_stalled=stopped_at_first_chance and not has_gain,

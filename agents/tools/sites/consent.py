@@ -5,6 +5,11 @@ derives the expected settings of each task itself, and answers no more tasks and
 
 A *request* asks the operator for a part in a run (a *study*), or for the summary of the site's data. The *book* stores
 the requests and the decisions in the site's folder, where the operator's commands can change them at any time.
+Its *verdict* on a request is "approved", "declined", "undecided", or "unasked" if the site needs no approval.
+
+A *site* is an institution with its own data, and the *coordinator* runs the server. The site *answers* a task with an
+update, and a model with scores. *Helpers* are the parties of secure aggregation that unmask a round's sum. The *terms*
+are the privacy settings of the approved run, and a ``Statement`` has those that a helper has actually promised.
 """
 
 from __future__ import annotations
@@ -152,6 +157,7 @@ def _task_departures(started: RunStarted, task: TaskAssigned, spec: TaskSpec) ->
     # Only a strategy with control variates, such as SCAFFOLD, sends a state with its tasks.
     if (spec.control or task.state) and not expected.has_control:
         yield "state"
+    # ``spec.sums`` asks for sums over the examples instead of trained weights.
     if spec.sums and not started.config.sends_sums:
         yield "sums"
 

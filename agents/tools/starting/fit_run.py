@@ -5,6 +5,10 @@ sites share these steps: ``read_fit`` comes first, and ``with_task_type`` once t
 
 A request's ``draft`` has the settings given so far, and ``knows_sites`` is true for a run at real or simulated sites.
 ``FIXED`` are the values that every fit has for its rounds and its training.
+
+Each constant of ``fields`` names a setting, and ``field.to(value)`` is a draft with only that setting. ``draft.is_on``
+is true for a value that is not false, zero or empty. ``request.source`` reads a setting as a path. Requests are
+immutable: ``changed``, ``without`` and ``with_defaults`` return copies.
 """
 
 from __future__ import annotations
@@ -58,6 +62,7 @@ def _check_can_fit(request: RunRequest, name: FitName) -> None:
     for field in (fields.ARTIFACTS, fields.CODE, fields.INITIAL, fields.PYTHON, fields.EDGES):
         if request.draft.is_on(field):
             raise WrongUsageError(f"the {name} model cannot have `{field.key}`", hint="leave one of them out")
+    # A live run or a demo trains on native clients and browser tabs, unless it has sites.
     trains_on_clients = request.is_live or request.conventions == DEMO
     if trains_on_clients and not request.knows_sites:
         raise WrongUsageError(

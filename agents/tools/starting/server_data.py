@@ -7,6 +7,11 @@ Each of them does nothing if the request does not need it.
 
 A request's ``draft`` has the settings as they were written, before validation. Its ``conventions`` are the small
 differences in how commands, run files and the dashboard read those settings.
+
+Each constant of ``fields`` names a setting, and ``field.to(value)`` is a draft with only that setting.
+``draft.written`` returns a value as it was typed, ``draft.get`` returns it only if it is valid, and ``request.source``
+reads it as a path. Requests are immutable, so ``changed`` and ``without`` return copies. The ``Workspace`` provides
+folders for new datasets, and its ``listener`` shows notes and progress. A manifest's ``images`` lists any examples.
 """
 
 from __future__ import annotations

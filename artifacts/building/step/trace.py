@@ -151,6 +151,7 @@ def trace_step(
 
     def step(features: Tensor, targets: Tensor, parameters: Tensor, rate: Tensor, *rest: Tensor) -> tuple[Tensor, ...]:
         # `rest` has the optional inputs of the optimizer, followed by the frozen tensors.
+        # With batch norms, `in_training` returns their new running statistics after the outputs.
         extra = rest[: len(optional)]
         constants = rest[len(optional) :]
         tensors = {name: part.detach() for name, part in layout.tensors(parameters).items()}
@@ -168,6 +169,7 @@ def trace_step(
         returned = (value.detach(), outputs.detach(), new_parameters)
         return returned if new_state is None else (*returned, new_state)
 
+    # Tracing uses only the shapes and types of these inputs, so the learning rate is arbitrary.
     inputs = (example, targets, flat, torch.tensor(0.1), *optional.values())
     table = {**decompositions(), **_EXACT_MASKS} if options.exact_masks else decompositions()
     # The step is traced twice. `_decompose` records the backward pass as plain operators, and `export` turns the result

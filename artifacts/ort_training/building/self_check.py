@@ -1,4 +1,8 @@
-"""Check that new files for onnxruntime's training build compute the same logits and gradients as torch."""
+"""Check that new files for onnxruntime's training build compute the same logits and gradients as torch.
+
+A `NativeTrainer` runs these files. It keeps all trained parameters in one flat vector. `manifest.trainable` lists the
+tensors in that vector, each with its name, its shape, and its slice (`span`).
+"""
 
 from __future__ import annotations
 
@@ -24,6 +28,10 @@ GRADIENT_TOLERANCE = LOGIT_TOLERANCE = 1e-4
 _PROBE_RATE = 1024.0
 # Number of random examples in this step.
 _BATCH_SIZE = 3
+# Number of those examples whose logits are compared.
+_PREDICTED = 2
+# Standard deviation of the noise that is added to the parameters before the gradients are compared.
+_PERTURBATION = np.float32(0.02)
 
 
 def check_training_files(
@@ -66,12 +74,12 @@ def check_artifacts(
     labels = generator.integers(0, len(spec.classes), _BATCH_SIZE)
     _load(trainer.manifest, named, initial)
     with torch.no_grad():
-        expected = model(torch.from_numpy(pixels[:2])).numpy()
-    logit_difference = np.abs(trainer.predict(pixels[:2]) - expected).max()
+        expected = model(torch.from_numpy(pixels[:_PREDICTED])).numpy()
+    logit_difference = np.abs(trainer.predict(pixels[:_PREDICTED]) - expected).max()
     logit_error = float(logit_difference / max(np.abs(expected).max(), 1e-9))
 
     # LoRA's B is initially zero, which makes the gradient of A zero. With perturbed parameters, both have a gradient.
-    perturbed = initial + np.float32(0.02) * generator.standard_normal(len(initial), dtype=np.float32)
+    perturbed = initial + _PERTURBATION * generator.standard_normal(len(initial), dtype=np.float32)
     tensors = _load(trainer.manifest, named, perturbed)
     logits = model(torch.from_numpy(pixels))
     targets = torch.from_numpy(labels)

@@ -3,6 +3,13 @@
 ``check`` compares a recorded event with what the dispatcher's rules decide after the earlier ones. It also returns the
 event that the rules give in its place. That is the recorded event if the replay cannot tell, and None or a reason if
 the rules give no such event. A round fails with ``went_back`` if the operator returns to an earlier model.
+
+``RunState`` is what the dispatcher knows of a run, and ``fold`` applies an event to it. A ``DryRun`` executes the real
+dispatcher's code on that state, but collects its ``events`` and the tasks' settings (``spec``) instead of publishing
+them. It has all objects in memory, so ``without_waiting`` can run its coroutines without an event loop.
+
+``outcome`` collects the differences. ``outcome.expect`` counts a checked event, and adds a difference unless it equals
+the expected value. A reason or None therefore always counts as a difference.
 """
 
 from __future__ import annotations
@@ -134,7 +141,8 @@ class DispatcherReplay:
     def _end_as_released(self, recorded: RunFinished) -> RunFinished | None:
         """Return the end of a run at sites if an earlier release would have stopped it for the recorded reason.
 
-        The rules for early stopping in those releases took no notice of absent sites.
+        The rules for early stopping in those releases took no notice of absent sites (institutions with their own
+        data). ``state.stop.released_reason`` is the reason that those rules give.
         """
         if recorded.reason != self.state.stop.released_reason:
             return None

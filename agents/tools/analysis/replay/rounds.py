@@ -4,8 +4,16 @@ The aggregator rejects updates, extends, closes or fails a round, and makes its 
 that the rules give in place of the recorded one. That is the recorded event if the replay cannot tell, and None or a
 reason if the rules give no such event.
 
-In a protected run, *helpers* remove the masks from the sum of the updates. A round fails with ``went_back`` if the
-operator returns to an earlier model, which the dispatcher handles.
+A ``RoundAggregation`` is the aggregator's work on one round. Its ``state`` follows from the events that were applied
+with ``fold``: the round's ``plan``, the updates that are ``counted``, and the events ``closed`` and ``failed``, if any.
+``decide`` returns the event that is due at a given time, without reading any update.
+
+``DryRun.last_event`` also aggregates the updates' bytes, with the real aggregator's code. It returns the decision or
+the text of an error, and keeps all ``events`` instead of publishing them. ``without_waiting`` runs it without an event
+loop. ``outcome.expect`` and ``outcome.compare`` record a difference unless the two values are equal.
+
+In a *protected* run, updates are masked. Parties called *helpers* send the sums of their masks, which ``state.answers``
+collects. A round fails with ``went_back`` if the operator returns to an earlier model, which the dispatcher handles.
 
 Models are aggregated again only if their updates are at hand. A recording may omit all updates (``has_updates``), and
 an endless run has deleted those before ``outcome.first_round``. Only the events of such rounds are checked.
@@ -173,8 +181,10 @@ class AggregatorReplay:
                 late.add(data.helper)
         in_time = replace(answers, sums={name: total for name, total in answers.sums.items() if name not in late})
         failure = in_time.failure(len(aggregation.state.counted), self._driver.time)
-        # A failure is a pair of code and reason.
-        return failure[0] if failure else None
+        if not failure:
+            return None
+        code, _reason = failure
+        return code
 
     def _check_rejection(
         self, data: UpdateRejected, aggregation: RoundAggregation, stored: Stored, outcome: Replay

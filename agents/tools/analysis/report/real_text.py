@@ -4,6 +4,14 @@ Such *real users* are sites (institutions with their own data), or the visitors 
 ``visitor_text.py``. Each site scores every model on its own held-out examples, and the server *pools* these scores. For
 comparison with the model that all train *together*, a site can also train one *alone*. A round may go on without an
 absent site, which is then *excused*.
+
+``report.rounds`` has the pooled scores of each round's model, and ``report.base`` those of the model before round 1.
+``report.users`` is the number of sites, and ``report.real_users`` has an entry for each. A site's ``round`` is the
+newest one that it has scored.
+
+A ``Measure`` is a kind of score, such as accuracy. ``measure.of(scores)`` reads its value or gives None, and
+``measure.text(value, NONE)`` formats it, with the placeholder ``NONE`` for a missing value. ``report.metric`` is the
+run's main measure. The ``Criterion`` selects the best round, and can concern a single class, as in ``recall:fraud``.
 """
 
 from __future__ import annotations

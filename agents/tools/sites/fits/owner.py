@@ -48,8 +48,12 @@ class _Answered(BaseModel):
 class GuardedOwner(Owner):
     """Adds a site's privacy checks to ``Owner``, which computes plain sums. The record of steps survives a restart.
 
+    ``Owner`` provides ``rows`` and their ``description``. Its ``_describe`` describes any rows, with the given flags.
+    ``packed`` turns a description or derivatives into a flat array.
+
     Args:
         rows: the rows after rare values were merged. They have a ``shortage`` if they are too few to send any sums.
+            Of their fields, ``used`` has the rows to sum, and ``incomplete`` counts those dropped for a missing value.
         has_grids: whether the description has histograms of the numeric inputs, which a fit with splines needs.
     """
 
@@ -80,7 +84,8 @@ class GuardedOwner(Owner):
         """
         length = packed_length(len(model.coefficients)) if model.basis else 0
         if not self.sends_sums:
-            abstention = self._describe(self.rows[:0], Totals(abstaining=1))
+            no_rows = self.rows[:0]
+            abstention = self._describe(no_rows, Totals(abstaining=1))
             return np.append(abstention.packed(), np.zeros(length))
         if model.basis is None:
             return self.description.packed()

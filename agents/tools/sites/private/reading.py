@@ -4,6 +4,10 @@ A *fit* is a linear or additive model, and its ``Study`` lists the inputs and th
 to read each column. The coordinator, who runs the server, learns the kind of each error, and no noise covers that. So
 no error here depends on a cell. A cell that does not match the schema counts as missing (a *gap*) or as the catch-all
 category "other", and only the site's operator is told (``misfits``).
+
+A column of a ``Table`` is an array, or ``Cells``: its distinct values, and as ``codes`` each row's index among them.
+``values_of`` turns cells into one number for each row, which is the index for a category, and NaN for a gap.
+A ``Notation`` is the way in which the site writes numbers and dates. ``SiteSetup`` has the site's own options.
 """
 
 from __future__ import annotations
