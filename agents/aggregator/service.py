@@ -59,7 +59,9 @@ class Aggregator(LiveAgent):
     def __init__(self, bus: Bus) -> None:
         super().__init__(bus, "aggregator")
         self._updates = DistributedAggregation(bus, self._add, self._follower.wake)
+        """Decides which updates this process adds, and exchanges partial sums with any other aggregators."""
         self._progress = ProgressListener(bus, self._note_progress)
+        """Calls ``_note_progress`` when a client reports progress in a run that was passed to its ``wait_for``."""
         self._runs: dict[str, RunAggregation] = {}
         self._open: dict[RoundAggregation, datetime] = {}
         """The rounds without a model or failure, each with the time of its first event.
@@ -108,14 +110,16 @@ class Aggregator(LiveAgent):
             for aggregation in self._runs.pop(data.run).rounds.values():
                 self._forget(aggregation)
             return
-        for aggregation, event in run.deliveries(stored):
+        # An event usually goes to its own round. In an asynchronous run, a late update goes to the round that is open.
+        for aggregation, delivered in run.deliveries(stored):
             if not aggregation.is_over:
                 self._open.setdefault(aggregation, stored.time)
-            # An update that counts is a sign of progress, and progress can extend the round's deadline.
-            if isinstance(aggregation.fold(event), PendingUpdate):
+            # ``fold`` applies the event, and returns a ``PendingUpdate`` if it is an update that counts. Such an update
+            # is a sign of progress, and progress can extend the round's deadline.
+            if isinstance(aggregation.fold(delivered), PendingUpdate):
                 crash_point("aggregator.received")
                 aggregation.state.has_progress = True
-            self._changed[aggregation] = event.event
+            self._changed[aggregation] = delivered.event
         if isinstance(data, RoundPlanned | RoundExtended):
             self._watch_period(data.run)
         # Several aggregators can split the work of a newly planned round. An asynchronous round is not split, because

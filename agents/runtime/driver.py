@@ -6,6 +6,9 @@ decision that is only an event needs no change here.
 
 The methods are coroutines, because live agents wait for the broker. With objects in memory they never wait, and
 ``without_waiting`` runs them without an event loop.
+
+Stored *objects*, such as models, are named by a ``Ref``. ``objects.local`` gives their bytes within a block. The
+*server state* has the vectors that a strategy keeps between rounds, such as momenta.
 """
 
 from __future__ import annotations
@@ -209,7 +212,7 @@ class Driver(ABC):
             if (error := errors.get(pending.sequence)) is None:
                 self.reached("aggregator.added")
             elif aggregation.state.closed is None and not isinstance(error, StrategyBrokenError):
-                await self.publish(aggregation.rejection_of(pending, error), None)
+                await self.publish(aggregation.rejection_of(pending, error), cause=None)
             elif isinstance(error, (StrategyBrokenError, *LOST_OBJECT)):
                 # The accepted updates of a closed round are final, so there is no model without this one.
                 self._fail(aggregation, error)
@@ -229,15 +232,18 @@ class Driver(ABC):
         arrays = _mapped_arrays() if self._uses_broker else contextlib.nullcontext(in_memory)
         with arrays as new_array:
             try:
-                async with contextlib.AsyncExitStack() as files:
-                    parent = await files.enter_async_context(self.objects.local(model))
-                    before = None if state is None else await files.enter_async_context(self.objects.local(state))
+                async with contextlib.AsyncExitStack() as open_objects:
+                    parent = await open_objects.enter_async_context(self.objects.local(model))
+                    before = (
+                        None if state is None else await open_objects.enter_async_context(self.objects.local(state))
+                    )
                     # A masked round also needs the helpers' sums of the masks. Stale updates can need the earlier
                     # models that they were trained from.
                     refs = aggregation.sum.helper_sums or ()
-                    sums = [await files.enter_async_context(self.objects.local(ref)) for ref in refs]
+                    sums = [await open_objects.enter_async_context(self.objects.local(ref)) for ref in refs]
                     earlier = [
-                        await files.enter_async_context(self.objects.local(ref)) for ref in aggregation.earlier_models
+                        await open_objects.enter_async_context(self.objects.local(ref))
+                        for ref in aggregation.earlier_models
                     ]
                     made = await self._compute(aggregation.made, parent, before, new_array, sums, earlier)
             except (StrategyBrokenError, UnusableSumError, *LOST_OBJECT) as error:
@@ -247,7 +253,8 @@ class Driver(ABC):
                 model = await self.store_array(made.model, model.media_type)
                 self.reached("aggregator.model_put")
                 state = None if made.server_state is None else await self.store_array(made.server_state, DEFAULT_TYPE)
-        # Only a regression has ``solved``, and only a linear head from class sums has the counts in ``head``.
+        # ``solved`` is the Newton step of a regression. ``head`` counts the examples behind a linear head that is
+        # solved from summed features. Both are None for a model that is trained.
         fit = await self._store_progress(made.solved) if made and made.solved else None
         self.reached("aggregator.state_put")
         if made is None:

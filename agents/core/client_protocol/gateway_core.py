@@ -5,8 +5,11 @@ performs the effects. It passes each frame of a client to ``frame_received``, an
 frame causes to ``take_result``. It also passes on the events of the stream and the tasks of the broker, and calls
 ``tick`` when ``next_tick_at`` is reached. No method blocks. Times are seconds of any monotonic clock.
 
-A *lease* is a client's right to do one task. While a connection is ``busy``, it waits for the result of an effect, and
-the gateway does not read its next frame.
+A *lease* is a client's right to do one task. A connection is ``welcomed`` once its ``hello`` has been accepted. While
+it is ``busy``, it waits for the result of an effect, and the gateway does not read its next frame.
+
+A text frame is a JSON message. A binary frame is either a whole update, or a chunk of a numbered upload that
+``UploadBegin`` opens and ``UploadCommit`` completes.
 
 All state is in memory. After a restart, the core restores runs, tasks and leases from the stream, from tasks that the
 broker delivers again, and from the leases that clients name when they reconnect. Bans and the counts of clients'
@@ -151,7 +154,7 @@ class GatewayCore:
         if not connection.open:
             return
         message: ClientMessage | WholeUpdate | None = None
-        chunk_of: int | None = None
+        upload_of_chunk: int | None = None
         try:
             if isinstance(frame, str):
                 message = parse_client_message(frame)
@@ -162,11 +165,12 @@ class GatewayCore:
                 message, data = whole
                 self.updates.begin(connection, message, data, now)
             else:
-                chunk_of, offset, data = parse_chunk(frame)
-                self.uploads.chunk(connection, chunk_of, offset, data)
+                upload_of_chunk, offset, data = parse_chunk(frame)
+                self.uploads.chunk(connection, upload_of_chunk, offset, data)
         except ProtocolError as error:
+            # The error message names the lease and the upload that the frame was about, as far as they are known.
             lease = getattr(message, "lease", None)
-            upload = getattr(message, "upload", chunk_of)
+            upload = getattr(message, "upload", upload_of_chunk)
             self.presence.refuse(connection, error, now, lease, upload)
 
     def _handle(self, connection: ClientSession, message: ClientMessage, now: float) -> None:
@@ -204,13 +208,14 @@ class GatewayCore:
         self.pool.advance(lease, now)
         connection.progress_at = now
         connection.busy = True
+        # ``lease.about`` has the task's run, round and user.
         fields = lease.about | {"client": connection.client, "phase": message.phase, "images_seen": 0}
         details = message.model_dump(exclude={"type", "lease"})
-        # In a protected run, ``public`` returns None, because counts and losses describe one user's examples.
+        # With secure aggregation, ``public`` returns None, because counts and losses describe one user's examples.
         fields |= self.runs.protection_of(lease.record.task.run).public(details) or {}
         self.effects.add(PublishProgress(connection, Progress.model_validate(fields)))
 
-    def take_result(self, step: FrameEffect, result: Result, now: float) -> ClientSession | None:
+    def take_result(self, effect: FrameEffect, result: Result, now: float) -> ClientSession | None:
         """Continue with a frame after an effect that it caused. Return the connection that may have waited for it.
 
         Args:
@@ -218,19 +223,19 @@ class GatewayCore:
                 effect on that file, and None for any other.
         """
         try:
-            match step:
+            match effect:
                 case CommitUpdate(upload):
                     self.updates.finish_commit(upload, result)
                     return upload.connection
                 case PublishRejection():
-                    self.updates.finish_rejection(step, now, published=result is None)
-                    return step.asker
+                    self.updates.finish_rejection(effect, now, published=result is None)
+                    return effect.asker
                 case OpenUpload(upload) | WriteChunk(upload):
                     connection = upload.connection
-                    if isinstance(step, WriteChunk) and isinstance(result, int) and not upload.void:
+                    if isinstance(effect, WriteChunk) and isinstance(result, int) and not upload.void:
                         # A stored chunk of an upload that is still wanted is progress, so the client gets more time.
                         self.pool.advance(upload.lease, now)
-                    self.uploads.take_result(step, result)
+                    self.uploads.take_result(effect, result)
                 case PublishProgress(connection):
                     connection.busy = False
                 case AwaitSequence(connection, _, begin, data):
@@ -241,13 +246,13 @@ class GatewayCore:
                     if connection.open:
                         self.updates.begin(connection, begin, data, now)
         except ProtocolError as error:
-            self.presence.refuse(connection, error, now, *_upload_of(step))
+            self.presence.refuse(connection, error, now, *_upload_of(effect))
         return connection
 
 
-def _upload_of(step: FrameEffect) -> tuple[str | None, int | None]:
+def _upload_of(effect: FrameEffect) -> tuple[str | None, int | None]:
     """Return the lease and the number of the upload that waits for an effect, so that an error can name them."""
-    match step:
+    match effect:
         case OpenUpload(upload) | WriteChunk(upload):
             return upload.lease.id, upload.number
         case AwaitSequence(_, _, begin, _):

@@ -2,12 +2,17 @@
 
 If a client is slow or away, its lease becomes *shareable*: a second client may do the task as well. The pool then
 *offers* the task by returning it to the broker. The broker delivers it again as a new attempt, which has a separate
-lease. The first accepted update counts.
+lease. The first accepted update counts. The *holders* of a task are its current leases, and its *key* is its run, round
+and user. A lease is ``committing`` while its update is being stored, and nothing else may end it then.
+
+A second client needs a rank, its ``Eligibility``. ``ANY`` client may join a task whose leases are overdue. A task that
+merely takes a while needs at least an ``IDLE`` one, which has waited in vain for other work. ``NONE`` admits nobody.
 
 The broker has one queue for all runs, but some clients take only certain runs. To reach their tasks, the pool has to
 fetch the tasks in front. It *keeps* those for a while, because the broker would deliver them first again.
 
 A *sequence* is a position in the event stream. Tasks can arrive before the gateway has read the stream up to them.
+``Runs.why_over`` takes a task's key and sequence, and returns why the task needs no update any more, or else None.
 
 This module does no I/O itself. It queues *effects*, such as ``FetchTasks``, which the gateway performs.
 """
@@ -99,7 +104,7 @@ class TaskPool:
         seal: SignLease,
         now: float,
     ) -> None:
-        self._seal = seal
+        self._sign_lease = seal
         self._effects = effects
         self._clients = clients
         self._uploads = uploads
@@ -111,7 +116,9 @@ class TaskPool:
         self.scheduler = TaskScheduler(clients, self.leases, self.reputation, self.declined, self._speeds, runs)
         self._deadlines = TaskDeadlines(runs, self.declined, self.leases, limits.lease_s)
         self.granted = self.returned = 0
-        self._extend_at = self._ticked_at = now
+        self._ticked_at = now
+        self._extend_at = now
+        """When ``tick`` next has to report the tasks to the broker as in progress."""
         self._offer_at = inf
         """When ``tick`` next has to look for clients for the shareable and the kept tasks."""
         self._deliveries: dict[TaskKey, TaskDelivery] = {}
@@ -245,7 +252,7 @@ class TaskPool:
         self._end(lease, outcome)
         if self.leases.holders(lease.key):
             delivery = self._deliveries.get(lease.key)
-            # Another client still works on the task. ``Eligibility.NONE`` means that nobody may join it now.
+            # Another client still works on the task.
             if delay_s and delivery is not None and self.scheduler.required(lease.key) is not Eligibility.NONE:
                 # A second client may do the task, but only after the delay.
                 self._offered.add(lease.key)
@@ -337,7 +344,6 @@ class TaskPool:
                 break
             delivery = self._deliveries.get(key)
             required = self.scheduler.required(key)
-            # ``required`` is the rank that a second client needs, such as being idle. With ``NONE``, no client has it.
             if delivery is None or key in self._offered or required is Eligibility.NONE:
                 continue
             suitable = (
@@ -385,6 +391,7 @@ class TaskPool:
 
     def _keep_or_return(self, unassigned: Sequence[TaskDelivery], now: float) -> None:
         """Keep tasks without a client while others are awaited behind them, and return the rest to the broker."""
+        # If clients still wait although these tasks are free, the tasks that they can take must be further back.
         needs_later_tasks = self._kept or self.scheduler.fetch_count()
         for delivery in unassigned:
             task = _task_in(delivery)
@@ -418,9 +425,10 @@ class TaskPool:
             # While a run has tasks without a client, its clients must not back up tasks that merely take long.
             self.scheduler.open_task(queues[task.run], now)
         if (choice := self.scheduler.choose(task, queues[task.run])) is not None:
+            # If the task has as many leases as allowed, the chosen client replaces one of the slow ones.
             if (older := choice.instead_of) is not None:
                 self.returned += 1
-                self._end(older, None)
+                self._end(older, outcome=None)
                 self.send(older, TaskRevoked(lease=older.id, reason="the task took too long; other clients do it now"))
             self._grant(delivery, task, choice, now)
         elif holders:
@@ -438,7 +446,7 @@ class TaskPool:
             token=connection.token,
             sequence=delivery.stored.sequence,
             attempt=delivery.attempt,
-            seal=self._seal(client, connection.token, name_of(task, delivery.attempt)),
+            seal=self._sign_lease(client, connection.token, name_of(task, delivery.attempt)),
         )
         # For a slow device, the time until its lease becomes shareable is halved ``halvings`` times.
         lease = self.leases.grant(record, granted_at=now, halvings=self._speeds.halvings(connection.speed))
@@ -482,9 +490,10 @@ class TaskPool:
             leased = (delivery for key, delivery in self._deliveries.items() if key not in self._offered)
             if in_progress := (*leased, *self._kept):
                 self._effects.add(ExtendAckWait(in_progress))
-        idle_at = self.scheduler.update_idle(now)
+        # A waiting client that becomes idle may take a shareable task, so the pool looks again at that time.
+        next_idle_at = self.scheduler.update_idle(now)
         self._deadlines.reschedule()
-        self._offer_at = max(idle_at, now + SECOND_HOLDER_CHECK_S) if self._shareable else inf
+        self._offer_at = max(next_idle_at, now + SECOND_HOLDER_CHECK_S) if self._shareable else inf
         self._ticked_at = now
         self._offer()
         self.fetch()

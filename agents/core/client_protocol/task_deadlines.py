@@ -7,6 +7,16 @@ client has been disconnected for some seconds, the lease is *overdue*, and any w
 These deadlines follow from the run's task durations, the round's deadline and earlier timeouts of the task. Progress of
 the client postpones them, up to a limit. So a long task that advances is not repeated. A client still cannot keep a
 task forever by reporting progress.
+
+A ``TaskKey`` is a task's run, round and user. A ``Lease`` stores these times:
+
+- ``backup_at``: it becomes shareable.
+- ``due_at``: its task times out.
+- ``away_at``: its client has been disconnected for ``RETURN_S``. ``overdue_at`` is the earlier of this and ``due_at``.
+- ``expires_at``: it ends. Like ``away_at``, this is None while the client is connected.
+- ``granted_at``: this process granted it. None if another gateway process did.
+- ``since``: this process granted it, or its client first came here with it.
+- ``active_at``: its client last reported progress, if ever.
 """
 
 from __future__ import annotations
@@ -246,15 +256,13 @@ class TaskDeadlines:
         The deadlines also move if the client has made progress lately. A backup waits only for a task that the client
         has begun.
         """
-        # A lease that another gateway process has granted has no ``granted_at``. Its ``since`` is the time at which its
-        # client came here. ``active_at`` is the time of the client's latest progress.
         if lease.granted_at is not None:
             lease.backup_at = max(lease.backup_at, lease.granted_at + self.backup_s(lease.key, lease.halvings))
             lease.due_at = max(lease.due_at, lease.granted_at + self.timeout_s(lease.key))
         if lease.since is not None and lease.active_at is not None:
             silent_at = lease.active_at + self.silence_s(lease.key)
             lease.due_at = max(lease.due_at, min(silent_at, lease.since + self.longest_s(lease.key)))
-            has_begun = lease.phase >= 0
+            has_begun = lease.phase >= 0  # The phase is -1 until the client reports progress with this task.
             if has_begun:
                 latest_at = lease.since + self.backup_s(lease.key, lease.halvings, advances=True)
                 lease.backup_at = max(lease.backup_at, min(silent_at, latest_at))

@@ -4,7 +4,11 @@ An *effect* is one line of the table of results, such as the log odds ratio of a
 model has standardised coefficients, so each effect is a weighted sum of them.
 
 Each input has one *term* in the model: a ``Slope`` with one coefficient, ``Levels`` with one for each listed category,
-or a piecewise linear ``Curve`` with one for each knot. A *flag* is an input that is always 0 or 1.
+or a piecewise linear ``Curve`` with its height at each knot. A *flag* is an input that is always 0 or 1.
+
+The model's *study* describes its inputs and its label. Their ``levels`` are categories or classes, and a number is
+standardised as ``(value - centre) / spread``. The *basis* lays out the ``width`` columns of the design matrix: any
+intercept, and then a *span* of columns for each term. The coefficients repeat this layout for each output.
 """
 
 from __future__ import annotations
@@ -98,10 +102,12 @@ def effects_of(model: TableModel, description: Description, step: Step) -> Itera
         coefficients *= label.spread
         coefficients[0] += label.centre
         covariance = covariance * (step.residual_variance(rows) * label.spread * label.spread)
+        # ``step.freedom`` is the effective number of coefficients, which a penalty lowers.
         freedom = max(1.0, rows - step.freedom)
     flags = {index for index, tally in enumerate(description.inputs) if tally.is_flag}
     is_penalised = bool(model.smoothing)
-    return effects_from(model, Estimates(coefficients, covariance, not is_penalised, freedom), flags)
+    estimates = Estimates(coefficients, covariance, have_tests=not is_penalised, freedom=freedom)
+    return effects_from(model, estimates, flags)
 
 
 def effects_from(model: TableModel, estimates: Estimates, flags: Collection[int]) -> Iterator[Effect]:
@@ -117,7 +123,8 @@ def effects_from(model: TableModel, estimates: Estimates, flags: Collection[int]
             columns = np.array(list(contrast.weights)) + output * model.basis.width
             weights = np.array(list(contrast.weights.values()))
             estimate = dot(weights, coefficients[columns])
-            error = math.sqrt(max(0.0, quadratic(covariance[np.ix_(columns, columns)], weights)))
+            variance = quadratic(covariance[np.ix_(columns, columns)], weights)
+            error = math.sqrt(max(0.0, variance))
             has_test = error > 0 and have_tests
             yield Effect(
                 kind=contrast.kind,
@@ -136,6 +143,7 @@ def effects_from(model: TableModel, estimates: Estimates, flags: Collection[int]
 
 
 def _contrasts(basis: Basis, study: Study, flags: Collection[int]) -> Iterator[_Contrast]:
+    """Yield a contrast for each line of the results. ``term.input`` is the index of the term's input in the study."""
     if basis.has_intercept:
         yield _intercept(basis)
     for term, span in basis.spans():
@@ -187,6 +195,7 @@ def _is_flag(term: Curve) -> bool:
 
 
 def _reference_knot(term: Curve) -> int:
+    """Return the index of the knot with which the others are compared: 0 for a flag, else that nearest the median."""
     return 0 if _is_flag(term) else term.median
 
 
@@ -203,7 +212,8 @@ def _of_curve(term: Curve, first: int, variable: Variable) -> Iterator[_Contrast
     elif len(term.knots) > 1:
         for index, knot in enumerate(term.knots):
             yield _Contrast(above_reference(index), "knot", variable, variable.text(knot), reference)
-    if term.has_flag:
-        # The curve has a further column that marks missing values. Such rows also count as lying at the median knot.
+    has_column_for_missing = term.has_flag
+    if has_column_for_missing:
+        # That column follows those of the knots. Rows with a missing value also count as lying at the median knot.
         weights = {first + len(term.knots): 1.0, **above_reference(term.median)}
         yield _Contrast(weights, "level", variable, MISSING, reference)

@@ -5,6 +5,9 @@ A *fit* solves a regression by Newton's method, with one step in each round. The
 
 A *term* of the basis has the columns of one input: ``Levels`` for categories, and for a number a ``Slope`` in a linear
 model or a ``Curve`` in an additive one. The fit begins a new *attempt* whenever the sites' rows have changed.
+A site *refuses* a step whose sums would rest on too few of its rows. A fit *with noise* has differential privacy.
+
+A model has one *output* for a numeric label, and otherwise one for each class but the first.
 """
 
 from __future__ import annotations
@@ -83,10 +86,13 @@ class TableModel(Frozen):
             return self
         if not 0 < len(self.coefficients) == self.basis.width * self.study.outputs:
             raise ValueError("the basis has another number of coefficients")
-        numeric = Slope if self.fit == "linear" else Curve
-        unused = {index: Levels if variable.levels else numeric for index, variable in enumerate(self.study.inputs)}
+        numeric_term = Slope if self.fit == "linear" else Curve
+        allowed_terms = {
+            index: Levels if variable.levels else numeric_term for index, variable in enumerate(self.study.inputs)
+        }
         for term in self.basis.terms:
-            if unused.pop(term.input, None) is not type(term):
+            # Removing the input's entry makes a second term for that input fail.
+            if allowed_terms.pop(term.input, None) is not type(term):
                 raise ValueError(f"input {term.input} has two terms, or one of the wrong kind")
         return self
 

@@ -6,6 +6,10 @@ serves as a *gate*: a part whose label it finds implausible is *doubted*, and do
 
 Recent parts are stored separately, so that the operator can take a round or a website's visitor out again. Older ones
 are *merged* into one total. The solver also needs the Gram matrix of the features, to which a part adds its mean.
+
+A part is a record with its ``round``, its ``sender``, its class ``label``, its ``count`` of examples, their mean, and
+``is_doubted``. Features are scaled to length 1 before they are summed, and a total's ``length`` is the sum of their
+lengths before that.
 """
 
 from __future__ import annotations
@@ -157,7 +161,11 @@ class HeadMemory:
         )
 
     def to_bytes(self) -> bytes:
-        """Return five arrays, each after its size in bytes. Zeros pad them, because a server state is float32."""
+        """Return five arrays, each after its size in bytes as a uint64. All numbers are little-endian.
+
+        The arrays are the shape and the counts (int64), the records of the parts, and then ``names``, ``gate`` and
+        ``merged`` (float64, empty for None). Zeros pad the end to a multiple of 4, because a server state is float32.
+        """
         of_merged = (self.merged_vectors, self.merged_examples, self.merged_doubts)
         numbers = (*self.shape, self.trusted, *of_merged, self.first_removable)
         matrices = (self.names, self.gate, self.merged.values() if self.merged else None)

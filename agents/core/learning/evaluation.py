@@ -8,6 +8,9 @@ evaluations of the run contain its scores again.
 With enough held-out examples, the scores are also given for two *halves* of them: one selects the best round, and the
 *report half* gives that round an unbiased score. A model of a *quantity* estimates a number. Its scores have a ``fit``
 (R² and the mean absolute error), which is None for a classifier.
+
+``ModelScores`` is a model's complete result in memory. The event keeps its totals as a ``Score``, and the details keep
+its confusion matrix and the AUC of each class as ``ClassScores``. ``backdoor`` is the success rate of such an attack.
 """
 
 from __future__ import annotations
@@ -70,6 +73,7 @@ def evaluation_of(
         classes: the names of the model's classes, one of which the criterion can name.
     """
     criterion = Criterion.parse(best_by)
+    # If the criterion names a class, these scores also contain the value for that class.
     base_score, base_halves = base.for_criterion(criterion, classes)
     score, halves = updated.for_criterion(criterion, classes)
     return ModelEvaluated(

@@ -6,6 +6,8 @@ The task of such an update can be from an earlier round. Its *staleness* is the 
 ``RoundState.fold`` calls the hooks from ``_concerns`` to ``_mark_late``. The base class keeps the valid updates in
 ``counted`` by user, the rejected ones in ``refused`` by stream sequence, and the users who can no longer contribute in
 ``excluded``. ``plan.users`` counts the round's new tasks, and ``plan.tasks`` adds the open ones of earlier rounds.
+The attribute ``tasks`` has those that the dispatcher has assigned so far. A *sequence* is an event's position in the
+stream. The inherited ``_close``, ``_fail`` and ``_extended`` only build the event that ``decide`` returns.
 """
 
 from __future__ import annotations
@@ -126,17 +128,18 @@ class AsynchronousRound(RoundState):
         """
         if not self.open or self.plan is None or self.deadline is None:
             return self._failure_of_helpers(now)
-        tasks = self.plan.tasks
+        possible_updates = self.plan.tasks
         counted = len(self.counted)
         fewest = self._fewest
         is_assigned = len(self.tasks) >= self.plan.users
-        if is_assigned and counted + len(self.excluded) >= tasks:
+        if is_assigned and counted + len(self.excluded) >= possible_updates:
             if counted < fewest:
                 return self._fail(counted, needed=fewest)
             return self._close("all", self._last_counted)
         if is_assigned and counted >= self.plan.quorum:
             return self._close("quorum", self._last_counted)
         period_end = self._period_end
+        # ``_latest_time`` is the later of this clock and the broker's, so a slow clock cannot keep the round open.
         if period_end is not None and self._latest_time(now) >= period_end:
             return self._close("period", self._last_counted)
         if now < self.deadline:

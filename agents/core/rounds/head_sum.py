@@ -33,7 +33,12 @@ from fedbus.bus.schemas.values import Ref
 
 
 class HeadSum(IntegerSum):
-    """Adds up a round's class sums, and solves for the head. Its subclasses handle plain and masked updates."""
+    """Adds up a round's class sums, and solves for the head. Its subclasses handle plain and masked updates.
+
+    The base class keeps the total, which ``_integers`` returns without any masks, and lists its updates in ``added``.
+    It also has the run's first event ``_started``, its ``_config``, the round's ``_plan`` and ``_state``, and the
+    model's number of ``_parameters``.
+    """
 
     def solve(self, parent: Buffer, before: Buffer | None, helper_sums: Sequence[Buffer]) -> AggregatedModel:
         """Return the next head and memory. Raise UnusableSumError if the round's total is impossible.
@@ -55,11 +60,14 @@ class HeadSum(IntegerSum):
             model = memory.model(self._parameters)
         except (ImpossibleSumsError, SingularError) as error:
             raise UnusableSumError("a client has sent class sums that no examples can have") from error
-        return AggregatedModel(model, np.frombuffer(memory.to_bytes(), "<f4"), head=memory.counts)
+        # Every server state is stored as a float32 array, so the memory's bytes are only viewed as one.
+        server_state = np.frombuffer(memory.to_bytes(), "<f4")
+        return AggregatedModel(model, server_state, head=memory.counts)
 
     def _remember(self, memory: HeadMemory, helper_sums: Sequence[Buffer]) -> HeadMemory:
         """Return the memory with the round's sums. Raise ImpossibleSumsError if their total is impossible."""
         total = ClassSums.read(self._integers(helper_sums) / UNIT, memory.shape)
+        # The run's settings limit the examples of a visitor. For other users, the general cap on a weight applies.
         max_examples_per_user = self._config.images_per_user if self._config.visitors else MAX_WEIGHT
         total.check(len(self.added) * max_examples_per_user)
         if total.gram is not None:

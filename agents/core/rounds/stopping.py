@@ -58,24 +58,25 @@ class StopRule:
         if isinstance(data, ModelEvaluated):
             self._latest = data
             if not self._gains:
+                # Each evaluation repeats the base model's score as ``base``, beside its own model's as ``updated``.
                 self._count(0, data.users, data.base, data.base_halves)
             if data.round:
                 self._count(data.round, data.users, data.updated, data.updated_halves)
 
-    def _count(self, number: int, users: tuple[str, ...], score: Score, halves: Halves | None) -> None:
+    def _count(self, number: int, sites: tuple[str, ...], score: Score, halves: Halves | None) -> None:
         """Record the score of round ``number`` as a gain, or as one more round without one."""
         # On the server, only a selection half may decide. Sites that run their own training code have no halves, so
         # their score on all held-out examples counts.
-        if not (halves or users):
+        if not (halves or sites):
             return
         value = self._criterion.value(halves.selection if halves else score)
         if value is None:
             return
-        best = self._gains.get(users)
+        best = self._gains.get(sites)
         if best is None or self._exceeds(value, best.value):
-            self._gains[users] = _Gain(number, value)
+            self._gains[sites] = _Gain(number, value)
         else:
-            self._gains[users] = best._replace(rounds_since=best.rounds_since + 1)
+            self._gains[sites] = best._replace(rounds_since=best.rounds_since + 1)
 
     @property
     def _criterion(self) -> Criterion:
@@ -158,7 +159,7 @@ class StopRule:
 
     @property
     def _has_lost_a_site(self) -> bool:
-        return any(not self._scorers.issuperset(users) for users in self._gains)
+        return any(not self._scorers.issuperset(sites) for sites in self._gains)
 
     @property
     def _absences(self) -> str:

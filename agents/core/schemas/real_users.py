@@ -4,6 +4,12 @@ A real user explains a problem only with a code from this module, because the te
 
 A *site* is an invited institution, such as a hospital, and the *coordinator* runs the server. Before any run, a site
 sends a *summary* with counts and sums of its data. The site's operator may have to approve it, and each run (*study*).
+A site *holds back* data that have changed by so few rows that a comparison with its earlier answers would reveal them.
+These are not its *held-out* examples, on which it scores models: one half selects the best round, and one reports it.
+
+A *fit* is a regression that the server solves from the sites' sums, with one *step* in each round. In a survival model,
+an *event* is the observed outcome of a row. *Own code* is a training program that the sites supply. A site with a
+*privacy budget* adds noise to all that it sends, and several sites can *share* that noise under secure aggregation.
 """
 
 from __future__ import annotations

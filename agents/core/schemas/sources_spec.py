@@ -9,6 +9,10 @@ fields. ``is_main`` shows the option in the short ``--help``, and ``default_text
 
 *Invited sites* are institutions that train on their own data, while an *edge site* is a branch of the server that
 stores some users' examples. *Visitors* train in their browsers on a website. *Own code* replaces the built-in training.
+
+*Artifacts* are the files of a trainable model, and a *schema* describes data that the server does not have. A *head* is
+the last layer of a model. With *class sums*, it is solved from the summed features of the visitors' *answers*, which
+are the examples that they have labelled.
 """
 
 from __future__ import annotations

@@ -2,6 +2,9 @@
 
 A *doubt* is a sentence that reports, ``fedbus watch`` and exported models show as a warning. Either the model is no
 better than a constant guess, or the checks of the data had *findings*, such as an input that gives the label away.
+
+A ``RunView`` is a run's state after its events. In an evaluation and its details, ``updated`` has the scores of the
+round's model on the held-out examples. Round 0 is the untrained base model.
 """
 
 from __future__ import annotations
@@ -45,7 +48,8 @@ def model_doubts(
     """Return a sentence if a trained model is no better than a guess, and then the findings of its data."""
     if evaluation is None or evaluation.round == 0:
         return started.findings
-    if contents_of(started).coefficients and (evaluation.updated.auc or 0) > GUESSED_AUC:
+    is_regression = contents_of(started).coefficients
+    if is_regression and (evaluation.updated.auc or 0) > GUESSED_AUC:
         # A fitted regression is meant to estimate probabilities. For a rare outcome they never exceed one half, so its
         # accuracy is that of a guess although the model is useful.
         return started.findings

@@ -1,9 +1,11 @@
 """Warn the person who starts a run if the run will change, leave out or share some of their data.
 
-Examples are unused rows, label noise, and extra files that their own training code opens. The sample that is bundled
+Such cases are unused rows, label noise, and extra files that their own training code opens. The sample that is bundled
 with fedbus needs no such warnings. ``start_notices.py`` collects these notices with the others.
 
 An *edge*, or edge site, is another location that keeps the examples of some of the run's users.
+The other users get theirs from the dataset folder ``sources.users``, and ``sources.evaluated_on`` is the folder of the
+held-out examples. ``sources.datasets`` is empty if the person's own code reads the data itself.
 """
 
 from __future__ import annotations
@@ -79,6 +81,7 @@ def _file_notices(config: RunConfig, sources: RunSources) -> list[Notice]:
     """
     with suppress(FedbusError, OSError):
         edges = [read_edge(path) for path in sources.edges]
+        # The run's number of users includes those at edges.
         local_users = config.users - sum(len(edge.users) for edge in edges)
         lines = [
             f"Site {edge.site} uses {edge.examples:,} of its {edge.examples + edge.unused:,} examples; to use more, "
@@ -88,7 +91,8 @@ def _file_notices(config: RunConfig, sources: RunSources) -> list[Notice]:
         ]
         if not is_sample(sources.users):
             chosen = UserExamples(local_users, config.images_per_user, sources.partition)
-            lines += [_skipped_in(sources), unused_in(sources.users, chosen, config.seed)]
+            about_unused = unused_in(sources.users, chosen, config.seed)
+            lines += [_skipped_in(sources), about_unused]
         elif not edges:
             return []
         elif local_users > 0:
@@ -99,7 +103,7 @@ def _file_notices(config: RunConfig, sources: RunSources) -> list[Notice]:
         if sources.evaluated_on.resolve() == DEFAULT_HELD_OUT_DATA.resolve():
             lines.append("The models are evaluated on the bundled sample; `sources.held_out` names your own.")
         warnings = [DataNotice(line, is_warning=True) for line in lines if line]
-        return [*warnings, *_label_and_edge_notices(config, bool(edges))]
+        return [*warnings, *_label_and_edge_notices(config, has_edges=bool(edges))]
     return []
 
 

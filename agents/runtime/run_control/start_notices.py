@@ -2,6 +2,9 @@
 
 They depend on the size of the model and on the dataset, which this module looks up in files or in the object store.
 *Protection* is secure aggregation of the updates, usually with noise for differential privacy.
+
+A run's sources are of four kinds. ``RunSources`` are local files. ``RunObjects`` are the names of stored objects.
+``DataForModel`` combines local data with a stored model. ``SiteSources`` have a local model, and no data.
 """
 
 from __future__ import annotations
@@ -28,22 +31,22 @@ from fedbus.bus.interface import Objects
 
 
 async def start_notices(
-    file: PreparedRun, objects: Objects | None = None, *, is_simulated: bool = False, max_upload: int = 0
+    run: PreparedRun, objects: Objects | None = None, *, is_simulated: bool = False, max_upload: int = 0
 ) -> list[Notice]:
     """Return the lines that the operator reads before a run starts. A plain run on the sample has none.
 
     If the run's objects cannot be read, there are no lines, and the start fails with the reason.
 
     Args:
-        file: the run's settings, and the sources of its data and model.
+        run: the run's settings, and the sources of its data and model.
         objects: the object store. Without it, this coroutine never suspends, and so needs no event loop.
         max_upload: the gateway's limit for an update in bytes, or 0 if it is unknown.
 
     Raises:
         ProtectionConflictError, NoiseTooStrongError: the start would be refused.
     """
-    config = file.config
-    sources = file.sources
+    config = run.config
+    sources = run.sources
     # Statistical fits and the models of the user's own code have no ONNX graph, and no manifest of one.
     manifest = await _manifest_of(sources, objects) if config.has_graph else None
     if isinstance(sources, RunObjects):
@@ -73,7 +76,7 @@ async def start_notices(
         notices += [DataNotice(text, is_warning=True) for text in statistics_warnings(config, manifest)]
     if not is_simulated:
         notices += storage_notices(config, parameters, objects)
-    return notices + protection_notices(config, parameters, is_simulated=is_simulated, earlier=file.earlier)
+    return notices + protection_notices(config, parameters, is_simulated=is_simulated, earlier=run.earlier)
 
 
 async def _manifest_of(sources: AnySources, objects: Objects | None) -> ArtifactManifest | None:

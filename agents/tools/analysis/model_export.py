@@ -3,6 +3,10 @@
 ``run_model.py`` fetches the model. Its *manifest* decides which formats are possible: an ``ArtifactManifest`` describes
 a neural network with an ONNX graph, a ``CodeManifest`` only the tensors of the sites' own code, and a ``FitManifest`` a
 statistical model of a table.
+
+A ``RunModel`` has the trained parameters as one vector in ``trained``, and the network's tensors by name in
+``weights``. For a model of a table, ``table`` is the schema of the columns. ``scaling`` standardises the inputs, and
+``fitted`` is the result of a statistical model that has converged. The *card* is the export's README.md.
 """
 
 from __future__ import annotations
@@ -99,6 +103,7 @@ def possible_formats(model: RunModel) -> tuple[tuple[ExportFormat, ...], str]:
     if isinstance(model.manifest, FitManifest):
         return (ExportFormat.ONNX,), ""
     try:
+        # Only the error matters here: safetensors needs all tensors of the model, including the frozen ones.
         whole_tensors(model.manifest, model.weights)
     except ModelExportError as error:
         forms = tuple(form for form in DEFAULT_FORMS if form != ExportFormat.SAFETENSORS)
@@ -127,14 +132,16 @@ def write_model(
         return _write_code_model(model, model.manifest, out, forms, about)
     if isinstance(model.manifest, FitManifest):
         return _write_fit(model, model.manifest, out, forms, about)
-    onnx = INFERENCE if ExportFormat.ONNX in forms else ""
+    onnx_file = INFERENCE if ExportFormat.ONNX in forms else ""
     # The weights of a ``fedbus.Model`` are for ``load_state_dict``, not for Hugging Face's ``from_pretrained``.
     is_torch_module = is_own(model.manifest)
-    loadable = ExportFormat.SAFETENSORS in forms and not is_torch_module
-    programs = usage_section(model.manifest, pretrained=loadable, onnx=onnx, scaling=model.scaling, table=model.table)
-    about = f"{about}\n\n{programs}".rstrip()
+    is_for_hugging_face = ExportFormat.SAFETENSORS in forms and not is_torch_module
+    usage = usage_section(
+        model.manifest, pretrained=is_for_hugging_face, onnx=onnx_file, scaling=model.scaling, table=model.table
+    )
+    about = f"{about}\n\n{usage}".rstrip()
     about = f"{about}\n\n{describe_info(model.manifest, model.scaling)}"
-    config = find_config(model.manifest, model.weights, bases) if loadable else {}
+    config = find_config(model.manifest, model.weights, bases) if is_for_hugging_face else {}
     paths = []
     # Write this format first, because it is not possible for every model. An error then leaves no other files behind.
     if ExportFormat.SAFETENSORS in forms:

@@ -118,10 +118,11 @@ async def measure_users(
         return await results_from_events(bus, events)
     specs = {data.spec.sha256: await _lone_spec(bus, data) for data in _payloads(events, RoundPlanned)}
     models = {0: users.started.base_model, **{data.round: data.model for data in _payloads(events, ModelPublished)}}
-    if not specs or not max(models):
+    newest_round = max(models)
+    if not specs or newest_round == 0:
         raise NoUserResultsError("no round has a model yet")
     from_events = None if needs_newest else await results_from_events(bus, events)
-    base, newest = [np.frombuffer(await bus.objects.get(ref), "<f4") for ref in (models[0], models[max(models)])]
+    base, newest = [np.frombuffer(await bus.objects.get(ref), "<f4") for ref in (models[0], models[newest_round])]
     measurement = _Measurement(
         base=base,
         newest=newest if needs_newest else None,
@@ -142,10 +143,12 @@ async def measure_users(
             copies.artifacts,
         )
         tasks = [_measuring_task(data) for data in _payloads(events, ImagesLabelled) if data.user in users.labels]
-        inputs = RoundInputs(next(iter(specs.values())), base, None)
-        with Elastic(_LoneLearner(run_data, measurement), workers) as crew:
-            measured = dict(_measured(crew.train(tasks, inputs), len(tasks), progress))
-    return _results(users, max(models), measured, alone=alone, from_events=from_events)
+        # The workers expect the settings of a round. Predictions are the same with those of any round.
+        any_spec = next(iter(specs.values()))
+        inputs = RoundInputs(any_spec, base, None)
+        with Elastic(_LoneLearner(run_data, measurement), workers) as pool:
+            measured = dict(_measured(pool.train(tasks, inputs), len(tasks), progress))
+    return _results(users, newest_round, measured, alone=alone, from_events=from_events)
 
 
 @dataclass(frozen=True)
@@ -247,6 +250,7 @@ class _LoneLearner(EngineLearner):
         labels = np.array([inputs.task.labels[index] for index in indices], np.int64)
         correct = []
         for model in models:
+            # Load the parameters into the engine. Predicting needs no learning rate.
             self._model.begin(model, None)
             (predicted,) = predict_tasks([inputs], self._task_type, self._model)
             correct.append(float(np.count_nonzero(predicted.labels[indices] == labels)))

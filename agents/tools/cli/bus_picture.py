@@ -1,6 +1,10 @@
 """Draw one frame of ``fedbus top``: a head with warnings, and tables of agents, queues, open runs and clients.
 
 Each table is a ``Listing``, which shrinks to the lines that the terminal has left. A *note* is a text and its style.
+
+The ``BusView`` has the collected state. Its ``agents`` are heartbeats with ages in seconds, and its ``counts`` are
+pairs of a time and the number of events until then. ``measured`` has the broker's queues and dead letters (events that
+an agent gave up). ``clients`` is the gateway's JSON list, or None if the gateway does not answer.
 """
 
 from __future__ import annotations
@@ -78,7 +82,9 @@ class BusPicture:
         ]
         return (
             _listing(("agents", "id", "uptime", "heartbeat", "state"), "<>>><", agents, missing, least=1 + len(AGENTS)),
-            _listing(("queues", "waiting", "unacked", "redelivered"), "<>>>", queues, _unless(queues, "no queue yet")),
+            _listing(
+                ("queues", "waiting", "unacked", "redelivered"), "<>>>", queues, _note_if_empty(queues, "no queue yet")
+            ),
             self._runs(),
             self._clients(),
         )
@@ -94,12 +100,13 @@ class BusPicture:
                 cells.append(run.spent)
             age = clock(seconds_between(run.time, self.now) or 0)
             rows.append((*cells, age))
-        notes = _unless(rows, "no open run; start one with: fedbus run start")
+        notes = _note_if_empty(rows, "no open run; start one with: fedbus run start")
         figures = [list_heading(run.started.config.kind for run in runs)]
         if has_epsilon:
             figures.append("ε")
         headings = ("open runs", "status", "round", *figures, "age")
-        return _listing(headings, "<<".ljust(len(headings), ">"), rows, notes)
+        sides = "<<".ljust(len(headings), ">")
+        return _listing(headings, sides, rows, notes)
 
     def _clients(self) -> Listing:
         clients = self.view.clients
@@ -116,11 +123,13 @@ class BusPicture:
         # open runs if they agree on one.
         notes_of_runs = {run.wording.no_client for run in self.view.open_runs()}
         none_connected = notes_of_runs.pop() if len(notes_of_runs) == 1 else DEFAULT_WORDING.no_client
-        notes = _unless(rows, "clients unknown: the gateway does not answer" if clients is None else none_connected)
+        notes = _note_if_empty(
+            rows, "clients unknown: the gateway does not answer" if clients is None else none_connected
+        )
         return _listing(("clients", "tasks", "GFLOP/s", "engine"), "<>><", rows, notes)
 
 
-def _unless(rows: Sequence[object], note: str) -> Sequence[tuple[str, str]]:
+def _note_if_empty(rows: Sequence[object], note: str) -> Sequence[tuple[str, str]]:
     """Return the note if there are no rows."""
     return () if rows else [(note, "dim")]
 

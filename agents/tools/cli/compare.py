@@ -2,6 +2,9 @@
 
 A *method* is a set of settings, and a *pair* is the two simulated runs with one seed. ``experiments`` plans the runs
 and computes the statistics. This module prints a table for each measure.
+
+A ``MethodComparison`` has both methods, the scores of their finished runs, and one measure. Its properties derive all
+statistics and texts from these, so ``replace`` gives the comparison for newer scores or for another measure.
 """
 
 from __future__ import annotations
@@ -75,17 +78,21 @@ def compare(
     The same seed gives both methods the same users, examples and order. Other options apply to both. Ctrl-C ends the
     comparison with the seeds that have finished.
     """
-    wanted = measures_of(metric)
+    # ``with_settings`` adds an option for each setting of a run, and passes their values in ``options``.
+    wanted_measures = measures_of(metric)
     request = RunRequest.from_options(given_settings(options))
     # Adapt the settings of both methods to the data. Linear and additive models (fits) need no ONNX training artifacts.
-    shared = RunPreparer(TerminalListener()).fit_shared(request, needs_artifacts=not are_only_fits((first, second)))
-    settings = {**shared, **Speed(together, engine, device).given()}
+    shared_settings = RunPreparer(TerminalListener()).fit_shared(
+        request, needs_artifacts=not are_only_fits((first, second))
+    )
+    # ``given`` returns those of the three options that the user has set.
+    settings = {**shared_settings, **Speed(together, engine, device).given()}
     planned = plan_comparison(
         (first, second),
         settings,
         seeds=seeds,
         first_seed=first_seed,
-        measures=wanted,
+        measures=wanted_measures,
         central=central,
         listener=TerminalListener(print_progress),
     )
@@ -100,7 +107,7 @@ def compare(
     result = replace(planned, scores=state.scores)
     write_methods(out, result.methods, "seeds")
     # ``result`` has the first measure. By default, the runs' own criteria and the measures of a rare class follow it.
-    further = wanted[1:] if wanted else further_measures(result.finished)
+    further = wanted_measures[1:] if wanted_measures else further_measures(result.finished)
     shown = [result, *(replace(result, measure=measure) for measure in further)]
     for comparison in shown:
         if comparison is not result:

@@ -9,6 +9,10 @@
   *answers*. Their tasks are *places* that anybody can take (``has.places``), so the client identifies a visitor.
 - With secure aggregation, updates are masked and report no counts (no ``has.user_figures``). *Helpers* check the
   *seals*, which are the encrypted seeds of the masks, and then send the sum of the masks.
+
+``view.visitors`` is None without visitors. Its ``choice`` has the ``round`` whose model the pages use, the rounds whose
+models are ``held_back`` from them, and those in which the operator has ``taken_out`` earlier answers. The operator can
+also *go back* to an earlier model. Round 0 is the base model. ``noun_of`` names a run's examples, such as "images".
 """
 
 from __future__ import annotations
@@ -91,6 +95,7 @@ def log_line(stored: Stored, view: RunView) -> str | None:
                 f"round {data.round} closed at its deadline: {data.accepted} updates accepted, {data.missing} missing"
             )
         case RoundFailed() as data:
+            # A run with visitors goes on after some kinds of failure.
             verb = "was dropped" if view.has.survives(data.code) else "failed"
             code = f" [{data.code}]" if data.code else ""
             return f"round {data.round} {verb}: {data.reason}{code}"
@@ -120,6 +125,7 @@ def log_line(stored: Stored, view: RunView) -> str | None:
 
 
 def _start_line(data: RunStarted, view: RunView) -> str:
+    """Describe a new run. ``view.wording`` has the phrases that differ between simulated users, sites and visitors."""
     participants = view.wording.participants.format(
         count=number_of(data.users, view.wording.users), names=first_of(list(view.real_users), SHOWN_USERS)
     )
@@ -274,6 +280,7 @@ def _evaluation_line(data: ModelEvaluated, view: RunView) -> str:
     examples = f"held-out {noun_of(view)}"
     if data.users:
         examples += f" of {number_of(len(data.users), 'sites')}"
+    # Next comes the measure that selects the best round, or the mean recall if the accuracy hides missed classes.
     criterion = further_of(view, data.updated)
     further = f", {criterion_text(criterion, data.updated)}" if criterion else ""
     if data.round == 0:

@@ -92,7 +92,8 @@ async def make_report(
     """Call ``save_report``, and print the run's summary and the paths. ``note`` ends the summary's caption."""
     saved = await save_report(bus, run, out, clients=clients, others=others, users=users, photos=photos)
     print_warnings(saved.report.warnings)
-    if saved.view.has.coefficients:
+    is_fit = saved.view.has.coefficients
+    if is_fit:
         _print_fit(saved)
     else:
         _print_training(saved, note)
@@ -115,7 +116,8 @@ def _print_fit(saved: SavedReport) -> None:
     table = effects_table(fitted)
     if table.rows:
         console.print(ruled_table(table.headings, table.rows, "<<>", caption=table.caption or None))
-    if scored := view.evaluations.get(max(view.rounds)):
+    last_round = max(view.rounds)
+    if scored := view.evaluations.get(last_round):
         console.print(f"on {scored.images:,} held-out rows: {measures_text(scored.updated)}", soft_wrap=True)
     if saved.report.real_users:
         print_sites(saved.report, view)
@@ -175,6 +177,7 @@ def timing_in_words(view: RunView) -> str:
     if view.started is not None and view.started.simulated is not None:
         # In a simulation, the seed also decides which updates come first, so the run can be repeated exactly.
         return ""
+    # These are the ``round.closed`` events, or None for a round that has not closed.
     closings = (round_.rules.closed for round_ in view.rounds.values())
     early = sum(closed is not None and closed.missing > 0 for closed in closings)
     # The sentence is only for runs whose examples and labels are on the server, and not at sites or with visitors.

@@ -2,6 +2,10 @@
 
 Each fold is a run that is evaluated on a group of users who did not train (``cross_validation.py``). It can have a
 central baseline, which trains on the same examples in one place. The argument ``central`` chooses between the two.
+
+A *measure* picks one number from a run's scores: ``scores.of(measure)`` returns it, or None if the run lacks it.
+``FINAL`` is the last model's main *metric*, which is the accuracy, or R² for a numeric label. ``LOSS`` is its loss.
+A fold's ``held_out`` has the names of its held-out users, while that of ``RunScores`` counts their examples.
 """
 
 from __future__ import annotations
@@ -24,6 +28,9 @@ from fedbus.data.wording import some_of
 
 if TYPE_CHECKING:
     from fedbus.agents.tools.experiments.cross_validation import Fold
+
+_SHOWN_USERS = 2
+"""Held-out users that a row of the printed table names."""
 
 
 @dataclass(frozen=True)
@@ -86,6 +93,7 @@ class FoldResults:
 
     @property
     def _notes(self) -> list[str]:
+        """The caveats about the measures, and about runs that stopped before any gain."""
         methods = [(f"{name} training", runs) for name, runs in self.methods]
         return [*notes_on(self.measures, self.scores.values()), *stall_notes(methods)]
 
@@ -125,7 +133,12 @@ class FoldResults:
                 if run.is_central:
                     facts = [f"{number}, {CENTRAL}", "", "", ""]
                 else:
-                    facts = [str(number), some_of(fold.held_out, 2), f"{run.config.users:,}", f"{scores.held_out:,}"]
+                    facts = [
+                        str(number),
+                        some_of(fold.held_out, _SHOWN_USERS),
+                        f"{run.config.users:,}",
+                        f"{scores.held_out:,}",
+                    ]
                 results = [measure.text(scores.of(measure), metric).rstrip("%") for measure in measures]
                 rows.append(facts + results)
         for central in self.trainings:
@@ -136,6 +149,7 @@ class FoldResults:
         headings = ["fold", "held-out users", "users who train", "examples"]
         headings += [measure.heading(metric).removeprefix("final ") for measure in measures]
         caption = f"mean ± standard deviation over {len(self.folds)} folds"
+        # The first two columns label a row, and the others have numbers.
         return TextTable("; ".join([caption, *self._notes]), headings, rows, labels=2)
 
     def table(self) -> ResultTable:

@@ -2,6 +2,7 @@
 
 The digest includes the source of the strategy, so that a run is simulated again after its strategy has changed.
 ``devices`` are the users' simulated phones, while ``Speed.device`` is the processor on which torch trains.
+The text of ``devices`` can name files. ``with_files`` rewrites each part of it that may be such a name.
 """
 
 from __future__ import annotations
@@ -69,10 +70,11 @@ class Speed(NamedTuple):
             raise RunFileError(f"together is true or false, not {self.together!r}")
         # A process that has opened a GPU cannot fork. So check with the CPU here, and let each run open the GPU.
         is_gpu = re.fullmatch(r"mps|cuda(:\d+)?", str(self.device))
+        # The result is the device for torch, or None if onnxruntime trains.
         device = torch_device(self.engine, "cpu" if is_gpu else self.device, devices)
         if device:
             return Speed(together=False, engine="torch", device=str(self.device or device))
-        return Speed(self.together)
+        return Speed(together=self.together)
 
 
 @dataclass(frozen=True)
@@ -120,8 +122,8 @@ def plan_run(
         raise RunFileError(f"{DEVICES} is a name or a file, not {devices!r}")
     devices = with_files(devices, lambda name: _path_if_file(folder, name))
     speed = Speed(**{name: settings.pop(name) for name in Speed._fields if name in settings})
-    file = (preparer or RunPreparer()).prepare(RunRequest.from_settings(settings, RUN_FILE, folder))
-    return checked_run(label, file.config, file.files, devices, speed)
+    prepared = (preparer or RunPreparer()).prepare(RunRequest.from_settings(settings, RUN_FILE, folder))
+    return checked_run(label, prepared.config, prepared.files, devices, speed)
 
 
 def _path_if_file(folder: Path, name: str) -> str:

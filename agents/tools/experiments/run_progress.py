@@ -146,6 +146,8 @@ def _result_text(scores: RunScores) -> str:
     """Return a run's final accuracy or R², or its loss if it reports neither.
 
     The mean accuracy of the users and the F1 of a rare class follow, if the run has them.
+    ``scores.of`` returns the value of a measure, or None if the run lacks it. ``FINAL`` is the measure for the last
+    model's accuracy or R², and ``scores.metric`` names and formats whichever of these the run has.
     """
     metric = scores.metric
     # This measure ranks runs: the loss if there is no accuracy, the F1 if a class is rare, and otherwise FINAL.

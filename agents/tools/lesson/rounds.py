@@ -5,6 +5,10 @@ Each round of the lesson is a run of its own, with one round and one task (a *pl
 phones can come and go. Each new model then predicts the teacher's *test photos*, whose score the projector shows.
 
 Some phones *cheat* by poisoning their updates. A *defended* round aggregates with a robust strategy.
+
+A phone is identified by the ID of its access ``token``. A ``RoundModel`` refers to stored weights, and keeps what the
+projector shows: its ``guesses`` for the test photos, and the norm of each phone's update (``changes``). The
+*artifacts* are the stored files of the model's graph, and their file ``TRAINABLE`` has the untrained weights.
 """
 
 from __future__ import annotations
@@ -97,7 +101,8 @@ class Lesson:
             )
             artifacts = await put_artifacts(self._bus, predictor.manifest, predictor.folder)
             weights = predictor.manifest.files[TRAINABLE].ref
-            self.room.open(things, artifacts, RoundModel(weights, await self._spec(artifacts, weights, len(things))))
+            untrained = RoundModel(weights, await self._spec(artifacts, weights, len(things)))
+            self.room.open(things, artifacts, untrained)
             self._predictor = predictor
             self.photos = {}
             self._features = {}
@@ -153,7 +158,7 @@ class Lesson:
             now = time.monotonic()
             if phones := self.room.begin_round(now):
                 return phones, now
-            await self.change(1.0)
+            await self.change(timeout_s=1.0)
 
     async def _pause_until(self, end: float) -> None:
         """Wait until this time on the monotonic clock, or until the teacher stops the training."""
@@ -175,7 +180,7 @@ class Lesson:
         config = await self._start(run, phones, quorum, is_defended)
         # Events name a phone by its place in round 1, which is the run's only round.
         by_user = {place_name(phone.token, 1): phone for phone in phones}
-        updates: dict[int, UpdateSubmitted] = {}
+        updates_by_sequence: dict[int, UpdateSubmitted] = {}
         cheating: dict[str, Cheating] = {}
         counted: list[UpdateSubmitted] = []
         is_planned = False
@@ -194,17 +199,18 @@ class Lesson:
                             phone.progress = "sent"
                             phone.sent += 1
                             self.room.updates += 1
-                            updates[item.sequence] = update
+                            updates_by_sequence[item.sequence] = update
                             cheating[user] = self.room.cheats(phone)
                             self.notify()
-                            if len(updates) == quorum:
+                            if len(updates_by_sequence) == quorum:
                                 timeout.reschedule(loop.time() + AGENTS_S)
                         case RoundClosed() as closed:
-                            counted = _counted(updates, closed)
+                            counted = _counted(updates_by_sequence, closed)
                         case ModelPublished(model=weights):
                             break
                         case RunFinished(reason=reason):
                             return f"The round has no model, and is repeated: {reason}"
+            # The loop has ended at ``ModelPublished``, which has set ``weights``.
             spec = await self._spec(self._artifacts, weights, len(self.room.things))
             ignored = await self._ignored(config, counted) if is_defended else set()
             return RoundModel(
@@ -217,14 +223,15 @@ class Lesson:
             )
         # The timeout has passed.
         await cancel_run(self._bus, run)
-        if is_planned and len(updates) < quorum:
-            return f"Only {len(updates)} of {len(phones)} phones have answered. The round is repeated."
+        if is_planned and len(updates_by_sequence) < quorum:
+            return f"Only {len(updates_by_sequence)} of {len(phones)} phones have answered. The round is repeated."
         return "The laptop is too busy, and repeats the round. Close other programs."
 
     async def _start(self, run: str, phones: Sequence[Phone], quorum: int, is_defended: bool) -> RunConfig:
         """Start a run with a place for each phone, which only its token gets. Return the run's settings."""
         things = len(self.room.things)
         newest = self.room.models[-1].weights
+        # The photos stay on the phones, so a place has no ``shard`` of examples on the server.
         places = tuple(UserShard(user=phone.token, shard=None, holder=phone.token) for phone in phones)
         dataset = RunDataset(classes=tuple(map(str, range(things))), users=places, held_out=None)
         closing = QuorumSpec(fraction=quorum / len(phones), grace_s=GRACE_S)

@@ -1,6 +1,9 @@
 """Train simulated users with the function of ``fedbus.simulate(train=...)``, for instance with another framework.
 
 Unlike the file of ``--code``, the function runs in the caller's own Python. A *protected* run masks its updates.
+
+``shared`` has what all tasks of a round have in common: the model's parameters ``base``, the settings ``spec``, and any
+server state ``control``. A task's ``shard`` refers to its user's stored examples, which are decoded only on demand.
 """
 
 from __future__ import annotations
@@ -124,11 +127,12 @@ class CustomLearner(EngineLearner):
             # SCAFFOLD's control variate is the beginning of the server's state, which can have further vectors.
             control=None if control is None else control[: len(base)],
             shapes=self._shapes,
-            _split=lambda: split(base, self._shapes, {}),
+            _split=lambda: split(base, self._shapes, dtypes={}),
         )
         try:
             # `arithmetic` is the stopwatch for the time that the simulation spends on training.
-            result = self.arithmetic.timed(self._train)(base, user)
+            timed_train = self.arithmetic.timed(self._train)
+            result = timed_train(base, user)
             trained, state = checked_result(result, user, has_control=shared.spec.has_control)
         except WrongResult as error:
             raise TrainingFunctionError(error.message, hint=error.hint) from None

@@ -6,6 +6,10 @@ an error once a result is no longer needed. It is called while the site waits fo
 
 For comparison, a site can also train a model on its data alone. That model has a process and a working folder of its
 own, because code can keep its state in global variables or in files.
+
+The code can define ``load``, ``train``, ``evaluate`` and ``save``. ``process.call`` sends a message of the
+same name to the child, and returns its reply. ``Take`` hands over examples in place of ``load``, and ``Confine`` allows
+writes in only one folder. A *problem* is a short code for a failure, and all that the coordinator learns of it.
 """
 
 from __future__ import annotations
@@ -99,7 +103,7 @@ class SiteCodeLearner:
         with as_site_problem():
             process, self._loaded = self._start(run.check, is_alone=False)
         self._processes = {False: process}
-        """The processes by ``LocalTask.is_alone``."""
+        """The process of the shared model under False, and that of the model alone under True (``is_alone``)."""
 
     @property
     def sizes(self) -> tuple[int | None, int | None]:
@@ -203,6 +207,7 @@ class SiteCodeLearner:
         trained = self._run_task(Train, parameters, task)
         tensors = self._run.manifest.trainable
         with as_site_problem():
+            # This checks the code's result, and subtracts the parameters that it began with.
             delta, state = update_in(trained, parameters, tensors, has_control=task.spec.has_control)
         examples = self._loaded.training or trained.measured.examples
         return Trained(delta, examples, state, self._metrics.of_training(trained.measured, examples))

@@ -13,6 +13,16 @@ Three things can interrupt them. After a *problem*, such as data that do not fit
 out of the run. A *pause* means that the approval has ended or the data have changed. A *rewind* means that the
 coordinator was restored from a backup, and has lost events. After a pause or a rewind, the caller starts over with a
 new ``FollowedRun``.
+
+The ``SiteContext`` holds what all runs of a site share:
+
+- ``setup``: the options of ``fedbus site join``, such as the data's path and the privacy budget.
+- ``policy``: the secure aggregation that the site demands of each run.
+- ``terms``: these two with the coordinator's address. They are the site's side of each request.
+- ``book``: the stored requests, with the operator's decisions. A ``Consent`` reads the decision on one of them.
+- ``data``: watches the site's files. Its ``usable`` is their present version, or None if that may not be used.
+
+An *answer* is any result that depends on the data and goes to the coordinator, such as an update or a score.
 """
 
 from __future__ import annotations
@@ -404,8 +414,9 @@ class FollowedRun:
         spec = self._objects.document(TaskSpec, task.spec)
         helpers = check_task(task, spec, self._site.policy)
         self._consent.admit_task(participant.run.started, task, spec, helpers)
-        uploads = uploads_for(spec, helpers)
-        return uploads.encode(task, participant.train(task, spec, check_both))
+        # In a run with helpers, the encoder also masks the update.
+        encoder = uploads_for(spec, helpers)
+        return encoder.encode(task, participant.train(task, spec, check_both))
 
     async def _why_not_trained(self, check: Callable[[], None]) -> Exception:
         """Return the error for a task of a run in which the site no longer takes part."""

@@ -3,6 +3,10 @@
 Live sites and their simulation (``rehearsal.py``) share this. A *state* is what one training passes on to the site's
 next one. The model *alone* is trained on the site's data only, for as many rounds, and shows what the site gains from
 the others. Each ``check`` raises an error once the result is not needed any more, which ends slow work early.
+
+A site is an institution that keeps its data, and its *learner* computes on them, with fedbus's engine or the site's
+*own code*. Scores leave as ``UserSums``: counts and means that the server pools, usually with one part for each half of
+the held-out examples. ``RoundFiles`` stores one file for each round. ``number`` is a round, and 0 is the base model.
 """
 
 from __future__ import annotations
@@ -84,6 +88,7 @@ class Participant:
         control = self.parameters(spec.control)[: len(base)] if spec.control else None
         fetched = time.monotonic()
         trained = self.learner.train(base, LocalTask(spec, task.seed, check, state, control))
+        # A model that is solved from sums, such as a regression, has those in place of a change of weights.
         if trained.sums is None:
             self._check_update(trained.delta)
         examples = min(trained.examples, MAX_WEIGHT)
@@ -139,7 +144,7 @@ class Participant:
         training = ScoreSums.model_validate_json(stored) if stored else None
         if sums == "no_evaluate" and training:
             # The site's own code has no ``evaluate``, so the metrics of its training serve as the scores.
-            return self._measured(event, UserSums(parts=(training,)), None)
+            return self._measured(event, UserSums(parts=(training,)), alone=None)
         if not isinstance(sums, UserSums):
             # ``sums`` is the code of the reason why there are no scores.
             return Measured(_without_scores(event, sums))
@@ -164,6 +169,7 @@ class Participant:
         return {}
 
     def _held_out_sums(self, number: int, model: Ref, check: Callable[[], None]) -> UserSums | Problem:
+        """Return a model's sums on the held-out examples, or the code of the reason why there are none."""
         task = replace(self._own_task(number, model, check), state=self.state_after(number))
         try:
             return self.learner.evaluate(self.parameters(model), task)
@@ -212,10 +218,10 @@ class Participant:
         """Return a task with the seed and the settings of a round, but without SCAFFOLD's and FedProx's corrections."""
         started = self.run.started
         # A forked run continues the seeds and learning rates of its original.
-        since = round_since_origin(started, number)
-        spec = round_spec(started, number, model, learning_rate_of(started.config, max(1, since)))
+        overall_round = round_since_origin(started, number)
+        spec = round_spec(started, number, model, learning_rate_of(started.config, max(1, overall_round)))
         spec = spec.model_copy(update={"has_control": False, "proximal": 0.0})
-        return LocalTask(spec, derived_seed(started.config.seed, self.run.site, since), check)
+        return LocalTask(spec, derived_seed(started.config.seed, self.run.site, overall_round), check)
 
     def _alone(self, number: int, model: Ref, check: Callable[[], None]) -> Score | None:
         """Train the site's model alone up to round ``number``, and return its score. A failure ends such training.

@@ -72,10 +72,20 @@ def rehearse(
             bus.log.append(sites.members[name].joined)
         began = time.monotonic()
         cpu_before = time.process_time()
-        finished = SimulatedRun(
-            bus.log, objects, dataset, arrivals, sites, sites, keeps_updates=options.keeps_updates, watch=options.watch
-        ).finish()
+        crew = evaluations = sites
+        simulation = SimulatedRun(
+            bus.log,
+            objects,
+            dataset,
+            arrivals,
+            crew,
+            evaluations,
+            keeps_updates=options.keeps_updates,
+            watch=options.watch,
+        )
+        finished = simulation.finish()
         cpu_s = time.process_time() - cpu_before
+        # The result states how the CPU time was spent. Here, one process did all the work.
         shares = TimeShares.of(time.monotonic() - began, 1, [CpuSeconds(engine=0, jobs=cpu_s, total=cpu_s)])
         return SimulatedBus(started, finished, bus, shares)
 
@@ -93,6 +103,7 @@ def _budget_of(site: str, config: RunConfig, folder: Path) -> Budget | None:
     if config.row_epsilon is None:
         return None
     seed = hashlib.sha256(f"{config.seed} {site}".encode()).digest()
+    # ``noise_sharers`` is the number of sites that each add a share of the noise.
     return Budget(folder, config.row_epsilon, config.noise_sharers, key_stream(seed))
 
 

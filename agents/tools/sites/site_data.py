@@ -6,6 +6,10 @@ at the site. Last, it *guards* them: it removes the values that fewer than ``--m
 could reveal those rows.
 
 The *split* records the division for restarts and later runs, so that no model is scored on its training examples.
+
+A ``SiteSource`` has the content of the files. Its ``data`` are a table, a list of photos, a mapping of running texts,
+or prepared ``Examples``. Dividing it gives the *parts*: the training data, followed by the held-out data if there are
+any. ``note`` logs a sentence for the site's operator.
 """
 
 from __future__ import annotations
@@ -60,7 +64,8 @@ def read_examples(setup: SiteSetup, run: SiteRun) -> tuple[DecodedDataset, Decod
 def read_site_examples(setup: SiteSetup, run: SiteRun) -> SiteExamples:
     """Divide, encode, check and guard the site's data. Raise SiteProblemError if they do not fit the run."""
     with opened_data(setup) as (source, note):
-        division = source.divided(read_split(run))
+        recorded_split = read_split(run)
+        division = source.divided(recorded_split)
         encoder = Encoder(setup, run, source, note)
         parts = [encoder.examples(part) for part in division.parts()]
         findings = checked_findings(parts, source, setup, run, note)
@@ -105,6 +110,7 @@ def keep_findings(run: SiteRun, findings: Sequence[Finding], fingerprint: int, *
     doubtful = [finding for finding in findings if finding.doubtful]
     write_atomically(run.own_findings, "".join(f"{finding.evidence}\n" for finding in doubtful).encode())
     kinds = tuple(finding.kind for finding in doubtful)
+    # From this record, the site later derives the codes of doubts that it reports when it joins the run.
     Reading(fingerprint=fingerprint, findings=kinds, trains=trains).write(run)
 
 

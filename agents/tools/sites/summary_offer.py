@@ -3,6 +3,10 @@
 The summary describes the site's columns, so that the coordinator can agree on a schema for all sites. The status that
 goes with it states why a summary is withheld, and how much of a privacy budget is left.
 ``site.book`` stores each summary as a *request* for the operator, and ``Consent`` reads the decision on it.
+
+A site is an institution that keeps its data. ``site.data.usable`` is the present version of its files, or None if that
+may not be used. ``site.terms`` are its own conditions, which are a part of each request. A site with a privacy budget
+*pays* a share of it for each summary, and its *ledger* has an account for each paid one under the summary's digest.
 """
 
 from __future__ import annotations
@@ -111,6 +115,7 @@ class SummaryOffer:
         return budget.ledger.share_of(SUMMARY) > 0
 
     def _why_withheld(self) -> Waiting | None:
+        """Return why the summary may not leave now, or None if it may or if the site has none."""
         if self._consent is None:
             return None
         return self._consent.why_waiting(has_usable_data=self._site.data.usable is not None)

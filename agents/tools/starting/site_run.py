@@ -7,6 +7,10 @@ Own code is the participants' training program. Three of its optional functions 
 first model, ``load`` reads a site's data without a schema, and ``evaluate`` scores a model. If no code brings the
 model, the run needs *artifacts*: a folder with the model's exported graphs and weights. A request's ``draft`` holds the
 settings chosen so far, and *resolving* it gives the complete, validated config.
+
+``fields`` has a key for each setting: ``field.to(value)`` is a change to a draft, and ``request.source(field)`` returns
+the path that a setting names. ``fields.SCHEMA`` is ``sources.like``. The base class ``RunKind`` supplies a
+``_workspace`` for new folders, and a ``_listener`` that shows the progress.
 """
 
 from __future__ import annotations

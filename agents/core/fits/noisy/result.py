@@ -1,7 +1,10 @@
 """Turn the last state of a fit with noise into a model and a result like those of an exact fit.
 
 A fit with noise is a regression with differential privacy. It works with its own scaled features, which its ``Design``
-defines. Reports and exports need the usual terms, in the units of the columns.
+defines. Reports and exports need the *basis* of an exact fit instead: an intercept, and a *term* for each input.
+
+The *study* describes the variables, which are the inputs and then the label. The ``NoisyState`` has the coefficients of
+the scaled features in ``predictor``, the noisy number of ``rows``, and a histogram for each variable.
 
 A variable's noisy histogram has a count for each *knot*, which is a category or a point on the axis of a number. Its
 last count is that of the *gaps* (missing values).
@@ -49,7 +52,7 @@ def finished(fit: TableFit, design: Design, state: NoisyState, covariance: Float
     coefficients[0] += state.predictor.centre
     converted_covariance = product(conversion, product(covariance, conversion.T))
     has_p_values = fit.is_for_estimates  # Only the linear model has them.
-    estimates = Estimates(coefficients, converted_covariance, has_p_values)
+    estimates = Estimates(coefficients, converted_covariance, have_tests=has_p_values)
 
     # The report uses the label's own unit, but a stored model predicts the standardised label.
     standardised = coefficients / study.label.spread
@@ -60,6 +63,7 @@ def finished(fit: TableFit, design: Design, state: NoisyState, covariance: Float
         basis=design.basis,
         coefficients=tuple(standardised),
         has_converged=True,
+        # Only further steps would need the curvature.
         noisy=state.model_copy(update={"curvature": None}),
     )
     # A flag is a variable whose only values are 0 and 1.
@@ -96,6 +100,7 @@ def _lines(study: Study, state: NoisyState) -> Iterator[Characteristic]:
         names = map(variable.text, histogram.knots) if fixed_knots(variable) else ()
         counts = [*zip(names, histogram.counts, strict=False), (MISSING, histogram.counts[-1])]
         for level, count in counts:
+            # Noise can raise a count above the total. A count that rounds to 0 gets no line.
             if rows := round(min(count, state.rows)):
                 yield Characteristic(column=variable.name[:LONGEST_NAME], level=level[:LONGEST_NAME], rows=rows)
 

@@ -3,6 +3,9 @@
 fedbus runs a user's code in a child process. Each public method here answers the parent's call of the same name in
 ``messages``. It builds the Flower message that a ServerApp would send, and unpacks the app's reply. Each *site*, an
 institution with its own data, is one of Flower's nodes. ``WrongResult`` takes a message and a hint for the user.
+
+The parent passes a model as one float32 vector. ``split`` and ``joined`` convert it to and from the named arrays of
+``run.layout``. ``run.params`` are the values of ``--param``.
 """
 
 from __future__ import annotations
@@ -85,9 +88,10 @@ class FlowerApp:
             record = ArrayRecord({name: Array(array) for name, array in arrays.items()})
             return RecordDict({"arrays": record, "config": ConfigRecord(config)})
         parameters = ndarrays_to_parameters([*arrays.values()])
+        keep_input = False  # Lets Flower free each array once it has converted it.
         if isinstance(call, Train):
-            return compat.fitins_to_recorddict(FitIns(parameters, config), False)
-        return compat.evaluateins_to_recorddict(EvaluateIns(parameters, config), False)
+            return compat.fitins_to_recorddict(FitIns(parameters, config), keep_input)
+        return compat.evaluateins_to_recorddict(EvaluateIns(parameters, config), keep_input)
 
     def _context(self, call: Train | Evaluate, node: int) -> Any:
         """Return Flower's Context of the site, with the state that its previous training left."""
@@ -101,8 +105,13 @@ class FlowerApp:
         """Return the content of the app's reply, and its state afterwards."""
         node = _SERVER_NODE + 1 + self._run.sites.index(self._run.site)
         context = self._context(call, node)
+        message_id = "task"
+        reply_to = ""
         group = str(call.round)
-        metadata = Metadata(_RUN_ID, "task", _SERVER_NODE, node, "", group, time.time(), _TIME_TO_LIVE_S, call.name)
+        created_at = time.time()
+        metadata = Metadata(
+            _RUN_ID, message_id, _SERVER_NODE, node, reply_to, group, created_at, _TIME_TO_LIVE_S, call.name
+        )
         reply = self._app(Message(content=self._content(call), metadata=metadata), context)
         if not isinstance(reply, Message):
             raise WrongResult(f"the app returned a {type(reply).__name__}", "return a Message")
@@ -128,13 +137,14 @@ class FlowerApp:
         return TrainedModel(
             parameters=self._parameters(arrays, examples),
             state=new_state if has_state else None,
-            measured=Measured(_numeric(metrics), examples, rows_by_batches.get(examples)),
+            measured=Measured(_numeric(metrics), examples, loader_rows=rows_by_batches.get(examples)),
         )
 
     def _parameters(self, arrays: dict[str, Any], examples: int) -> Vector:
         """Return the app's arrays as one vector. Arrays that are named 0, 1 and so on are matched by position."""
         shapes = self._run.layout.shapes
-        if {(array.dtype.name, array.ndim) for array in arrays.values()} == {("uint8", 1)}:
+        are_all_bytes = {(array.dtype.name, array.ndim) for array in arrays.values()} == {("uint8", 1)}
+        if are_all_bytes:
             raise WrongResult("the app returned its model as bytes", ONLY_ARRAYS)
         if len(arrays) != len(shapes) or examples < 1:
             raise WrongResult(
@@ -159,12 +169,13 @@ class FlowerApp:
             metrics = {**result.metrics, "loss": result.loss}
         else:
             examples, metrics = _metrics(content)
-        return Measured(_numeric(metrics), examples, rows_by_batches.get(examples))
+        return Measured(_numeric(metrics), examples, loader_rows=rows_by_batches.get(examples))
 
 
 def _result_of_fit(content: Any) -> tuple[dict[str, Any], int, dict[str, Any]]:
     """Return the arrays, the number of examples and the metrics in the reply of a ``NumPyClient``."""
-    result = compat.recorddict_to_fitres(content, False)
+    keep_input = False
+    result = compat.recorddict_to_fitres(content, keep_input)
     if result.status.code.name == "FIT_NOT_IMPLEMENTED":
         raise WrongResult(*NO_TRAINING)
     try:

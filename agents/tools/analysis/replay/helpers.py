@@ -7,6 +7,8 @@ can open, and then the noisy sum of the masks.
 
 Without the helpers' keys, a replay cannot repeat their answers. It checks their signed statements, and that each sum
 keeps to them. It cannot check that a helper opened the seals or drew its noise honestly.
+
+A round's ``RoundState`` has the accepted updates by user in ``counted``, and the helpers' ``answers`` so far.
 """
 
 from __future__ import annotations
@@ -94,7 +96,8 @@ class _HelpersReplay:
         most = max(self._participations.values(), default=0)
         terms = self._terms
         who = "A user"
-        if contents_of(self._started).places:
+        has_visitors = contents_of(self._started).places
+        if has_visitors:
             # With visitors of a website, a "user" is only a slot in a round, which any browser can take. The events do
             # not show how often one browser took part, so this assumes the most that the terms allow.
             who = "A visitor whose browser keeps to the terms"
