@@ -6,6 +6,9 @@ paths. A gateway is *open* while it has no tokens and listens only on this machi
 
 Most tokens are records at the broker. The *join token* is a shared one for clients, from the gateway's settings. The
 operator's token is derived from a password, and so is that of the operator's *helper*, which unmasks protected sums.
+
+Web pages are also checked by their *origin* (``OriginRule``). The operator can list an origin for all tokens, or name
+it in one token's record. A grant *ends* when its token expires or is revoked, and then calls its ``on_end`` callbacks.
 """
 
 from __future__ import annotations
@@ -114,6 +117,7 @@ class Access:
         try:
             return self.table.check(token, role, datetime.now(UTC), after_failures=blocked)
         except AccessRefusedError as error:
+            # Only the code "token" means a wrong token. Other refusals, such as too low a role, are not guesses.
             if error.code != "token":
                 raise
             if blocked:
@@ -168,6 +172,7 @@ class Access:
         return _Guarded(self, role, app, one_run)
 
     async def _follow(self, bus: Bus, tokens_read: asyncio.Event) -> None:
+        """Apply each change of the token records, and set ``tokens_read`` after the first."""
         async for records in bus.tokens.changes():
             self.table.update(records, datetime.now(UTC))
             for record in records:

@@ -3,6 +3,8 @@
 An event's ID is its *sequence*, the position in the broker's stream. The message ``caught-up`` separates the stored
 events from new ones. The reader's token was checked before, and ``scope[GRANT]`` has its rights. The token of a site, a
 researcher or a helper (a party in secure aggregation) opens only the runs in which its holder takes part.
+
+The ``CoreDriver`` holds the gateway's shared state, and reads the same stream at its own pace.
 """
 
 from __future__ import annotations
@@ -136,6 +138,7 @@ class EventFeed:
         grant: Grant = scope[GRANT]
         # Sites and helpers of early versions reject unknown fields, so they get events without those.
         is_reduced = bool(grant.site or grant.helper) and has_first_revision(scope)
+        # This index finds the data of sites in an event, for the audit trail.
         site_data = self._driver.runs.site_data
         # The index needs the run's start to recognise its sites. The gateway may not have read that of a finished run
         # yet, and the feed may begin after it.
@@ -151,7 +154,8 @@ class EventFeed:
                 # The reader may download the event's objects next. So wait until the gateway has read the event too,
                 # and knows which of them it must not hand out.
                 await self._driver.reached(item.sequence, within_s=LAG_S)
-                await self._driver.access_log.read(grant, site_data.in_event(item.event.data))
+                disclosed = site_data.in_event(item.event.data)
+                await self._driver.access_log.read(grant, disclosed)
                 body = item.event.to_json()
                 text = first_vocabulary().reduce_event(body) if is_reduced else body.decode()
                 # None stands for an event that the early version cannot read at all.

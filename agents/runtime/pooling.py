@@ -6,6 +6,7 @@ the scores of all examples together. A site that trains with its own code sends 
 Events call a site a *user*. Its *answer* is a ``user.evaluated`` event, with either its sums or the ``problem`` that
 prevented them. ``PooledSums.scores`` returns the full results by class, or None if there are only means, and
 ``PooledSums.score`` works in both cases. The *criterion* is the measure that selects the run's best round.
+The *base* model is the one before round 1. A pool's ``training`` has the metrics that own code returned while training.
 """
 
 from __future__ import annotations
@@ -63,11 +64,13 @@ async def pooled_evaluation(
         return _failure(answers[0], "no scores of the base model", of_base)
 
     users = tuple(sorted(event.user for event in answers if event.sums))
-    before = base.scores()
-    after = updated.scores() if before else None
-    if before and after:
-        details = await put_document(objects, details_of(classes, before, after))
-        event = evaluation_of(run, number, model, before, after, details, best_by=config.best_by, classes=classes)
+    base_by_class = base.scores()
+    updated_by_class = updated.scores() if base_by_class else None
+    if base_by_class and updated_by_class:
+        details = await put_document(objects, details_of(classes, base_by_class, updated_by_class))
+        event = evaluation_of(
+            run, number, model, base_by_class, updated_by_class, details, best_by=config.best_by, classes=classes
+        )
         event = event.model_copy(update={"users": users, "updated": with_training(event.updated, updated.training)})
     else:
         event = evaluation_of_means(started, number, model, base, updated, users)

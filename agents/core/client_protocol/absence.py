@@ -4,6 +4,9 @@ A *site* is an institution that trains and evaluates on its own data. Nobody els
 evaluations do not time out. The gateway *excuses* a site instead: it abandons the site's task, or publishes in the
 site's name that there are no scores. It does so only if the other sites have reached the quorum, and the site's token
 is revoked, the site has reported a problem, or it has been away for the run's ``deadline_s``.
+
+Events call a site a ``user``. A ``Problem`` is a short code, and ``PROBLEMS`` maps it to a sentence. An abandoned task
+is published as ``UpdateRejected`` with the code "refused", and with the word ``EXCUSED`` as its ``attempt``.
 """
 
 from __future__ import annotations

@@ -8,7 +8,14 @@ its leases and ``upload.begin`` again, and continues at the offset in the answer
 ``leave``.
 
 A *lease* is a client's right to do one task, and messages name the task by it. An *object* is a stored file, such as a
-model. The docstrings and descriptions of the messages are part of the published protocol.
+model. A task trains on the examples of one *user*, which are its *shard*. The descriptions name three special runs:
+
+- In a *protected* run, the client adds one random mask to its update for each *helper*, a party that later helps to
+  remove the masks from the round's sum. A *seal* is a mask's seed, encrypted for its helper.
+- In a run of *visitors*, the browsers on a website train on their own examples. A *place* is a task for any of them.
+- In a run with *class sums*, the update is the sum of each class's feature vectors, and the client does not train.
+
+The docstrings and descriptions of the messages are part of the published protocol.
 """
 
 from __future__ import annotations

@@ -2,6 +2,8 @@
 
 A run trains simulated users, *sites* (invited institutions) or the *visitors* of a website. In a *protected* run,
 updates are masked, and each *helper* (a party that removes the masks from a sum) signs a *statement* of its promises.
+A model predicts classes, or estimates a *quantity*, which is a number. A *criterion* is a measure that can select the
+best round, and ``Criterion()`` is the default one, the accuracy.
 """
 
 from __future__ import annotations
@@ -91,7 +93,7 @@ class RunLine:
     has_visitors: bool = False
     """Whether only visitors train the run, each on own examples."""
     has_class_sums: bool = False
-    """Whether clients send class sums, in which each example counts once."""
+    """Whether clients send the sum of each class's feature vectors instead of training. Each example counts once."""
 
 
 _LINE = TypeAdapter(RunLine)
@@ -100,12 +102,19 @@ _LINE = TypeAdapter(RunLine)
 def line_as_json(
     name: str, run: RunSummary, started_at: datetime, facts: RunFacts, opened: OpenRunState | None
 ) -> dict[str, Any]:
-    """Return a run's ``RunLine`` without the fields that have their default. ``opened`` is None after its end."""
+    """Return a run's ``RunLine`` without the fields that have their default.
+
+    Args:
+        run: the run's state after its events so far. ``models`` counts the rounds with a model, and ``evaluated`` is
+            the newest evaluated round. ``score`` belongs to that round, and ``base`` to the model before round 1.
+        opened: what the gateway keeps only while the run is open, or None after its end.
+    """
     best: dict[str, Any] = best_json(run.best)
     criterion = run.best.criterion if run.best else Criterion()
     score = run.score
     further = further_criterion(criterion, run.kind, score.accuracy, score.recall) if score else None
-    # A model without an accuracy shows its loss instead. Unlike the field, ``declared`` also finds a negative loss.
+    # A model without an accuracy shows its loss instead. ``score.loss`` is None for a negative loss, so ask
+    # ``declared``.
     if score and score.accuracy is None and score.declared("loss") is not None:
         further = further or Criterion("loss")
     # A run of visitors may have no held-out examples, and so no evaluations.

@@ -3,6 +3,9 @@
 The server chooses the terms and sends them with the model. So every *owner* of rows, which is a site or a simulated
 user, builds the same columns. A term's ``input`` is the index of its variable among the table's inputs. A *gap* is a
 missing value, stored as NaN. The matrix is stored transposed, so ``design[i]`` is column i for all n rows.
+
+``Rows.columns`` is an array [variables, n], in which a category is stored as its index, called its *level*.
+``Rows.study.inputs`` has the ``Variable`` that describes each input.
 """
 
 from __future__ import annotations
@@ -58,7 +61,7 @@ class Levels(Frozen):
         return len(self.levels)
 
     def fill(self, design: Floats, values: Floats, variable: Variable) -> None:
-        """Write the indicators into ``design`` [width, n]. ``codes`` treats a gap as one more category."""
+        """Write the indicators into ``design`` [width, n]. ``codes`` gives a gap the level after the last category."""
         design[:] = np.array(self.levels)[:, None] == variable.codes(values)
 
 

@@ -6,6 +6,9 @@ one input into columns of the design matrix.
 
 A ``Description`` has the pooled counts and moments, as one ``Tally`` for each column of the table. The ``levels`` of a
 variable are its categories. A number has none, and a *flag* is a number that is always 0 or 1.
+
+A ``Study`` lists the variables. Its ``family`` is the kind of label: "classes", "quantity" (a number) or "survival".
+Its ``outputs`` count the linear predictors: one, or one for each class after the first. ``failures`` words the errors.
 """
 
 from __future__ import annotations
@@ -42,7 +45,8 @@ class LinearFit(TableFit):
         """Return the number of coefficients that the schema demands, before any rows are known."""
         # Two categories are not counted: the reference, and the catch-all category "other", which often has no rows.
         widths = [max(1, len(variable.levels) - 2) for variable in study.inputs]
-        return study.outputs * (family_of(study).has_intercept + sum(widths))
+        intercept = 1 if family_of(study).has_intercept else 0
+        return study.outputs * (intercept + sum(widths))
 
     def title(self, study: Study) -> str:
         """Return the name of the model."""

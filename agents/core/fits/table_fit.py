@@ -7,6 +7,11 @@ current coefficients. A site *refuses* a step whose sums would rest on so few ro
 
 The aggregator calls ``solve`` after each round. All state is in the ``TableModel``, including its ``origin``: the
 coefficients before the last step, to which the fit can go back. If the rows change, the fit begins a new *attempt*.
+
+A ``Study`` lists the input variables and the label, whose ``levels`` are its classes. ``Derivatives`` are the deviance,
+the gradient and the Hessian. A model's ``vector`` is its coefficients as an array. ``Solved`` holds the bytes of the
+next model, and either the length of the owners' next update or the final result. ``failures`` words each
+FitFailedError.
 """
 
 from __future__ import annotations
@@ -131,7 +136,8 @@ class TableFit(Fit[Owner]):
         description = Description.unpacked(total, parent.study, has_grids=self.has_curves)
         if description.digest != parent.rows_digest:
             # This is also the path of round 1, because the base model has no digest.
-            return self._solved(self._begun(parent, description))._replace(begins_again=parent.attempt > 0)
+            first_model = self._begun(parent, description)
+            return self._solved(first_model)._replace(begins_again=parent.attempt > 0)
         size = len(parent.coefficients)
         sums = Derivatives.unpacked(total[-packed_length(size) :], size)
         try:
@@ -150,6 +156,7 @@ class TableFit(Fit[Owner]):
         """Return the first model for these rows, which predicts the same for all of them."""
         study = parent.study
         if parent.attempt == MAX_ATTEMPTS:
+            # The owners' rows have changed too often.
             raise failures.restless()
         failures.check_rows(description)
         basis = Basis(has_intercept=family_of(study).has_intercept, terms=tuple(self._terms(description)))
@@ -188,6 +195,7 @@ class TableFit(Fit[Owner]):
         shared = sums.packed().tolist() if self.is_for_estimates else []
         origin = Origin(coefficients=model.coefficients, deviance=sums.deviance, derivatives=tuple(shared))
         model = model.model_copy(update={"origin": origin})
+        # For least squares, the deviance is quadratic, so one full Newton step reaches the optimum.
         if family_of(model.study).is_least_squares or self._has_converged(model, step):
             return self._finished(model.with_vector(model.vector + step.change), description, step)
         moved = model.with_vector(model.vector + step.damped(self._allowance(step)))
@@ -209,6 +217,7 @@ class TableFit(Fit[Owner]):
         return after > _WORSE * before
 
     def _finished(self, model: TableModel, description: Description, step: Step, *notes: str) -> Solved:
+        """Return the final model with its report: the effects of the inputs, and these notes before the usual ones."""
         study = model.study
         result = FitResult(
             title=f"{self.title(study)} of {study.label.name}",

@@ -43,6 +43,7 @@ def histogram(label: int, odds: NDArray[np.float64], is_own: NDArray[np.bool_]) 
     bins = list[Bin]()
     parts = list[BinPart]()
     by_bin = np.argsort(indices.astype(np.uint16), kind="stable")
+    # Group the examples by bin: ``inside`` below has the positions of one bin's examples in ``odds``.
     filled, firsts = np.unique(indices[by_bin], return_index=True)
     # ``firsts`` begins with 0, so the first piece of the split is empty.
     for index, inside in zip(filled.tolist(), np.split(by_bin, firsts)[1:], strict=True):
@@ -56,6 +57,7 @@ def histogram(label: int, odds: NDArray[np.float64], is_own: NDArray[np.bool_]) 
 
 
 def _counts(is_own: NDArray[np.bool_]) -> tuple[int, int]:
+    """Return the numbers of the class's own examples and of the others."""
     own = int(np.count_nonzero(is_own))
     return own, len(is_own) - own
 
@@ -97,13 +99,14 @@ class PooledHistograms:
             self._add_part(*part)
         for label, index, own, others in sums.bins:
             if (label, index) not in halved:
-                self._add_part(label, index, 1, own, others)
+                self._add_part(label, index, part=1, own=own, others=others)
 
     def _add_part(self, label: int, index: int, part: int, own: int, others: int) -> None:
         """Spread a part's examples evenly over its width, by raising the densities from its start to its end.
 
         A density is ``count / width`` times ``_BIN_WIDTH``, which is an integer. That factor cancels in the AUC.
         """
+        # After h halvings, a bin has 2**h parts, whose numbers begin at 2**h.
         siblings = 1 << _halvings(part)
         width = _BIN_WIDTH // siblings
         start = index * _BIN_WIDTH + (part - siblings) * width

@@ -145,8 +145,10 @@ def uploads_for(spec: TaskSpec, statements: Sequence[Statement] = ()) -> RoundUp
 
 def masked_bytes(delta: NDArray[np.float32], metrics: UpdateMetrics, clip_norm: float, seeds: Sequence[bytes]) -> bytes:
     """Clip a delta, append a report with the user's accuracy and loss, and return both as masked integers."""
+    # An example is mismatched if the model's prediction differs from its label.
     accuracy = 1 - metrics.mismatched_images / max(1, metrics.examples)
-    values = to_integers(delta, clip_norm, accuracy, (metrics.loss_last or 0.0) / LARGEST_REPORTED_LOSS)
+    relative_loss = (metrics.loss_last or 0.0) / LARGEST_REPORTED_LOSS
+    values = to_integers(delta, clip_norm, accuracy, relative_loss)
     add_masks(values, seeds)
     return values.astype("<u8", copy=False).tobytes()
 

@@ -1,7 +1,13 @@
-"""Aggregate one round: decide which updates to add and which events to publish, and compute the resulting model.
+"""Aggregate the rounds of a run: decide which updates to add and which events to publish, and compute each model.
 
 ``RoundAggregation`` joins two parts. ``RoundState`` decides from the events which updates count, and ``RoundSum`` holds
 the values of those updates. This module does no I/O. A ``Driver`` loads the objects and publishes the results.
+``RunAggregation`` passes each event of a run to its round.
+
+A round is planned, collects updates, closes, and ends with a model or a failure. The state keeps the event of each step
+in ``plan``, ``closed``, ``published`` and ``failed``, which are None before. Its ``counted`` has the updates that count
+so far. Each is a ``PendingUpdate``: the submitted event (``update``), its ``sequence`` and its ``weight`` in the mean.
+The *strategy*, such as FedAvg, turns the added updates into the next model.
 
 A *sequence* is an event's position in the broker's stream, and identifies an update. If a run masks its updates, each
 of its *helpers* has to send the sum of its masks before the model can be computed.
@@ -72,7 +78,7 @@ class RoundAggregation:
         self._config = started.config
         self._sum: RoundSum | None = None
         self._failure: RoundError | None = None
-        """An error that ends the round for good. In contrast, a ``_problem`` is only one of this machine."""
+        """An error that ends the round for good."""
 
     @property
     def sum(self) -> RoundSum:
@@ -86,7 +92,8 @@ class RoundAggregation:
         verdict = self.state.fold(stored)
         has_just_closed = stored.event.data is self.state.closed
         if has_just_closed and any(pending.capped_weight for pending in self.state.counted.values()):
-            # Closing has capped some weights. The sum has the weights that the users declared, so it is built again.
+            # Closing has lowered the weights of anonymous users who claim far more examples than the others. The sum
+            # has the claimed weights, so it is built again.
             self.release()
         return verdict
 
@@ -104,10 +111,11 @@ class RoundAggregation:
         closes. Updates that it clips further are then returned again.
         """
         state = self.state
-        if state.plan is None or self._problem or self._failure:
+        if state.plan is None or self._strategy_problem or self._failure:
             return []
         counted = sorted(state.counted.values(), key=lambda pending: pending.sequence)
-        if not self.sum.added.keys() <= {pending.sequence for pending in counted}:
+        counted_sequences = {pending.sequence for pending in counted}
+        if not self.sum.added.keys() <= counted_sequences:
             # An update was added and rejected later. Not every accumulator can remove it, so all are added again.
             self.release()
         return self.sum.outstanding(counted)
@@ -173,8 +181,8 @@ class RoundAggregation:
         if self.is_over:
             return None
         # Without its strategy, an open round fails. A closed one keeps its updates and waits: see ``waits_for``.
-        if self._problem and state.open:
-            return RoundFailed(run=state.run, round=state.round, reason=self._problem[:MAX_SHORT_TEXT])
+        if self._strategy_problem and state.open:
+            return RoundFailed(run=state.run, round=state.round, reason=self._strategy_problem[:MAX_SHORT_TEXT])
         if self._failure is not None and state.plan is not None:
             return self._failed_event(self._failure)
         decision = state.decide(now)
@@ -184,7 +192,7 @@ class RoundAggregation:
 
     @property
     def _can_make_model(self) -> bool:
-        if not self.state.closed or self._problem:
+        if not self.state.closed or self._strategy_problem:
             return False
         # This is None only while a masked round still waits for a helper's sum.
         return self.sum.helper_sums is not None
@@ -286,7 +294,7 @@ class RoundAggregation:
         Args:
             negative_variances: how many variances of batch normalisation came out negative, and kept their old value.
             fit: the progress of a regression that is fitted from sums, if the run is one.
-            head: the counts of a classifier that is solved from class sums, if the run has one.
+            head: the counts of a linear classifier that is solved from summed features, if the run has one.
         """
         state = self.state
         plan = self.required_plan()
@@ -357,7 +365,7 @@ class RoundAggregation:
             return error
 
     @property
-    def _problem(self) -> str:
+    def _strategy_problem(self) -> str:
         """Why the run's strategy cannot be used on this machine; empty if it can."""
         return self._strategy_or_error.message if isinstance(self._strategy_or_error, FedbusError) else ""
 

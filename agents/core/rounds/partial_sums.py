@@ -6,6 +6,10 @@ I/O and reads no clock.
 
 Partial sums are announced in live messages, which the broker does not store. A sum has twice the size of the model, and
 an object that a stored event refers to would be kept forever.
+
+Such a *report* (``PartialSumReady``) says that its sender has added the updates with ``sequence % of == share``, up to
+the sequence ``through``. A *sequence* is an event's position in the stream. ``sum`` is set once that sum is stored.
+``RoundAggregation.wanted`` returns the round's updates that are not yet in this aggregator's own sum.
 """
 
 from __future__ import annotations
@@ -57,7 +61,7 @@ def select_aggregators(aggregation: RoundAggregation, alive: Collection[str], *,
 
 @dataclass(frozen=True)
 class Merge:
-    """The next step is to read the partial sum ``sum`` of these updates and add it (``RoundAggregation.merge``)."""
+    """The next step is to read the partial sum ``sum`` of these updates and add it (``RoundSum.merge``)."""
 
     sum: Ref
     updates: Sequence[PendingUpdate]

@@ -2,6 +2,11 @@
 
 ``RoundAggregation`` passes each update in as it arrives, so that a mean never needs all updates in memory. ``RoundSum``
 is the sum of a plain run. Its subclasses add masked updates (``unmasking.py``) and integer sums (``integer_sum.py``).
+
+A ``PendingUpdate`` has the submitted event (``update``), its position in the stream (``sequence``) and its ``weight``.
+It is *stale* if it was trained in an earlier round of an asynchronous run. ``RunningMean`` is the accumulator with an
+exact integer sum, which can therefore subtract and merge. The plan's ``largest_value`` bounds each value of an update,
+so that this sum cannot overflow. A *helper* is a party that removes the masks of secure aggregation.
 """
 
 from __future__ import annotations
@@ -34,6 +39,7 @@ from fedbus.bus.schemas.values import Ref
 MAX_BATCHED_PARAMETERS = 1 << 18
 """Parameters of the largest model whose updates are added together. For larger ones, the overhead of a call for each
 update hardly matters, and copying them into one array would need much memory."""
+_FLOAT32_BYTES = 4
 
 
 class RoundSum:
@@ -78,7 +84,7 @@ class RoundSum:
         if any(self._needs_own_step(pending) for pending, _ in updates):
             return False
         # ``add`` explains why an update of another size is invalid.
-        if any(len(data) != 4 * self._parameters for _, data in updates):
+        if any(len(data) != _FLOAT32_BYTES * self._parameters for _, data in updates):
             return False
         if not self.can_merge:
             return False
@@ -238,4 +244,4 @@ class RoundSum:
 
     @property
     def _parameters(self) -> int:
-        return self._plan.base_model.size // 4  # float32
+        return self._plan.base_model.size // _FLOAT32_BYTES

@@ -7,6 +7,7 @@ the score that selects the best round.
 
 Some kinds of run are exceptions. With *own code* (``code_digest``), the user's Python file trains the model. A *fit*
 (a regression) and a run with *class sums* (a linear head) solve for their model from sums, and do not train.
+*Sites* (institutions) and the *visitors* of a website keep their examples. *Protection* is secure aggregation.
 """
 
 from __future__ import annotations
@@ -69,6 +70,7 @@ def check_settings(config: RunConfig) -> None:
     is_scored_by_fit = config.kind == SURVIVAL and config.fit
     if not (is_scored_by_code or is_scored_by_fit):
         check_task_type(config.kind)
+    # Each of these functions yields the conflicts of one kind of run. Only the first conflict is reported.
     for reason, hint in (
         *fit_conflicts(config),
         *class_sum_conflicts(config),
@@ -82,13 +84,15 @@ def check_settings(config: RunConfig) -> None:
             f"strategy {config.strategy}: {problem}", hint="change `users`, `fraction` or the settings of the strategy"
         )
     parse_encoding(config.training.encoding)
-    # ``training`` holds what the operator asked for, and ``steps`` what clients will do.
+    # ``training`` holds what the operator asked for, and ``steps`` what clients will do. ``steps`` has no batch size if
+    # each step trains on one image and its augmented copies.
     if config.training.batch_size is not None and config.steps.batch_size is None:
         raise SettingsConflictError(
             "with `training.train_on=misclassified`, the batch size is fixed: a batch is one image and its "
             "augmented copies",
             hint="train on all examples (`training.train_on=all`), or omit the batch size",
         )
+    # The default task type is image classification. The labeller "truth" passes on the dataset's own labels.
     if config.kind != DEFAULT_TASK_TYPE and config.labelling.provider != "truth":
         raise SettingsConflictError(
             f"the labeller {config.labelling.provider} needs images, and {config.kind} has none",
@@ -272,6 +276,7 @@ def check_methods(config: RunConfig, manifest: ArtifactManifest) -> None:
         head_shape(config, manifest)
     if config.strategy == Whitened.NAME:
         _check_head(Whitened.model_validate(config.strategy_settings), manifest)
+    # Fast corrections need the file ``VIT_PREFIX``: a ViT's frozen layers in int8, for the browser's own kernels.
     if training.corrections == "fast" and VIT_PREFIX not in manifest.files:
         raise SettingsConflictError(
             f"`training.corrections=fast` needs a ViT whose frozen layers are int8, and {manifest.name} is "

@@ -6,6 +6,9 @@ its users at its own location, and takes part in the runs of the main fedbus, th
 
 A ``Ref`` refers to an object in the object store or at an edge site. ``BULK`` marks references to large data such as
 examples, which recordings omit by default.
+
+*Held-out* examples are the test set. *Own code* is a Python file that trains in place of fedbus. A *backdoor* is a
+simulated attack, in which *hostile* users mark images with a small *patch* and label them as one target class.
 """
 
 from __future__ import annotations

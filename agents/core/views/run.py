@@ -14,6 +14,11 @@ The fields of ``has`` say what kind of run it is:
 - ``helpers``: the parties that unmask each round's sum in a *protected* run.
 - ``user_figures``: updates are not masked, so they report their numbers of examples.
 - ``coefficients``: the model is a regression that is fitted from sums over rows.
+- ``classes`` and ``user_predictions``: the model is a classifier, and updates report its prediction for each example.
+
+Each round has a ``RoundView``, with its ``tasks`` by user. Its ``rules`` are the state from which the aggregator
+decides, such as the ``published`` model. A ``RoundRouter`` delivers each event to its round, which for a late update of
+an asynchronous run is a later one. A *sequence* is an event's position in the stream.
 
 This module reads no clock. ``browser_client/src/runs/run_view.ts`` implements the same view for the dashboard, and
 ``tests/vectors/run_views.json`` has the expected results for both.
@@ -203,8 +208,9 @@ class RunView(RunPhase):
     @property
     def evaluations(self) -> dict[int, ModelEvaluated]:
         """The evaluations by round, in ascending order. The base model counts as round 0."""
-        rounds = ((number, round_.evaluation) for number, round_ in sorted(self.rounds.items()))
-        return {number: data for number, data in ((0, self.base_evaluation), *rounds) if data is not None}
+        by_round = {0: self.base_evaluation}
+        by_round |= {number: round_.evaluation for number, round_ in sorted(self.rounds.items())}
+        return {number: evaluation for number, evaluation in by_round.items() if evaluation is not None}
 
     @property
     def newest_evaluation(self) -> ModelEvaluated | None:
@@ -228,7 +234,8 @@ class RunView(RunPhase):
         for number, evaluation in self.evaluations.items():
             # The event of round 0 adds something only if it names the users who scored the base model.
             if number > 0 or evaluation.users:
-                _, rounds[number] = rounds_in(evaluation)
+                _base, evaluated = rounds_in(evaluation)
+                rounds[number] = evaluated
         return rounds
 
     @property
@@ -243,7 +250,7 @@ class RunView(RunPhase):
 
     @property
     def merits(self) -> dict[int, float]:
-        """``Criterion.merit`` of each comparable model on all held-out examples, by round."""
+        """The merit of each model on all held-out examples, by round. Models scored on other examples are left out."""
         return {entry.round: entry.criterion.merit(entry.score) for entry in comparable_rounds(self.scored.values())}
 
     @property
@@ -273,6 +280,7 @@ class RunView(RunPhase):
         """
         if not (self.has.classes and self.has.user_predictions):
             return {}
+        # ``base_agreement`` is the accuracy of the model that a round starts from, which is that of the round before.
         rounds = ((number - 1, round_.base_agreement) for number, round_ in sorted(self.rounds.items()))
         return {number: agreement for number, agreement in rounds if agreement is not None}
 
@@ -383,10 +391,10 @@ class RunView(RunPhase):
             case RoundClosed():
                 self._forget_postponed_updates()
             case ModelPublished() | RoundFailed():
-                after = self.rounds.get(data.round + 1)
-                if after is not None and after.started_at is not None and after.planned_at is None:
+                next_round = self.rounds.get(data.round + 1)
+                if next_round is not None and next_round.started_at is not None and next_round.planned_at is None:
                     # The next round was requested while this one was running, and begins now.
-                    after.started_at = stored.time
+                    next_round.started_at = stored.time
                 for client in self.clients.values():
                     client.progress = None
             case _:

@@ -46,8 +46,10 @@ def described_site(data: Payload) -> str | None:
     An event that only says that a site was absent or has refused a task reveals nothing about its data.
     """
     match data:
+        # These are the numbers of its training and test examples, and codes that warn of flaws in its data.
         case UserJoined() if data.examples or data.held_out or data.doubts:
             return data.user
+        # ``alone`` is the score of a model that the site has trained by itself. ``description`` summarises its rows.
         case UserEvaluated() if data.score or data.alone or data.description:
             return data.user
         case UpdateRejected() if data.attempt != EXCUSED and data.code != "refused":
@@ -100,8 +102,8 @@ class Fates:
     def released_by(self, data: Payload) -> list[str]:
         """Return the digests of the objects that an event releases although it is kept.
 
-        That is the server state of a run with class sums, which stores the sites' updates themselves. The models of
-        such a run have a ``head``, and its plans have ``sums``.
+        In a run with *class sums*, sites send the summed features of each class, and the server state stores these
+        updates themselves. So that state is released. Such a run's models have a ``head``, and its plans have ``sums``.
         """
         if data.run not in self._without_updates:
             return []

@@ -6,6 +6,9 @@ its strategy keeps between rounds, such as a momentum. A user's state is a contr
 
 Two kinds of run are solved from sums over the examples, and so have no training to continue: a *fit*, which is a
 statistical model such as a regression, and *class sums*, which give a linear head.
+
+A ``Draft`` holds only the settings that the requester has named, and ``fields`` has their keys. A successor's ``file``
+has the new run's complete ``config``, and its ``sources``: the names of its stored dataset and model (``RunObjects``).
 """
 
 from __future__ import annotations
@@ -89,10 +92,12 @@ async def fork_of(bus: EventBus, started: RunStarted, choice: RoundChoice, chang
         raise RunFileError(
             "a fit cannot be forked, because its result depends only on the rows", hint="start a new one"
         )
+    # This refuses a run whose examples stay with its users.
     check_on_server(started)
     draft = parse_draft(changes)
     _check_changes(started, draft)
-    successor = await successor_with(bus, started, choice, await with_sites_of(bus, started, draft))
+    draft_with_sites = await with_sites_of(bus, started, draft)
+    successor = await successor_with(bus, started, choice, draft_with_sites)
     config = _config_of_fork(successor, draft)
 
     sources = successor.file.sources
@@ -102,6 +107,7 @@ async def fork_of(bus: EventBus, started: RunStarted, choice: RoundChoice, chang
     # The users keep their states only if the fork's method uses the same kind of state.
     has_states = config.keeps_user_state and _meaning_of_state(config) == _meaning_of_state(started.config)
     states = await _user_states(bus, started, successor.round) if has_states else {}
+    # A successor warns if it starts from a model that is clearly worse than the best one. A fork drops that warning.
     return Fork(replace(successor, file=file, warning=""), states)
 
 
@@ -133,7 +139,8 @@ def _config_of_fork(successor: Successor, changes: Draft) -> RunConfig:
     if number >= config.rounds:
         raise RunFileError(f"{successor.run} has no round after {number}", hint="say how many to add: --set rounds=5")
     if number > 0:
-        # Otherwise, the noise would be computed anew, and the remaining rounds would spend a whole privacy budget.
+        # Keep the noise of differential privacy. If it were computed anew, the remaining rounds would spend a whole
+        # budget.
         config = with_same_noise(config, changes)
     return config.model_copy(update={"rounds": config.rounds - number})
 

@@ -2,6 +2,11 @@
 
 ``stored_sources.py`` puts the result into the object store. An *edge site* keeps its users' examples itself, and only a
 file that describes them is read here. All other users are *simulated*: they get parts of the dataset ``sources.users``.
+
+*Artifacts* are the files of a model, and a *manifest* describes such files or a dataset. A dataset's ``form`` is the
+type and shape of an example, its ``table`` the schema of its columns, and its ``scaling`` the means and deviations of
+these. Runs at *sites* (institutions) or with a website's *visitors* have no data here. A *protected* run masks its
+updates.
 """
 
 from __future__ import annotations
@@ -73,13 +78,15 @@ def read_sources(config: RunConfig, sources: RunSources, manifest: ArtifactManif
     knows_classes = manifest is not None
     if manifest is None:
         manifest = load_manifest(sources.artifacts)
+        # ``base`` has free-form facts on the model's origin. "fresh_head" means that its classifier was replaced.
         is_pretrained = "source" in manifest.base
         knows_classes = is_pretrained and not manifest.base.get("fresh_head")
     if manifest.kind != config.kind:
         raise DataMismatchError(f"{sources.artifacts} is for the task type {manifest.kind}, not {config.kind}")
     check_protected_start(config, manifest.trainable_count, has_edges=bool(sources.edges))
     check_methods(config, manifest)
-    return ReadSources(manifest=manifest, **vars(read_data(config, sources, manifest, knows_classes=knows_classes)))
+    data = read_data(config, sources, manifest, knows_classes=knows_classes)
+    return ReadSources(manifest=manifest, **vars(data))
 
 
 def check_model(config: RunConfig, sources: RunSources) -> None:

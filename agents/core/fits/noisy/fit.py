@@ -6,6 +6,16 @@ series of gradient steps with it. The result is the average of the second series
 
 In each round, every site calls ``sums``, and the aggregator calls ``solve`` with the noisy total. Unlike the exact fit,
 this one does not start over when a site is absent, because the budget cannot be spent twice.
+
+A ``Study`` lists the input variables and the label. A ``Stage`` is one round of the plan, with its ``share`` of the
+budget and its ``kind``: "counts", "hessian" or "gradient". Values of ε do not add up, so the shares divide a *cost*
+that does (``cost_of``). Between rounds, the model's bytes carry a ``NoisyState`` with these fields:
+
+- ``stage``: the number of finished rounds, and so the index of the next ``Stage``.
+- ``histograms``: for each variable, a count at each *knot* (a category or a point on its axis), and of missing values.
+- ``rows``: the estimated number of rows. ``missed`` names the sites that were absent from any round.
+- ``predictor``: the features and their present coefficients. The sites multiply their Hessian by its ``hessian_scale``.
+- ``curvature``: the newest Hessian, and the gradients that were measured since.
 """
 
 from __future__ import annotations
@@ -96,7 +106,9 @@ class NoisyFit(Fit[Rows]):
         # The size has to fit even with the simplest curves.
         failures.check_size(study, _coefficients(study, knots=2) if self.exact.has_curves else 0)
         base = self.exact.start(study)
-        return base._replace(sums=answer_length("counts", state_of(read_model(base.model))))
+        first_state = state_of(read_model(base.model))
+        # ``Solved.sums`` is the number of values that each site must send in the next round.
+        return base._replace(sums=answer_length("counts", first_state))
 
     @one_thread()
     def sums(self, examples: Rows, model: bytes) -> Floats:
@@ -106,7 +118,7 @@ class NoisyFit(Fit[Rows]):
 
     @one_thread()
     def solve(self, total: Floats, model: bytes, absent: Sequence[str]) -> Solved:
-        """Return the next model."""
+        """Return the next model, from the ``total`` of the answers to ``model``. The ``absent`` sites sent none."""
         parent = read_model(model)
         study = parent.study
         state = state_of(parent)
@@ -114,9 +126,12 @@ class NoisyFit(Fit[Rows]):
         state = state.model_copy(update={"stage": state.stage + 1, "missed": tuple(sorted({*state.missed, *absent}))})
         if stage.kind == "counts":
             return self._solved(study, self._counted(study, state, total, len(absent)))
+        # The design derives the features of each input from the histograms.
         design = design_of(self.exact.name, study, state)
         sums = StepSums.unpacked(total)
-        # The sites send the gradient or Hessian times ``MAIN_WEIGHT``. Unpacking divides it, and so its noise, by that.
+        # ``sums.main`` is the gradient or the Hessian's triangle. The sites send it times ``MAIN_WEIGHT``, beside their
+        # number of ``rows`` and squared residuals (``squares``). Unpacking divides it, and so its noise, by that
+        # weight.
         noise = self.noise_in(stage.share, len(absent)) / MAIN_WEIGHT
         if stage.kind == "hessian":
             return self._solved(study, _with_hessian(design, state, sums, noise, tuple(absent)))
@@ -142,20 +157,20 @@ class NoisyFit(Fit[Rows]):
         is_last = state.stage == COUNT_ROUNDS
         most_knots = _most_knots(study) if self.exact.has_curves else histograms.MOST_KNOTS
         updated = []
-        for variable, asked, counted in zip(study.variables, state.histograms, counts, strict=True):
+        for variable, histogram, new_counts in zip(study.variables, state.histograms, counts, strict=True):
             if not self.exact.has_curves or variable is study.label:
                 # The last count is that of missing values. Rows without a label are left out, and in a linear model
                 # also those without an input. So this count is only noise.
-                counted[-1] = 0
+                new_counts[-1] = 0
             if histograms.fixed_knots(variable):
                 # Categories are the same in each round, so their counts are averaged. In the end, counts that may be
                 # mere noise become 0.
-                mean = histograms.averaged(asked, counted, state.stage)
+                mean = histograms.averaged(histogram, new_counts, state.stage)
                 updated.append(histograms.clear_levels(mean, noise / math.sqrt(COUNT_ROUNDS)) if is_last else mean)
             else:
                 # For a number, drop the knots whose counts may be mere noise. Then move the knots to the quantiles.
-                clear = histograms.clear_knots(asked, counted, noise)
-                updated.append(clear if is_last else histograms.refined(clear, noise, most_knots))
+                denoised = histograms.clear_knots(histogram, new_counts, noise)
+                updated.append(denoised if is_last else histograms.refined(denoised, noise, most_knots))
         state = state.model_copy(update={"histograms": tuple(updated), "rows": max(rows, 1.0)})
         if not is_last:
             return state
@@ -165,11 +180,11 @@ class NoisyFit(Fit[Rows]):
         """Return the model after a gradient: the next step, or after the last gradient of a series their average."""
         assert state.predictor is not None
         assert state.curvature is not None
-        coming = [*takewhile(lambda stage: stage.kind == "gradient", self.stages[state.stage :])]
-        steps = Steps(design, state.curvature, planned=len(state.curvature.gradients) + len(coming))
-        coefficients = steps.next_coefficients() if coming else steps.estimate()
+        remaining_gradients = [*takewhile(lambda stage: stage.kind == "gradient", self.stages[state.stage :])]
+        steps = Steps(design, state.curvature, planned=len(state.curvature.gradients) + len(remaining_gradients))
+        coefficients = steps.next_coefficients() if remaining_gradients else steps.estimate()
         # After a series, the next Hessian is measured near the optimum, where it needs another scale.
-        scale = state.predictor.hessian_scale if coming else design.second_hessian_scale()
+        scale = state.predictor.hessian_scale if remaining_gradients else design.second_hessian_scale()
         changes = {"coefficients": tuple(coefficients.tolist()), "hessian_scale": scale}
         state = state.model_copy(update={"predictor": state.predictor.model_copy(update=changes)})
         if state.stage < ROUNDS:

@@ -2,6 +2,9 @@
 
 This is for a regression with differential privacy, in which each row may add at most the norm 1 to a sum: its *bound*.
 A ``Histogram`` has a noisy count for each knot of an input, and a last one for *gaps*, which are missing values.
+A *knot* is a category, or a point on the axis of a number. Between such points, features are interpolated linearly.
+A variable's ``levels`` are its categories, and a number has none. ``applied`` and ``product`` multiply a matrix with a
+vector and with a matrix.
 
 The sites compute their sums with the *features*. A *term* (``Slope``, ``Levels`` or ``Curve``) describes the same input
 as a fit without noise does, so both kinds of fit share their reports. A *flag* is a feature with only two values, and
@@ -44,7 +47,8 @@ class Encoding(NamedTuple):
     Attributes:
         values: the features at the knots and in a gap [features, knots + 1].
         covariance: the covariance of the features, estimated from the histogram.
-        columns, offsets: the features are ``columns`` times the term's columns, plus ``offsets``.
+        columns, offsets: the map from the term to the features, [features, the term's width] and [features]. For any
+            row, features = columns @ (the term's entries in the design matrix) + offsets.
     """
 
     term: Term
@@ -67,7 +71,7 @@ def additive_encoding(index: int, variable: Variable, histogram: Histogram) -> E
         return _curve(index, histogram)
     values = np.eye(len(histogram.counts))[present]
     if len(present) == 2:
-        # Two categories need only one feature.
+        # Two categories need only one feature, a flag. It lies half of its height below or above 0.
         values = (values[1:] - values[:1]) * (_FLAG_HEIGHT / 2)
     term = Levels(input=index, levels=tuple(present), reference=present[0])
     return _centred(term, histogram, values, values[:, present])
@@ -76,8 +80,12 @@ def additive_encoding(index: int, variable: Variable, histogram: Histogram) -> E
 def _curve(index: int, histogram: Histogram) -> Encoding:
     """Return a straight line, and cosines over the knots. Each further cosine is smaller, so the curve is smooth."""
     knots = len(histogram.knots)
+    # A knot's rank is the share of the rows below it.
     ranks = ranks_of(histogram)
-    waves = _waves((np.arange(knots) + 0.5) / knots, knots - 1)
+    # As in a discrete cosine transform, the knots sit at the middles of equal parts of [0, 1]. A constant and
+    # knots - 1 cosines can then take any values there.
+    positions = (np.arange(knots) + 0.5) / knots
+    waves = _waves(positions, count=knots - 1)
     if knots > 2:
         # Cosines flatten towards the ends, where a straight effect is largest.
         mean, deviation = moments_of(histogram)
@@ -91,7 +99,8 @@ def _curve(index: int, histogram: Histogram) -> Encoding:
         # The counts show no gaps. Any that occur are treated like the median.
         values[:, -1] = values[:, median]
         return _centred(term, histogram, values, waves)
-    values = np.vstack([values, _FLAG_HEIGHT * np.eye(knots + 1)[-1]])
+    gap_flag = _FLAG_HEIGHT * np.eye(knots + 1)[-1]
+    values = np.vstack([values, gap_flag])
     # A ``Curve`` fills a gap with its median knot, so its column for gaps carries only the difference from that knot.
     columns = values.copy()
     columns[:, -1] -= values[:, median]
@@ -100,6 +109,7 @@ def _curve(index: int, histogram: Histogram) -> Encoding:
 
 def _waves(positions: Floats, count: int) -> Floats:
     """Return nearly cos(k π x) / k at each position x, for k from 1 to ``count``, by Chebyshev's recurrence."""
+    # These are the cosines for k = 0 and 1. The second is a cubic, because ``np.cos`` differs between processors.
     cosines = [np.ones(len(positions)), 1 - 2 * smooth_step(positions)]
     while len(cosines) <= count:
         cosines.append(2 * cosines[1] * cosines[-1] - cosines[-2])
