@@ -9,6 +9,10 @@
 Each engine opens some of the files, which the manifest lists by their role, such as `predict` or `weights`. The prefix,
 or backbone, is the frozen layers before the first trained one. `options.reduced` is the smaller type in which the
 backbone is stored, "float16" or "int8", if any.
+
+The model appears in four forms. `base` is what the caller passed, `model` is its trainable copy, and `spec` describes
+its inputs and classes. `parts` has the copy's traced graphs: the frozen `prefix`, which computes `features` from the
+`example`, and the `trained` rest.
 """
 
 from __future__ import annotations
@@ -142,8 +146,9 @@ def _build(base: Buildable, options: BuildOptions, directory: Path, command: str
     mode = parse_mode(options.mode)
     check_options(options)
     check_module(base.module)
-    # The 1 is a placeholder. The number of parameters is known only below, because LoRA adds some.
-    declared = base.describe(1)
+    # The true number of parameters is known only below, because LoRA adds some.
+    placeholder_count = 1
+    declared = base.describe(placeholder_count)
     inputs = _random_examples(declared, options.seed, _PARITY_EXAMPLES)
     example = torch.from_numpy(inputs[:2])
     takes_tokens = isinstance(declared, TextSpec | TextClassifierSpec)

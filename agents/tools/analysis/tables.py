@@ -6,6 +6,9 @@ has no figures of single users, but noisy means over them.
 
 With ``has.named_users``, the users are sites ("real users"), which keep their examples and score each model themselves.
 Columns named after images count examples of any kind. An example is *mismatched* if prediction and label differ.
+
+A ``ResultTable`` is the type of each column by name, and a tuple for each row. The scores of a model are the fields of
+``ModelFigures``, and ``MEASURES`` describes each. The *base* model, from which the run starts, is round 0.
 """
 
 from __future__ import annotations
@@ -66,11 +69,13 @@ _NEEDED_BY = {
 """For each flag of ``view.has``, the columns that need it. The entries of ``MEASURES`` name their flag in ``needs``."""
 _ROUND_COLUMNS: dict[str, type] = {
     "round": int,
+    # Accuracy and loss, which every run has, come first.
     **{key: float for key, measure in MEASURES.items() if measure.needs is None},
     **dict.fromkeys(("mismatched_images", "trained_images"), int),
     **dict.fromkeys(("updates_accepted", "updates_missing", "updates_rejected"), int),
     **dict.fromkeys(("seconds", "evaluation_seconds"), float),
     **dict.fromkeys(("model_sha256", "failed"), str),
+    # These scores cannot select the best round. The remaining scores follow with ``ModelFigures``.
     **{key: float for key, measure in MEASURES.items() if not measure.is_criterion},
     **dict.fromkeys(("own_accuracy_before", *_BUDGET_COLUMNS, *ModelFigures.model_fields), float),
     **dict.fromkeys(("megabytes_up", "megabytes_down"), float),
@@ -217,6 +222,7 @@ def client_rows(view: RunView) -> list[ClientRow]:
     counted: dict[str, list[TaskView]] = {name: [] for name in view.clients}
     for round_view in view.rounds.values():
         for task in round_view.tasks.values():
+            # A task ``counts`` if its update is part of the round's model.
             if task.counts:
                 counted[task.client].append(task)
     return [

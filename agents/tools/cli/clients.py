@@ -2,6 +2,7 @@
 
 The command waits until the gateway accepts clients, starts them, and replaces them if the gateway moves. *Demands* are
 the conditions, such as masked updates, without which the clients refuse a run.
+A *helper* is a party of secure aggregation. ``InstanceInfo`` has a gateway's address and the token for it.
 """
 
 from __future__ import annotations
@@ -136,7 +137,8 @@ async def _train(
 ) -> None:
     """Keep the clients running until cancelled. ``demands`` are environment variables for their processes."""
     # The names of the clients begin with the host and the process, to keep those of several commands apart.
-    prefix = f"{os.uname().nodename.split('.')[0][:20]}-{os.getpid()}-"
+    host = os.uname().nodename.split(".")[0]
+    prefix = f"{host[:20]}-{os.getpid()}-"
     find = partial(find_gateway, gateway, token)
     while True:
         target = await reach(find, max_refusals=1 if token else REFUSALS)

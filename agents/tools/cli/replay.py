@@ -1,6 +1,10 @@
 """``fedbus replay``: recompute a recorded run and compare it with the recording.
 
 With another strategy, an attack or without some users, it prints instead what the models would have been.
+
+A *role* is an agent of the server whose decisions are repeated, such as the aggregator. A recording always has the
+run's events. Its ``include`` says which objects it adds: "summary" omits the updates, and "all" includes the examples.
+*Own code* is a Python file that has trained and evaluated in place of fedbus.
 """
 
 from __future__ import annotations
@@ -116,7 +120,9 @@ def replay(
         forged: AttackSpec | Literal["none"] | None = None
         if attack is not None:
             forged = "none" if attack == "none" else AttackSpec.model_validate(attack)
-        other = OtherAggregation(others[0] if others else None, settings, clip_to_median, forged, tuple(without or ()))
+        other_strategy = others[0] if others else None
+        omitted_users = tuple(without or ())
+        other = OtherAggregation(other_strategy, settings, clip_to_median, forged, omitted_users)
         print_what_if(recording, other, number=number, out=out)
         return
     if out is not None:

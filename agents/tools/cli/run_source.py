@@ -1,4 +1,7 @@
-"""Resolve the arguments with which commands name a run and a round. The run is on the bus, or in a recording."""
+"""Open the run that a command's argument names, on the bus or in a recording, and parse the choice of its round.
+
+A recording is a file with a run's events and objects. The commands also share the notices on updates that it lacks.
+"""
 
 from __future__ import annotations
 

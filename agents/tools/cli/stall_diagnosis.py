@@ -6,6 +6,11 @@ with a command if one helps. ``fedbus watch`` and the commands that start runs p
 
 A *helper* is a party of secure aggregation, which must respond in each round. *Real users* are sites, such as
 hospitals, which keep their examples and labels. An *edge site* hosts some users of a run, and has its own gateway.
+
+A heartbeat has its agent's ``role``, and a dictionary ``state``. A gateway counts its connected clients there under the
+key ``CLIENTS``, and those refused for their version under ``OUTDATED``. ``STORAGE`` says why an agent cannot store
+data. A round passes through the phases "asked", "open" (clients train), "closed" and "published" (it has its model).
+``view.has`` tells the kind of run: with ``places``, a website's visitors take its tasks.
 """
 
 from __future__ import annotations
@@ -222,9 +227,9 @@ class StallDiagnosis:
         Args:
             sequence: stream sequence of the last event that counts. Default: that of the run's last event.
         """
-        now = self._bus.statistics()
-        seen = (self.view.sequence if sequence is None else sequence, now.losses)
-        if seen != self._seen or not now.connected:
+        connection = self._bus.statistics()
+        seen = (self.view.sequence if sequence is None else sequence, connection.losses)
+        if seen != self._seen or not connection.connected:
             self._seen = seen
             self._moved_at = time.monotonic()
         return time.monotonic() - self._moved_at

@@ -3,6 +3,10 @@
 ``width`` is the most columns for a curve, and ``plain`` means that the terminal has no block characters. *Own* examples
 are those on which the users train, and *held-out* ones are the test set. Round 0 is the base model. A *criterion* is a
 measure that can select the best round.
+
+``view.scored`` has each evaluated round by number, with its ``Score``: all measured values of its model. A ``Measure``,
+such as ``LOSS``, reads its value from a score (``of``), and formats it alone (``text``), with its name (``named``) or
+as a difference (``change``). A ``metric`` is the main measure, usually the accuracy.
 """
 
 from __future__ import annotations
@@ -70,7 +74,8 @@ def _held_out_rows(view: RunView, width: int, *, plain: bool) -> Iterator[Render
     has_loss = metric is not LOSS and LOSS.of(last) is not None
     if len(scores) == 1:
         loss_text = f", {LOSS.named(losses[-1])}" if has_loss else ""
-        yield labelled_row("held-out" if max(view.scored) else "base", metric.named(values[0]), loss_text)
+        has_trained_model = max(view.scored) > 0
+        yield labelled_row("held-out" if has_trained_model else "base", metric.named(values[0]), loss_text)
         return
     # A further measure is the run's criterion, such as F1, or the mean recall if the accuracy hides weak classes.
     if further := further_of(view, last):

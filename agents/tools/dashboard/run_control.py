@@ -2,6 +2,10 @@
 
 A broker with roles does not let the gateway's own login publish the necessary events. So the gateway logs in as the
 operator.
+
+A form's *basis* supplies its data, its model and its defaults. Reading the form gives a ``FormResult``: either the
+prepared ``run`` with its ``notices``, or no run and the ``problems`` by field. The field ``BEGINS_WITH`` chooses a
+model of an earlier run, and ``MODELS`` maps its texts to that choice of round.
 """
 
 from __future__ import annotations
@@ -110,7 +114,7 @@ class RunControl:
         """
         like = request.query_params.get("like", "")
         data = request.query_params.get("data", "")
-        basis = await self._basis(like, data, None)
+        basis = await self._basis(like, data, chosen=None)
         shown, advice = await asyncio.to_thread(lambda: (fields(basis), recommendations(basis)))
         if isinstance(basis, RunStarted):
             # Add the field that chooses among the earlier run's models. ``Criterion()`` stands for its main metric.
@@ -142,7 +146,8 @@ class RunControl:
         """Start a run and its first round."""
         form = await read_body(request, NewRun)
         name = valid_token(form.name or new_run_name())
-        result = await self._read(form, await self._basis(form.like, form.data, form.settings.get(BEGINS_WITH.name)))
+        basis = await self._basis(form.like, form.data, form.settings.get(BEGINS_WITH.name))
+        result = await self._read(form, basis)
         if (run := result.run) is None:
             field, problem = next(iter(result.problems.items()))
             raise InvalidRequestError(f"{field}: {problem}" if field else problem, hint="correct it in the form")

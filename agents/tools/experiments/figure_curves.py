@@ -2,6 +2,9 @@
 
 A *method* is one combination of settings, whose runs differ only in their seeds or folds. The band is one standard
 deviation on each side. A central method is a baseline that trains on the examples of all users in one place.
+
+A run's ``curves`` map each score to an array with its value after each round. Its ``costs`` have such an array for each
+possible horizontal axis. A *panel* is one subplot, and a ``Style`` has matplotlib's arguments for a method's line.
 """
 
 from __future__ import annotations

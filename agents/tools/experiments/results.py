@@ -3,6 +3,14 @@
 A sweep has an entry for each combination of the settings that it varies (its dimensions), and an entry has a run for
 each seed. A measure is one number of a run, such as its final accuracy. A criterion is a score that every round has.
 A *central* entry is a baseline that trains on the examples of all users in one place.
+
+An entry's ``runs`` are only plans, each identified by a ``digest``. A finished run has ``RunScores``: ``of`` returns
+one measure, ``curves`` and ``costs`` hold arrays by round from round 0 on, and ``model`` is its last model's SHA-256.
+
+``FINAL``, ``BEST`` and ``LATE`` are the accuracy of the last round, of the best one, and its mean over the last ten.
+``LOSS`` is the final loss, and ``USERS`` the mean accuracy on the users' own examples. A measure with a ``target`` is a
+cost, such as the rounds until a run reaches that score. A *spread* is the mean and the standard deviation over the
+seeds.
 """
 
 from __future__ import annotations
@@ -198,10 +206,10 @@ class SweepResults:
                 curves = [run.costs.get("megabytes"), run.costs.get("seconds"), *map(run.curves.get, self._criteria)]
                 missing = [math.nan] * (run.rounds + 1)
                 lists = [missing if curve is None else curve.tolist() for curve in curves]
-                named = (*self._settings(entry, typed=typed), run.seed, entry.is_central)
+                run_cells = (*self._settings(entry, typed=typed), run.seed, entry.is_central)
                 for round_number, values in enumerate(zip(*lists, strict=True)):
                     cells = [None if math.isnan(value) else value for value in values]
-                    rows.append((*named, round_number, *cells))
+                    rows.append((*run_cells, round_number, *cells))
         return ResultTable(columns, rows)
 
 

@@ -5,6 +5,11 @@ before anything is simulated. The defaults add others where the accuracy would m
 a rare class. ``FINAL`` is the accuracy of the last shared model. ``USERS`` is the mean accuracy of the users, each with
 any personal model, on examples that they keep out of training (``held_back``). A measure's *criterion* is the score
 that it takes from each round, such as the loss or the recall of one class.
+
+A finished run (``RunScores``) has ``curves`` with each criterion's value by round, and ``classes`` with the number of
+test examples of each class by name. Its ``users`` is the value of ``USERS`` or None, and ``best_by`` the criterion that
+chose its best round. A planned run has only its ``config`` and ``sources``. *Own code* is a Python file that replaces
+the training.
 """
 
 from __future__ import annotations
@@ -121,4 +126,7 @@ def deciding_measure(runs: Collection[RunScores]) -> RunMeasure:
     if runs and not any(FINAL.criterion in run.curves for run in runs):
         return RunMeasure("final", Criterion("loss"))
     rare = for_rare_class(runs)
-    return RunMeasure("final", Criterion("f1", rare[0].criterion.class_name)) if rare else FINAL
+    if not rare:
+        return FINAL
+    rarest_class = rare[0].criterion.class_name
+    return RunMeasure("final", Criterion("f1", rarest_class))

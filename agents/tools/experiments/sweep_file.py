@@ -6,6 +6,10 @@ for each seed. ``[short]`` has the changes for a quick trial with ``--short``.
 
 ``rows``, ``columns`` and ``metric`` lay out the table of results. ``central = true`` adds baselines that train on all
 examples in one place.
+
+``Settings`` are nested dictionaries, called *tables* as in TOML. ``nested`` expands dotted keys into tables, and
+``config_names`` renames keys to the fields of a run's config. A dimension's values are its ``choices``, each with a
+``label`` for people and the ``settings`` that it changes.
 """
 
 from __future__ import annotations

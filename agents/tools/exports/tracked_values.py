@@ -1,7 +1,8 @@
 """Flatten a run into the named values that experiment trackers log: its settings, and the metrics of each round.
 
 The exports to MLflow, TensorBoard and Weights & Biases share these, so that a metric has the same name in all of them.
-``view`` is the state of the run, computed from its events so far.
+``view`` is the state of the run, computed from its events so far, and the flags in ``view.has`` tell its kind. A
+``row`` has the figures of one round. A *site* is an institution that scores each model on its own examples.
 """
 
 from __future__ import annotations
@@ -63,8 +64,9 @@ def _site_metrics(number: int, view: RunView) -> dict[str, float]:
         for kind, score in (("by_user", answer.score), ("alone", answer.alone)):
             if score is None:
                 continue
-            if (value := score.metric.of(score)) is not None:
-                metrics[f"{score.metric.key}_{kind}/{user.user}"] = value
+            main_measure = score.metric
+            if (value := main_measure.of(score)) is not None:
+                metrics[f"{main_measure.key}_{kind}/{user.user}"] = value
     return metrics
 
 
@@ -100,21 +102,21 @@ def settings(view: RunView) -> dict[str, Setting]:
     """
     assert view.started is not None
     started = view.started
-    sources = {"partition": started.partition, "data": started.dataset.sha256, "artifacts": started.artifacts.sha256}
+    overrides = {"partition": started.partition, "data": started.dataset.sha256, "artifacts": started.artifacts.sha256}
     if view.has.helpers:
-        sources["protection.helper_names"] = " ".join(view.has.helpers)
-        sources["training.encoding"] = started.config.encoding
+        overrides["protection.helper_names"] = " ".join(view.has.helpers)
+        overrides["training.encoding"] = started.config.encoding
     # None removes a setting that does not apply to the run.
     if view.real_users:
-        sources["sites"] = " ".join(view.real_users)
-        sources["images_per_user"] = None
+        overrides["sites"] = " ".join(view.real_users)
+        overrides["images_per_user"] = None
     if not view.has.labels:
         # Sites and the visitors of a website label their examples themselves.
-        sources["labelling"] = None
+        overrides["labelling"] = None
     if not view.has.pace and started.config.is_endless:
         # A run without a pace waits for visitors. If it is endless, its number of rounds is only a placeholder.
-        sources["rounds"] = None
-    values = flat(started.config.model_dump(mode="json") | sources)
+        overrides["rounds"] = None
+    values = flat(started.config.model_dump(mode="json") | overrides)
     return {
         name: value
         for name, value in values

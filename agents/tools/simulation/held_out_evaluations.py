@@ -5,6 +5,10 @@ with those of the base model, from which the run started. The base model counts 
 
 An engine of fedbus returns ``ModelScores``, with results by class. *Own code*, the requester's Python file or Flower
 app, can evaluate instead, and returns ``PooledSums`` of its metrics.
+
+A ``RoundEnd`` has a round's number, and for own code the users' states and the metrics of their ``training``. The
+crew's ``evaluate`` queues a model, and ``scores`` waits for the oldest result. ``KeptModels`` deletes models that are
+not needed.
 """
 
 from __future__ import annotations

@@ -6,6 +6,10 @@ FedScale and FLASH, are converted to such a table first.
 The property "speed" counts examples per second, and "time" is its inverse. "network" is one bandwidth for both
 directions. "from" and "to" limit a period in which a device is available, and its periods recur after "repeat".
 A *gap* is an empty cell. Throughout, ``index`` has the device of each row, and ``count`` is the number of devices.
+
+``read_as`` parses a column into a ``Content``. Its ``numbers`` have a value for each row, or NaN. ``filled`` counts the
+cells that were parsed, and ``unreadable`` those that were not, of which ``example`` gives one as (row, text). ``unit``
+is a unit that the cells name, and ``cells`` keeps their texts.
 """
 
 from __future__ import annotations
@@ -318,7 +322,8 @@ def _offset_at(day: float, columns: Sequence[Content]) -> timedelta:
         has_zone |= {zone is not None for zone in zones}
         rows = np.flatnonzero(column.numbers == day)
         if len(rows):
-            zone = zones[column.cells.codes[rows[0]]]
+            text_index = column.cells.codes[rows[0]]
+            zone = zones[text_index]
             if zone and zone["offset"]:
                 offset = datetime.strptime(zone["offset"], "%z").utcoffset() or offset
     if len(has_zone) > 1:

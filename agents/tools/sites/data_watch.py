@@ -3,6 +3,9 @@
 A site, such as a hospital, *answers* when it sends the coordinator anything computed from its data. It reads changed
 files once they are completely written. It *holds back* the new version, and so sends no answers, in two cases: the
 files are unreadable, or so few rows have changed that the difference of two answers would reveal these rows.
+
+``SiteSetup`` has the options of ``fedbus site join``, such as the paths ``data`` and ``held_out`` (the test set).
+*Own code* is a training script that reads these files itself, so that fedbus makes no summary of them.
 """
 
 from __future__ import annotations
@@ -120,6 +123,7 @@ class DataWatch:
             return listing_s
 
     def _reason_to_hold_back(self) -> str:
+        """Return why the files are unreadable or differ in too few rows from an answered version, or else ""."""
         if self._unreadable:
             return self._unreadable
         rows = self._version.rows
@@ -166,9 +170,9 @@ class DataWatch:
         if self._setup.budget:
             # The site has a budget of differential privacy, whose noise hides a small change. Holding the data back
             # would itself reveal that the change was small.
-            return DataVersion(summary, None)
+            return DataVersion(summary, rows=None)
         if summary is None and self._setup.data.is_dir():
-            return DataVersion(None, None)
+            return DataVersion(summary=None, rows=None)
         # Imported here, because code that reads a folder needs no reader of files.
         from fedbus.agents.tools.sites.answered_data import compare_rows
 
@@ -180,7 +184,7 @@ class DataWatch:
             should_be_readable = summary is not None or had_rows
             if should_be_readable or isinstance(error, WrongUsageError):
                 raise
-            return DataVersion(None, None)
+            return DataVersion(summary=None, rows=None)
 
     def _report(self, reason: str) -> None:
         """Log why the data are held back, and store it for the site's operator. An empty reason means they are not."""

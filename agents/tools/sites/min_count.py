@@ -4,6 +4,10 @@ A site is an institution that keeps its data, and sends only model updates. But 
 alone with its class or with a value. So rare values are merged with frequent ones, and the examples of rare classes are
 replaced by copies of others. A class with enough examples is called *full*. A *quantity* is a numeric label, whose
 values are stored like classes.
+
+``Examples`` have the model's inputs in ``values``, and an entry with the label's text for each. If they come from a
+table, ``table`` is the schema of its columns. ``setup`` has the site's options, and ``run`` what the server has sent of
+the run.
 """
 
 from __future__ import annotations
@@ -67,7 +71,8 @@ def guarded(parts: Sequence[Examples], setup: SiteSetup, run: SiteRun, note: Not
     first = parts[0]
     classes = run.dataset.classes or first.classes or ()
     training = _labelled(first, classes, setup, note)
-    held_out = training.at(np.arange(0))
+    no_rows = np.arange(0)
+    held_out = training.at(no_rows)
     if len(parts) > 1:
         held_out = _labelled(parts[1], classes, setup, note)
     schema = _schema_of(first, run)
@@ -75,6 +80,7 @@ def guarded(parts: Sequence[Examples], setup: SiteSetup, run: SiteRun, note: Not
 
     # Rare classes stay in three cases. The site's custom training code (``setup.code``) may need each class. A quantity
     # has no real classes, and is merged below. In windows of running text, the label is just the text's next token.
+    # Such windows are tokens without a ``vocabulary``, which only texts to classify have.
     are_windows = first.form.name == "tokens" and not first.vocabulary
     keeps_rare_classes = setup.code or quantity or are_windows
     fewest = 1 if keeps_rare_classes else setup.min_count
@@ -137,6 +143,7 @@ def _labelled(examples: Examples, classes: Sequence[str], setup: SiteSetup, note
     names = as_classes([*labels.values()], classes)
     values = examples.values[[*labels]]
     indices = np.array([index_of.get(name, _UNKNOWN) for name in names], np.int64)
+    # Add the hashes of an example's inputs and of its label, to get one hash of both.
     return _Part(values, indices, value_keys(values) + text_keys(names))
 
 

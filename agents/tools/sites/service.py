@@ -4,6 +4,10 @@ The site locks its folder, and connects to the gateway of the coordinator. Four 
 WebSocket client receives training tasks, ``DataWatch`` notices changed files, ``SummaryOffer`` sends the summary of the
 data, and a loop polls the gateway for the runs that name the site. ``RunRoster`` adds a task for each of these runs.
 The *book* stores in the site's folder which runs (*studies*) were requested, and what the site's operator has decided.
+
+Three objects describe the operator's choices. ``setup`` has the options for the data, including any privacy ``budget``,
+whose *ledger* records what was spent. ``policy`` is the masking and noise that a run must offer. ``site.terms.limits``
+lists, as texts, the options that restrict what the site sends.
 """
 
 from __future__ import annotations

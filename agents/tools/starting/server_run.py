@@ -6,6 +6,10 @@ own code, or compute the sums from which the server solves a *fit*, which is a l
 
 A request's ``draft`` contains its settings before validation. Its ``conventions`` preserve small differences between
 the released ways to start a run. Data are *raw* if they have not been converted into a dataset folder yet.
+
+``fields`` has the keys of the settings. A *source* is a setting that names an input, such as the data or the model, and
+``request.source`` returns its value or None. Among the resolved sources, ``users`` is the training dataset, and
+``evaluated_on`` the test set. ``convert_counts`` turns a quorum that is a number of updates into a fraction.
 """
 
 from __future__ import annotations

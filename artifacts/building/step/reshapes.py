@@ -5,6 +5,8 @@ weight matrix, and back afterwards. Native runtimes hide most of that work, but 
 treat all rows alike can work on the matrix of rows too. A "region" is a connected group of such operators.
 
 The "users" of a node are the nodes that read its result. `node.meta["val"]` is a tensor with the shape of that result.
+`node.target` is its operator, and `node.args[0]` its first input. A "view" is a reshape, with the arguments (input,
+shape).
 """
 
 from __future__ import annotations

@@ -2,6 +2,11 @@
 
 The gateway receives the uploads of clients, and publishes an event for each. ``check`` compares such an event with the
 gateway's rules. It also returns the event that the rules give in its place, or the reason why they give none.
+
+``Runs`` is the gateway's own table of runs and tasks, which ``fold`` feeds with each event. Its ``why_over`` returns
+why a task takes no more updates, or None. ``Replay`` collects the result: ``compare`` notes a difference between a
+recorded and a replayed value, and ``expect`` does so for a whole event and counts it as checked. A user's *state* is a
+vector that is uploaded with the update, and kept for the user's next task.
 """
 
 from __future__ import annotations
@@ -104,7 +109,8 @@ class GatewayReplay:
             if not self._is_simulated:
                 rules.check_seals(data.seals)
             # The digest of the update was checked when the recording was read.
-            norm = _norm_to_expect(rules.check_values(update, data.update.size, expected), rules.public(data.norm))
+            replayed_norm = rules.check_values(update, data.update.size, expected)
+            norm = _norm_to_expect(replayed_norm, recorded=rules.public(data.norm))
         except UpdateRefusedError as error:
             return f"{error.code}: {error.message}"
         return submission(

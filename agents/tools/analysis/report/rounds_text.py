@@ -5,6 +5,10 @@ that is another measure. ``Criterion()`` is the default one: accuracy or R².
 
 A *protected* run masks its updates. Its report has ``privacy``, and lacks the figures of single users
 (``has_user_figures``), such as their accuracy and the number of examples that they trained on.
+
+The *base* model is the one before round 1, and counts as round 0. ``own_by_round`` is each model's accuracy on the
+users' training examples. ``backdoor`` is the success rate of a simulated attack. ``NONE`` is the text of a cell without
+a value.
 """
 
 from __future__ import annotations
@@ -111,6 +115,7 @@ def model_rows(report: RunReport, time_text: Callable[[float], str], *, with_bac
     best_round = report.best.round if report.best and report.compared else None
 
     def cell(criterion: Criterion, number: int, model: ModelFigures) -> str:
+        """Format one score of the model of round ``number``. Mark it if that score makes the round the best."""
         text = criterion.metric(metric).text(criterion.value(model), NONE)
         is_best = criterion == best_by and number == best_round
         return BEST_MARK + text if is_best else text
@@ -126,7 +131,8 @@ def model_rows(report: RunReport, time_text: Callable[[float], str], *, with_bac
 
     rows = []
     if report.base:
-        rows.append(["base", *scores(0, report.base), NONE, NONE, NONE])
+        trained = updates = time = NONE
+        rows.append(["base", *scores(0, report.base), trained, updates, time])
     for row in report.rounds:
         time = NONE if row.seconds is None else time_text(row.seconds)
         rows.append([f"round {row.round}", *scores(row.round, row), *_effort_cells(row), time])

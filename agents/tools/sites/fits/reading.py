@@ -5,6 +5,10 @@ rounds numeric labels, so the exact values are then read again from the cells, w
 
 The ``Study`` describes the model's variables. A categorical variable has ``levels``. In a survival analysis, the label
 is a time, and ``study.event`` is the column that says whether the event occurred.
+
+``origin.rows`` has each example's row in the file's table, and ``origin.contents`` has that ``table`` with its parsed
+columns. A parsed column (``Content``) has ``numbers`` with NaN for gaps, a count of ``unreadable`` cells, and one such
+``example`` as (row, text). The result, ``Rows``, stores ``columns`` [variables, rows]: inputs, label, and any event.
 """
 
 from __future__ import annotations
@@ -42,6 +46,7 @@ def read_rows(setup: SiteSetup, run: SiteRun, study: Study) -> tuple[Rows, int]:
         SiteProblemError: the data are unusable for this run.
     """
     with opened_data(setup) as (source, note):
+        # Divide the rows into a training and a held-out part, in keeping with the split that the site has stored.
         division = source.divided(read_split(run))
         encoder = Encoder(setup, run, source, note)
         parts = [encoder.examples(part) for part in division.parts()]
@@ -50,7 +55,7 @@ def read_rows(setup: SiteSetup, run: SiteRun, study: Study) -> tuple[Rows, int]:
         findings = checked_findings(parts, source, setup, run, note)
         keep_findings(run, findings, division.fingerprint(), trains=True)
     keep_split(run, division.split)
-    _check_magnitudes(rows, run.started.config.users)
+    _check_magnitudes(rows, sites=run.started.config.users)
     training = parts[0]
     return rows, len(training)
 

@@ -8,6 +8,10 @@ question gets the stored answer. A *version* is a digest of the site's files.
 A row is either a training row or a held-out row, so both groups can spend the study's whole cost (parallel
 composition). That holds only if no row changes its group. So if the files change during a study, the site releases no
 sums over held-out rows, and the study gets no scores.
+
+The budget's *ledger* keeps an ``Account`` for each study: its ``cost`` so far, the digests of its paid ``answers``, and
+in ``versions`` each division of the rows that it has trained on. ``is_scored`` is set once held-out sums were released.
+A changed copy of an account takes effect only through ``Budget.pay``, which returns False if too little is left.
 """
 
 from __future__ import annotations
