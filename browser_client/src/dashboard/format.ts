@@ -1,6 +1,4 @@
-/** Formats the values that pages show as short texts: numbers, times, sizes and names. */
-import type { RunView } from '../runs/run_view';
-import type { Pool } from '../runs/visitors';
+/** Formats plain values as short texts: numbers and their changes, times, sizes, counted nouns and lists. */
 
 /** Shown in place of an unknown value. */
 export const NONE = '–';
@@ -25,15 +23,6 @@ export const toDecimals = (value: number | null, digits: number): string =>
 /** Format a number with three significant digits, because it may be far below 1: "0.00002". */
 export const toSignificant = (value: number): string => String(Number(value.toPrecision(3)));
 
-/** JavaScript writes smaller numbers with an exponent. */
-const SMALLEST_DECIMAL = 0.000001;
-
-/** Explain a learning rate in a sentence, without an exponent. */
-export function learningRateText(rate: number): string {
-  const size = rate < SMALLEST_DECIMAL ? `almost zero: below ${SMALLEST_DECIMAL}` : toSignificant(rate);
-  return `The size of a training step (learning rate) is ${size}.`;
-}
-
 /** Format a number with separators of thousands. */
 export const counted = (count: number): string => count.toLocaleString('en');
 
@@ -52,7 +41,7 @@ export const asSentence = (message: string): string => `${capital(message)}${/[.
 /** The most names to list where they share one line with other text. */
 export const NAMES_IN_A_LINE = 3;
 
-/** List the first `most` names and the number of omitted ones: "a, b and 3 more". */
+/** List the first `most` names: "a, b and 3 more". `count` is the number of all names, if `names` is only a part. */
 export const shortList = (names: readonly string[], most = 12, count = names.length): string =>
   names.slice(0, most).join(', ') + (count > most ? ` and ${counted(count - most)} more` : '');
 
@@ -80,39 +69,6 @@ export function byteSize(bytes: number): string {
   if (bytes < 1e4) return `${(bytes / 1e3).toFixed(1)} kB`;
   if (bytes < 1e6) return `${(bytes / 1e3).toFixed(0)} kB`;
   return `${(bytes / 1e6).toFixed(1)} MB`;
-}
-
-/** Name a round in the middle of a sentence. Round 0 is the base model. */
-export const roundName = (round: number): string => (round === 0 ? 'the base model' : `round ${round}`);
-
-export const modelName = (round: number): string => (round === 0 ? roundName(0) : `the model of round ${round}`);
-
-export const roundRange = ({ first, last }: Pick<Pool, 'first' | 'last'>): string =>
-  first === last ? `round ${last}` : `rounds ${first} to ${last}`;
-
-/**
- * Describe what an accuracy that a website's visitors have reported rests on: "60 new examples in rounds 3 to 4". A
- * pool adds up the reports of consecutive rounds. Masked updates hide their numbers of examples (`has.user_figures` is
- * false), so the pool then counts updates.
- */
-export function poolText({ has }: RunView, pool: Pool): string {
-  const masked = `the examples of ${quantity(pool.count, 'masked updates')}`;
-  return `${has.user_figures ? quantity(pool.count, 'new examples') : masked} in ${roundRange(pool)}`;
-}
-
-/**
- * Return a user's name for display. In a run with visitors, a round has numbered tasks that anybody may take. Events
- * name those in place of users, and "place-2-r16" is shown as "Update 2".
- */
-export const userName = (user: string): string => user.replace(/^place-(\d+)-r\d+$/, 'Update $1');
-
-/** Put the name in a model's manifest into words. Its last word says which layers train: "fashion-vit lora:8". */
-export function modelText(name: string): string {
-  return name
-    .replace(/^suggested /, 'A new model for this data ')
-    .replace(/ full$/, ', with all layers trained')
-    .replace(/ head$/, ', with its last layer trained')
-    .replace(/ lora(:\d+)?$/, ', with small adapters trained');
 }
 
 /** Format a change of accuracy, in percentage points, with its sign unless it rounds to zero. */

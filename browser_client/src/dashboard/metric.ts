@@ -1,10 +1,14 @@
 /**
- * Chooses the metrics in which pages show the scores of a run.
+ * Chooses the metrics in which pages show the scores of a run, and formats their values and changes.
  *
  * A criterion is a key such as `f1` or `recall:fraud` (runs/criterion.ts), and its `Metric` names and formats the
  * values. The default criterion is the accuracy, or R² if the model estimates a quantity (regression). `Score.accuracy`
  * holds its value in both cases. A named mean, such as `min:rmse`, is a custom metric that the users' own training code
  * returns. `best_by` is the criterion that selects a run's best round, and `kind` is always a task type.
+ *
+ * A `Score` is the result of one evaluation, with null for each measure that it lacks. `view.has` has flags for what
+ * the run has: `classes` for a classifier, `quantity` for a regression, and `held_out` if the server has test examples.
+ * Without those, sites (institutions with their own data, `view.real_users`) score the model.
  *
  * Mirrors agents/core/views/metric.py.
  */
@@ -40,19 +44,19 @@ export interface Metric {
   change(difference: number): string;
 }
 
-const plain: Metric['text'] = (value) => (value === null ? NONE : value.toFixed(3));
+const threeDecimals: Metric['text'] = (value) => (value === null ? NONE : value.toFixed(3));
 
 /** Three decimals cannot show a smaller value. A reported δ of 1e-5 would read as 0, and so overstate the privacy. */
 const SMALLEST_DECIMAL = 0.001;
 
 /** Format a custom metric with three decimals, or in scientific notation if it is tiny. */
 function namedMean(value: number | null): string {
-  if (!value || Math.abs(value) >= SMALLEST_DECIMAL) return plain(value);
+  if (!value || Math.abs(value) >= SMALLEST_DECIMAL) return threeDecimals(value);
   return value.toExponential(2);
 }
 
 /** Return the name and the formats of a built-in measure. */
-function formatted({ name, unit, is_more_better }: (typeof MEASURES)[keyof typeof MEASURES]): Metric {
+function metricOfMeasure({ name, unit, is_more_better }: (typeof MEASURES)[keyof typeof MEASURES]): Metric {
   const isLessBetter = !is_more_better;
   if (unit === 'percent') {
     return {
@@ -67,14 +71,14 @@ function formatted({ name, unit, is_more_better }: (typeof MEASURES)[keyof typeo
     name,
     unitOfChange: `change of ${name}`,
     isLessBetter,
-    text: plain,
-    change: (difference) => `${difference >= 0 ? '+' : '−'}${plain(Math.abs(difference))}`,
+    text: threeDecimals,
+    change: (difference) => `${difference >= 0 ? '+' : '−'}${threeDecimals(Math.abs(difference))}`,
   };
 }
 
-const ACCURACY = formatted(MEASURES.accuracy);
+const ACCURACY = metricOfMeasure(MEASURES.accuracy);
 // `Score.accuracy` is 0 for every negative R².
-const R2: Metric = { ...formatted(R2_MEASURE), text: (value) => (value === 0 ? '≤ 0' : plain(value)) };
+const R2: Metric = { ...metricOfMeasure(R2_MEASURE), text: (value) => (value === 0 ? '≤ 0' : threeDecimals(value)) };
 
 /** Return the metric of a task type. */
 export const metricOf = (kind: string): Metric => (traitsOf(kind).quantity ? R2 : ACCURACY);
@@ -84,15 +88,16 @@ export function metricBy(criterion: string, kind: string): Metric {
   if (isNamed(criterion)) {
     const isMore = isMoreBetter(criterion);
     const isLessBetter = isMore === null ? null : !isMore;
-    // A named mean is a plain number like the loss. `classOf` returns the text after the colon, here the mean's name.
-    return { ...formatted(MEASURES.loss), name: classOf(criterion), isLessBetter, text: namedMean };
+    // A named mean has no unit, like the loss. `classOf` returns the text after the colon, here the mean's name.
+    return { ...metricOfMeasure(MEASURES.loss), name: classOf(criterion), isLessBetter, text: namedMean };
   }
   if (keyOf(criterion) === DEFAULT_CRITERION) return metricOf(kind);
-  const metric = formatted(MEASURES[keyOf(criterion)]);
-  const name = classOf(criterion);
-  // `measureOf` is null for a measure that has no value for each class.
-  if (measureOf(criterion) === null) return metric;
-  return { ...metric, name: name === '' ? `mean ${metric.name}` : `${metric.name} of ${displayName(name)}` };
+  const metric = metricOfMeasure(MEASURES[keyOf(criterion)]);
+  const hasValuePerClass = measureOf(criterion) !== null;
+  if (!hasValuePerClass) return metric;
+  const className = classOf(criterion);
+  const name = className === '' ? `mean ${metric.name}` : `${metric.name} of ${displayName(className)}`;
+  return { ...metric, name };
 }
 
 /**
@@ -162,22 +167,21 @@ function firstScoreOfSites(view: RunView): Score | null {
 
 /** Return the criteria for which one of the runs has a curve, except the loss. */
 export function criteriaOf(views: readonly RunView[]): readonly string[] {
-  const all = new Set([...MEASURE_KEYS, ...views.map(({ best_by }) => best_by)].filter(needsClasses));
+  const candidates = new Set([...MEASURE_KEYS, ...views.map(({ best_by }) => best_by)]);
   // The score of the base model, from which a run starts, shows which criteria the run measures.
-  const isKnown = (criterion: string): boolean =>
+  const isMeasured = (criterion: string): boolean =>
     views.some(({ base, best_by }) => criterion === best_by || valueIn(base, criterion, best_by) !== null);
+  // `reportedCriteria` covers accuracy, loss and named means. It omits criteria for classifiers, such as F1.
   const reported = new Set(views.flatMap(reportedCriteria).filter((criterion) => criterion !== 'loss'));
-  return [...reported, ...[...all].filter(isKnown)];
+  const ofClassifiers = [...candidates].filter(needsClasses).filter(isMeasured);
+  return [...reported, ...ofClassifiers];
 }
-
-/** Return the noun for the examples of a task type. */
-export const thingsOf = (kind: string): string => (traitsOf(kind).images ? 'images' : 'examples');
 
 /** Format a score without knowing the task type: "74.2%" or "R² 0.742". */
 export function scoreText(score: Score): string {
   const { accuracy, mean_absolute_error } = score;
   const [main = 'loss'] = criteriaIn(score);
-  if (accuracy === null) return `${metricBy(main, DEFAULT_KIND).name} ${plain(valueIn(score, main, main))}`;
+  if (accuracy === null) return `${metricBy(main, DEFAULT_KIND).name} ${threeDecimals(valueIn(score, main, main))}`;
   // Only a regression has a mean absolute error, and its `accuracy` holds R².
   return mean_absolute_error === null ? ACCURACY.text(accuracy) : `${R2.name} ${R2.text(accuracy)}`;
 }
@@ -191,7 +195,7 @@ export function sharedName(kinds: readonly string[]): string {
 
 /** Format a value on an axis that several runs share. If they have different metrics, it has no unit. */
 export const sharedText = (kinds: readonly string[]): Metric['text'] =>
-  new Set(kinds.map(metricOf)).size > 1 ? plain : metricOf(kinds[0] ?? DEFAULT_KIND).text;
+  new Set(kinds.map(metricOf)).size > 1 ? threeDecimals : metricOf(kinds[0] ?? DEFAULT_KIND).text;
 
 /** Format a mean absolute error. */
 export const errorText = (error: number | null | undefined): string =>

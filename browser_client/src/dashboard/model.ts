@@ -1,36 +1,36 @@
 /**
- * The state of the dashboard, which all components render.
+ * The state of the dashboard, which all components render: the current view and the runs that are open.
  *
- * `Model` is a model in the sense of model and view, and has nothing to do with a trained one. It follows the URL,
- * polls the gateway (the server of the dashboard), and keeps the opened runs. A report is the same dashboard without a
- * gateway.
+ * `Model` is a model in the sense of model and view, and has nothing to do with a trained one. It decides when the page
+ * is drawn. Its base class keeps what the gateway, the server of the dashboard, has reported. A report is the same
+ * dashboard in a single file, without a gateway.
  *
- * Each opened run has a `Playback`, which derives its state from its events, and a feed, the connection over which the
- * gateway sends these events. A run from a recording (a file of events) has no feed.
+ * Each opened run has a `Playback`, which derives its state (`view`) from its events (`entries`). It `isRead` once it
+ * has processed the run's past events, and `isLive` unless a replay shows an earlier moment. A feed is the connection
+ * over which the gateway sends these events. A run from a recording (a file of events) has no feed.
  */
 import type { FunctionComponent } from 'preact';
-import { type ClientLine, type GatewayApi, GatewayError, type Me, openRuns, REFUSAL_CODES } from '../gateway/api';
+import { type GatewayApi, GatewayError } from '../gateway/api';
 import { feedsInTurn, RunFeed } from '../gateway/feed';
 import { openObjectCache } from '../objects/cache';
 import { ObjectStore } from '../objects/store';
-import { listedContents } from '../runs/contents';
 import { Playback } from '../runs/playback';
 import { readRecording, type RecordedRun } from '../runs/recording_file';
 import { CheckError } from '../schemas/checks';
-import { ROLES } from '../schemas/generated/constants';
-import type { RunLine, SiteState } from '../schemas/generated/gateway';
 import type { Photos } from '../schemas/generated/photos';
 import type { Ref } from '../schemas/generated/protocol';
 import type { UserSummary } from '../schemas/generated/results';
 import type { Demands } from '../tab/demands';
 import type { Participation } from '../tab/participation';
 import { DataUpload } from './data/upload';
+import { moveFocus } from './focus';
+import { GatewayState, type WantedLists } from './gateway_state';
 import { OwnData } from './own/examples';
 import { hrefOf, parseRoute, type Route, runOf, runsOf } from './route';
 import type { ServedSweep } from './served_sweep';
 
-/** Milliseconds between requests for the gateway's state and list of runs. */
-const REFRESH_MS = 3_000;
+export type { GatewayLink } from './gateway_state';
+
 /** Milliseconds of event processing between two frames. With drawing, the page is then blocked for less than 50 ms. */
 const SLICE_MS = 12;
 /** Milliseconds that the browser gets between two such slices. */
@@ -74,11 +74,12 @@ export const isMissing = ({ playback, feed }: OpenRun): boolean =>
 
 /** This tab as a training client. Its code is loaded on first use. */
 export interface LazyTab {
-  /** Null until `load` has finished. */
+  /** The client that connects and trains. It is null until `load` has finished. */
   readonly participation: Participation | null;
   readonly name: string;
   /** True if the page is cross-origin isolated, which browsers require for several threads. */
   readonly isolated: boolean;
+  /** The least protection of updates that the person accepts. */
   readonly demands: Demands;
   load(): Promise<Participation>;
   /** Load the view for own examples, or that for visitors. Reports need no such code, since they cannot train. */
@@ -87,24 +88,10 @@ export interface LazyTab {
   loadConsent(): Promise<FunctionComponent>;
 }
 
-/** State of the connection to the gateway. `none` means that there is no gateway: the dashboard shows files only. */
-export type GatewayLink =
-  | { readonly state: 'connecting' | 'open' | 'none' }
-  | { readonly state: 'refused' | 'lost'; readonly code: string; readonly problem: string };
-
 type MakeTab = (onChange: () => void) => LazyTab | null;
 
-export class Model {
+export class Model extends GatewayState {
   route: Route;
-  link: GatewayLink;
-  /** What the gateway says about this tab's token, such as its role. Null until it has answered. */
-  me: Me | null = null;
-  /** Null until the gateway has sent the list. */
-  runList: readonly RunLine[] | null = null;
-  /** The connected clients. Only administrators get them. */
-  clients: readonly ClientLine[] | null = null;
-  /** The invited sites. Empty while their states are unknown. */
-  sites: readonly SiteState[] = [];
   readonly opened = new Map<string, OpenRun>();
   /** Examples that the person at this device has added to train on. */
   readonly own = new OwnData(
@@ -122,10 +109,6 @@ export class Model {
   /** Why the last file failed to open. */
   fileProblem = '';
   #objects: Promise<ObjectStore> | null = null;
-  /** True if a run may be missing in `runList`. */
-  #isListOld = true;
-  /** When the next refresh is due, by `performance.now()`. 0 means at the next tick, and Infinity stops the polling. */
-  #refreshAt = 0;
   #drawnAt = 0;
   #isDrawPending = false;
   #isVisible = true;
@@ -136,18 +119,15 @@ export class Model {
 
   /** `draw` renders the model. It runs immediately after user input, and otherwise at most every `DRAW_MS`. */
   constructor(
-    readonly api: GatewayApi | null,
+    api: GatewayApi | null,
     private readonly draw: () => void,
     makeTab: MakeTab = () => null,
   ) {
+    super(api);
     this.tab = makeTab(() => this.changed());
     this.dataUpload = new DataUpload(api, () => this.drawNow());
     this.route = parseRoute(location.hash);
-    this.link = { state: api === null ? 'none' : 'connecting' };
   }
-
-  /** Return the gateway's time in milliseconds, because this device's clock may be wrong. */
-  now = (): number => Date.now() + (this.api?.ahead ?? 0);
 
   /** Return the time that a view of a run shows: now, or that of its last event if it shows the past. */
   timeOf({ isLive, view }: Playback): number {
@@ -179,7 +159,7 @@ export class Model {
       this.opened.get(name)!.feed!.close();
       this.opened.delete(name);
     }
-    this.#refreshAt = 0;
+    this.pollSoon();
     this.#process();
     this.tick();
     this.drawNow();
@@ -218,22 +198,6 @@ export class Model {
     return [...this.opened].filter(([, run]) => !isMissing(run)).map(([name]) => name);
   }
 
-  /** The listed runs whose examples are on the server. A tab can train their users, or start a run like them. */
-  get runsForTabs(): readonly RunLine[] {
-    return (this.runList ?? []).filter((line) => listedContents(line).labels);
-  }
-
-  /**
-   * The run that this tab can join as a website's visitor would, with its own examples. That is the run of its token,
-   * or else the only open run. It is null unless that run has `places`, which are tasks that any visitor may take.
-   */
-  get visitedRun(): string | null {
-    const candidates = this.me?.run ? [this.me.run] : openRuns(this.runList ?? []);
-    if (candidates.length !== 1 || !this.hasRole('train')) return null;
-    const line = this.runList?.find(({ run }) => run === candidates[0]);
-    return line && listedContents(line).places ? line.run : null;
-  }
-
   /** Open files as recordings. If there is only one, show its run. */
   async openFiles(files: readonly File[]): Promise<void> {
     this.fileProblem = '';
@@ -249,19 +213,14 @@ export class Model {
     this.drawNow();
   }
 
-  /** Return true if the token has this role or a higher one. */
-  hasRole(role: Me['role']): boolean {
-    return this.me !== null && ROLES.indexOf(this.me.role) >= ROLES.indexOf(role);
-  }
-
   /** Send a request to the gateway, then refresh the list of runs. The caller has to show a GatewayError. */
   async callGateway<T>(request: (api: GatewayApi) => Promise<T>): Promise<T> {
     if (this.api === null)
       throw new GatewayError('unreachable', 'The dashboard was opened from a file and has no gateway.');
     const answer = await request(this.api);
     // The request may have started a run.
-    this.#isListOld = true;
-    this.#refreshAt = 0;
+    this.isRunListOld = true;
+    this.pollSoon();
     this.tick();
     return answer;
   }
@@ -281,51 +240,32 @@ export class Model {
     this.draw();
   };
 
-  /** Open or close the feeds, and refresh the gateway's state every `REFRESH_MS`. Call this several times a second. */
+  /** Open or close the feeds, and poll the gateway if that is due. Call this several times a second. */
   tick(): void {
     if (!this.#isVisible) return;
     this.#updateFeeds();
     this.changed();
-    if (this.api === null || performance.now() < this.#refreshAt) return;
-    this.#refreshAt = performance.now() + REFRESH_MS;
-    void this.#refresh(this.api);
+    if (this.isPollDue) void this.poll(() => this.#wantedLists()).then(this.changed);
   }
 
-  /** Request the token's role and the lists that the current view shows. A failure is stored in `link`. */
-  async #refresh(api: GatewayApi): Promise<void> {
-    try {
-      this.me = await api.me();
-      this.link = { state: 'open' };
-      const { view } = this.route;
-      const shown = this.opened.get(runOf(this.route) ?? '');
-      // A missing run may start later and then appears in the list.
-      const isAwaited = shown !== undefined && isMissing(shown);
-      if (this.#isListOld || isAwaited || !SINGLE_RUN_VIEWS.includes(view)) {
-        this.runList = await api.runs();
-        this.#isListOld = false;
-      }
-      const showsClients = view === 'run' || view === 'runs';
-      if (showsClients) this.clients = this.hasRole('admin') ? await api.clients() : null;
-      // Events call the sites of a run real users.
-      const hasSites = shown !== undefined && shown.playback.view.real_users.size > 0;
-      const showsSites = view === 'runs' || view === 'new' || hasSites;
-      // A token for a single run cannot list the sites. Pages also work without this list, so a failure is ignored,
-      // such as that of a proxy which does not forward the path.
-      if (showsSites && this.me.run === null) this.sites = await api.sites().catch(() => []);
-    } catch (error) {
-      if (!(error instanceof GatewayError)) throw error;
-      this.sites = [];
-      const refused = REFUSAL_CODES.includes(error.code);
-      // Asking again with a refused token cannot help.
-      if (refused) this.#refreshAt = Infinity;
-      this.link = { state: refused ? 'refused' : 'lost', code: error.code, problem: error.message };
-    }
-    this.changed();
+  /** Return which of the gateway's lists the current view shows. */
+  #wantedLists(): WantedLists {
+    const { view } = this.route;
+    const shown = this.opened.get(runOf(this.route) ?? '');
+    // A missing run may start later and then appears in the list.
+    const isAwaited = shown !== undefined && isMissing(shown);
+    // Sites are institutions that train on their own data. Events call them real users.
+    const hasSites = shown !== undefined && shown.playback.view.real_users.size > 0;
+    return {
+      runs: isAwaited || !SINGLE_RUN_VIEWS.includes(view),
+      clients: view === 'run' || view === 'runs',
+      sites: view === 'runs' || view === 'new' || hasSites,
+    };
   }
 
   #setVisible(visible: boolean): void {
     this.#isVisible = visible;
-    this.#refreshAt = 0;
+    this.pollSoon();
     if (visible) this.tick();
     else for (const { feed } of this.opened.values()) feed?.close();
   }
@@ -401,24 +341,12 @@ export class Model {
   }
 }
 
-/** Views whose URL changes with each selection in them. Such a change must keep the focus and the scroll position. */
-const CHOOSING_VIEWS: readonly Route['view'][] = ['compare', 'events'];
-
-/** Start a new view at its top, for screen readers as well. Call this after it was drawn. */
-function moveFocus(before: Route['view'], view: Route['view']): void {
-  // The body has the focus if the chosen element is gone.
-  const isFocused = document.activeElement !== document.body;
-  if (before === view && CHOOSING_VIEWS.includes(view) && isFocused) return;
-  scrollTo(0, 0);
-  document.querySelector<HTMLElement>('main h1')?.focus({ preventScroll: true });
-}
-
 /** Most events of opened runs to keep, so that the tab does not run out of memory. They take about a gigabyte. */
 const MAX_EVENTS = 500_000;
 
 /**
- * Return the names of the runs to forget, those opened first. The runs on screen stay, as do those from files, which the
- * page cannot load again.
+ * Return the names of the runs to forget, those opened first. The runs on screen stay, as do those from files, which
+ * the page cannot load again.
  */
 export function runsToForget(
   opened: ReadonlyMap<string, Pick<OpenRun, 'playback' | 'feed'>>,

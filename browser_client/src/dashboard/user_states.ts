@@ -4,10 +4,13 @@
  *
  * A user owns examples, and a client is the program that trains on them. In a run for a website's visitors, the tasks
  * are instead "places" that any visitor may fill.
+ *
+ * A task's own `state` goes from `assigned` through `working` to `submitted`, and its `code` is that of its latest
+ * rejection. A working client reports its `progress`: the user, the `phase`, and the examples trained so far.
  */
 import { expectedExamples } from '../runs/processed_examples';
 import { isCounted, isReplaced, type RoundView, type TaskView } from '../runs/round_view';
-import type { RunClient, RunView } from '../runs/run_view';
+import type { RunView } from '../runs/run_view';
 import type { RunStart } from '../runs/settings_table';
 import { EXCUSED } from '../schemas/generated/events';
 import { quantity } from './format';
@@ -70,14 +73,14 @@ export function userCells(view: RunView, round: RoundView | null, start: RunStar
 }
 
 function cellsOfTasks(view: RunView, round: RoundView, start: RunStart | null): Cell[] {
-  const expected = expectedExamples(start);
-  const working = new Map(
-    [...view.clients.values()].flatMap(({ progress }) => (progress ? [[progress.user, progress]] : [])),
-  );
+  const expectedTotalOf = expectedExamples(start);
+  const reports = [...view.clients.values()].flatMap(({ progress }) => progress ?? []);
+  const progressByUser = new Map(reports.map((progress) => [progress.user, progress]));
   const cells: Cell[] = [];
   for (const task of round.tasks.values()) {
-    const progress = task.state === 'working' ? working.get(task.user) : undefined;
-    const share = progress === undefined ? 0 : Math.min(1, progress.trained_images / Math.max(1, expected(progress)));
+    const progress = task.state === 'working' ? progressByUser.get(task.user) : undefined;
+    const share =
+      progress === undefined ? 0 : Math.min(1, progress.trained_images / Math.max(1, expectedTotalOf(progress)));
     // After the run has ended, no client works on its tasks.
     const isAbandoned = task.state === 'working' && view.finished_at !== null;
     const state = isAbandoned ? 'assigned' : stateOf(task, round, progress?.phase);
@@ -100,22 +103,6 @@ function cellsOfLabelling(view: RunView): Cell[] {
     cells.push({ user: '', state: 'waiting', ...idle, isHostile: false });
   }
   return cells;
-}
-
-const ACTIVITIES: ReadonlyMap<string, string> = new Map([
-  ['predict', 'predicting'],
-  ['train', 'training'],
-  ['upload', 'uploading'],
-]);
-
-/**
- * Describe the task that a client works on, or return an empty text. A client's last progress report is kept until the
- * round ends, so the task itself must show that this client still works on it.
- */
-export function currentTask(view: RunView, { client, progress }: RunClient): string {
-  const task = progress && view.rounds.get(progress.round)?.tasks.get(progress.user);
-  if (!task || task.state !== 'working' || task.client !== client || view.finished_at !== null) return '';
-  return `${task.user}: ${ACTIVITIES.get(progress.phase) ?? progress.phase}`;
 }
 
 /** Return the state to show for a task. `phase` is that of its client's latest progress. */

@@ -17,7 +17,8 @@ import { SettingsPage } from './pages/settings';
 import { SweepPage } from './pages/sweep';
 import { TrainPage } from './pages/train';
 import { UserPage } from './pages/user';
-import { Heading, Link, Notice } from './parts/elements';
+import { Link } from './parts/elements';
+import { Heading, Notice } from './parts/heading';
 import { hrefOf, type Route } from './route';
 
 /** A run with more events takes a noticeable time to load, so the notice counts them. */

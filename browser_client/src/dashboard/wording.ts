@@ -9,7 +9,8 @@ import type { DataOf } from '../runs/entry';
 import { processedLabel } from '../runs/processed_examples';
 import { countedUpdates, type RoundView } from '../runs/round_view';
 import type { RunView } from '../runs/run_view';
-import { quantity, roundName } from './format';
+import { quantity } from './format';
+import { roundName } from './run_texts';
 
 type Started = DataOf<'fedbus.run.started'>;
 
@@ -103,11 +104,3 @@ export function wordingOf(has: ListedContents): Wording {
   const wording = has.labels ? OF_USERS : OF_SITES;
   return has.coefficients ? { ...wording, ...OF_FITS } : wording;
 }
-
-const STRATEGY_TEXTS = new Map([
-  ['fedavg', 'Federated averaging'],
-  ['class-sums', 'Class sums'],
-]);
-
-/** Name a strategy for people. Most keep the name of their setting. */
-export const strategyText = (strategy: string): string => STRATEGY_TEXTS.get(strategy) ?? strategy;

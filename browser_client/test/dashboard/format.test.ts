@@ -5,7 +5,6 @@ import {
   changeText,
   clockTime,
   exactTime,
-  learningRateText,
   percent,
   quantity,
   runTime,
@@ -16,8 +15,10 @@ import {
 import { aligned, tickTime } from '../../src/dashboard/parts/charts';
 import { lastRoundOfAxis } from '../../src/dashboard/parts/learning_curves';
 import { countsOf, gridFor } from '../../src/dashboard/parts/user_grid';
+import { currentTask } from '../../src/dashboard/run/client_activity';
 import { statusText } from '../../src/dashboard/run/progress_text';
-import { ageOf, currentTask, userCells } from '../../src/dashboard/user_states';
+import { learningRateText } from '../../src/dashboard/run_texts';
+import { ageOf, userCells } from '../../src/dashboard/user_states';
 import { processedLabel } from '../../src/runs/processed_examples';
 import { foldProgress, newRunView, type RunClient, type RunView } from '../../src/runs/run_view';
 import { differences, flatten, type RunStart, settingsOf } from '../../src/runs/settings_table';

@@ -1,5 +1,6 @@
 import { expect, test } from 'vitest';
-import { errorText, metricBy, metricOf, thingsOf } from '../../src/dashboard/metric';
+import { errorText, metricBy, metricOf } from '../../src/dashboard/metric';
+import { thingsOf } from '../../src/dashboard/run_texts';
 import { leadingClasses, meansOf, measuredClasses, type Measures, rareClasses } from '../../src/runs/class_measures';
 import { CLASS_MEASURE_KEYS } from '../../src/runs/criterion';
 import { parseDetails } from '../../src/runs/details';

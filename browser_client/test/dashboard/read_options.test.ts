@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest';
 import { usedColumns, withArguments, withColumn, withOption } from '../../src/dashboard/data/option_changes';
-import { asking, fieldsFor } from '../../src/dashboard/data/option_fields';
+import { fieldsFor, withAskedField } from '../../src/dashboard/data/option_fields';
 import type { DataSummary } from '../../src/schemas/generated/uploads';
 
 const column = (name: string): { name: string; type: string; content: string } => ({
@@ -48,7 +48,7 @@ test('every column can be the label or name the users', () => {
 });
 
 test('a question adds its option, or limits the choices of an option', () => {
-  const [levels] = asking([], 'classes_from', ['1', '2']);
+  const [levels] = withAskedField([], 'classes_from', ['1', '2']);
   expect(levels).toMatchObject({
     name: 'classes_from',
     choices: [
@@ -56,10 +56,10 @@ test('a question adds its option, or limits the choices of an option', () => {
       ['2', expect.any(String)],
     ],
   });
-  const fields = asking(fieldsFor(summary), 'label', ['age']);
+  const fields = withAskedField(fieldsFor(summary), 'label', ['age']);
   expect(fields.map(({ name }) => name)).toEqual(fieldsFor(summary).map(({ name }) => name));
   expect(fields[0]!.choices).toEqual([['age', 'age']]);
-  expect(asking([], '', [])).toEqual([]);
+  expect(withAskedField([], '', [])).toEqual([]);
 });
 
 test('photos have a model and a labeller, and only photos do', () => {
@@ -75,7 +75,7 @@ test('photos have a model and a labeller, and only photos do', () => {
   expect(fieldsFor({ ...images, photos: null }).map(({ name }) => name)).toEqual(['classes_from']);
   expect(fieldsFor({ ...images, kind: 'texts' }).map(({ name }) => name)).toEqual(['classes_from', 'read_as']);
   // Without a summary, a model that cannot be loaded can still be replaced.
-  expect(asking([], 'model', ['a/vit'])[0]).toMatchObject({ name: 'model', other: expect.any(String) });
+  expect(withAskedField([], 'model', ['a/vit'])[0]).toMatchObject({ name: 'model', other: expect.any(String) });
 });
 
 test('the arguments of a finding are added to the options', () => {

@@ -1,8 +1,9 @@
 import { expect, test } from 'vitest';
-import { modelText, percent, userName } from '../../src/dashboard/format';
+import { percent } from '../../src/dashboard/format';
 import { shownChange } from '../../src/dashboard/metric';
 import { readingsOf } from '../../src/dashboard/run/readings';
 import { situationOf } from '../../src/dashboard/run/situation';
+import { modelText, userName } from '../../src/dashboard/run_texts';
 import { newRoundView } from '../../src/runs/round_view';
 import { newRunView, type RunView } from '../../src/runs/run_view';
 import { Score } from '../../src/schemas/generated/events';

@@ -1,6 +1,7 @@
 import { expect, test } from 'vitest';
-import { guideOf, problemWith, strangerTo } from '../../src/lesson/teacher/guide';
+import { guideOf } from '../../src/lesson/teacher/guide';
 import { damageOf, marksOf } from '../../src/lesson/teacher/story';
+import { problemWith, strangerTo } from '../../src/lesson/teacher/things';
 import type { RoundResult, TeacherView } from '../../src/schemas/generated/lesson';
 
 const round = (right: number, cheating: RoundResult['cheating'] = 'none', is_defended = false): RoundResult => ({

@@ -1,18 +1,18 @@
-/** Choose what a new run trains on: the sample data, own files, data uploaded before, or the data of another run. */
+/**
+ * The card that chooses what a new run trains on: the sample data, new files, an earlier upload, or the data of another
+ * run. The gateway, fedbus's web server, stores uploads. `runsForTabs` lists the runs whose examples it has, oldest
+ * first.
+ */
 import type { JSX } from 'preact';
 import { useEffect, useState } from 'preact/hooks';
-import { displayName } from '../../runs/details';
 import { record } from '../../schemas/checks';
-import type { Manifest } from '../../schemas/generated/manifest';
 import { messageOf } from '../../training/engine';
 import { useDroppedFiles, useModel } from '../context';
-import { byteSize, counted, modelText, percent, quantity, shortList } from '../format';
+import { byteSize, percent, quantity } from '../format';
 import { startLoading } from '../loading';
-import type { OpenRun } from '../model';
 import { Bar, Card, FileButton, Problem } from '../parts/elements';
+import { Sources } from '../parts/sources';
 import { newRun } from '../route';
-import { useManifest } from '../run_objects';
-import { wordingOf } from '../wording';
 import { type ChosenFiles, chosenIn, droppedIn } from './chosen_files';
 import { type DataList, dataList } from './upload';
 
@@ -24,18 +24,17 @@ const DATA = 'data/';
  * both are empty, the sample data are chosen. Both come from the page's address, so a choice navigates to a new one.
  */
 export function ChooseData({ like, data }: { like: string; data: string }): JSX.Element {
-  // This model is the dashboard's state, and not a trained model.
-  const model = useModel();
-  const { dataUpload: upload } = model;
+  const dashboard = useModel();
+  const { dataUpload: upload } = dashboard;
   // The gateway's list of uploads, with its limits. It is null until loaded. Its `problem`, unless empty, is the reason
   // why the gateway cannot store files.
   const [stored, setStored] = useState<DataList | null>(null);
-  const runNames = new Set(model.runsForTabs.map(({ run }) => run));
+  const runNames = new Set(dashboard.runsForTabs.map(({ run }) => run));
   if (like !== '') runNames.add(like);
   const runs = [...runNames].reverse();
   const entries = stored?.entries.filter(({ phase }) => phase !== 'uploading') ?? [];
   useEffect(() => {
-    const { api } = model;
+    const { api } = dashboard;
     if (api === null) return undefined;
     // A failure needs no message here, because problems of the gateway have a banner above every view.
     return startLoading(
@@ -44,13 +43,13 @@ export function ChooseData({ like, data }: { like: string; data: string }): JSX.
     );
   }, [data, upload.isSending]);
   const startUpload = (chosen: ChosenFiles): void =>
-    void upload.start(chosen, (id) => model.go({ view: 'new', like: '', data: id }));
+    void upload.start(chosen, (id) => dashboard.go({ view: 'new', like: '', data: id }));
   const canUpload = stored !== null && stored.problem === '';
   // Files that are dropped anywhere on the page are uploaded. The second argument renews the handler when it changes.
   useDroppedFiles(canUpload ? (_, transfer) => void droppedIn(transfer).then(startUpload) : null, canUpload);
   const choose = (value: string): void => {
     const form = newRun('try');
-    model.go(value.startsWith(DATA) ? { ...form, data: value.slice(DATA.length) } : { ...form, like: value });
+    dashboard.go(value.startsWith(DATA) ? { ...form, data: value.slice(DATA.length) } : { ...form, like: value });
   };
   return (
     <Card title="Data and model" id="what-from">
@@ -74,7 +73,7 @@ export function ChooseData({ like, data }: { like: string; data: string }): JSX.
           ))}
         </select>
       </div>
-      {like !== '' && <Sources run={model.run(like)} />}
+      {like !== '' && <Sources run={dashboard.run(like)} />}
       {like === '' && data === '' && <p>Fashion-MNIST has ten classes. fedbus includes 2,000 images and a model.</p>}
       {upload.isSending && <UploadProgress />}
       {like === '' && <Problem>{upload.problemOf(data)}</Problem>}
@@ -156,27 +155,4 @@ function DeleteData({ id, onDeleted }: { id: string; onDeleted: () => void }): J
       )}
     </>
   );
-}
-
-/** Describe the model of a run and its classes. */
-export function Sources({ run }: { run: OpenRun }): JSX.Element | null {
-  const { value: manifest } = useManifest(run);
-  if (manifest === null) return null;
-  // The flags in `has` show the kind of run, and so whether to speak of users, sites or visitors.
-  const { has, users } = run.playback.view;
-  return (
-    <p id="sources">
-      Model: {modelText(manifest.name)}. It learns from the data of {wordingOf(has).learnsFrom(users)}.{' '}
-      {predictionText(manifest)}
-    </p>
-  );
-}
-
-function predictionText({ model }: Manifest): string {
-  const count = counted(model.classes.length);
-  const classes = shortList(model.classes.map(displayName));
-  // Only a text classifier has a `vocabulary`. Other models with `tokens` are language models.
-  if ('vocabulary' in model) return `It sorts texts into ${count} classes: ${classes}.`;
-  if ('tokens' in model) return `It predicts the next token of a text, out of ${count} tokens.`;
-  return `Its classes are: ${classes}.`;
 }

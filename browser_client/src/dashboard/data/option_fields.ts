@@ -2,6 +2,10 @@
  * Chooses the options that the form offers for reading uploaded data, such as the label column or the decimal sign.
  * They depend on the summary that the gateway, fedbus's web server, returns after reading the data. If the data are
  * ambiguous, the gateway returns a question that names the deciding option. options.tsx draws the fields.
+ *
+ * In the summary of a table, `label` and `user` name the columns with the prediction target and with each row's owner.
+ * `columns` are the model's inputs, and `left_out` the unused ones. `quantity` is null unless the label is a number to
+ * estimate. A gap is a missing cell.
  */
 import { type DataSummary, SMALL_MODEL } from '../../schemas/generated/uploads';
 
@@ -103,10 +107,11 @@ export function fieldsFor(summary: DataSummary | null): readonly OptionField[] {
 /** Return the options for the rows of a table. */
 function fieldsOfRows(summary: DataSummary): readonly OptionField[] {
   const { label, user, columns, left_out: leftOut, quantity, decimal } = summary;
-  const names = [label, user, ...[...columns, ...leftOut].map(({ name }) => name)].filter((name) => name !== '');
-  const all = asChoices([...new Set(names)]);
+  const otherNames = [...columns, ...leftOut].map(({ name }) => name);
+  const names = [label, user, ...otherNames].filter((name) => name !== '');
+  const allColumns = asChoices([...new Set(names)]);
   return [
-    fieldFor('label', all, { found: label }),
+    fieldFor('label', allColumns, { found: label }),
     fieldFor(
       'predict',
       [
@@ -115,7 +120,7 @@ function fieldsOfRows(summary: DataSummary): readonly OptionField[] {
       ],
       { found: quantity === null ? 'classes' : 'quantity' },
     ),
-    fieldFor('user', [['', 'none: simulate users'], ...all.filter(([name]) => name !== label)], { found: user }),
+    fieldFor('user', [['', 'none: simulate users'], ...allColumns.filter(([name]) => name !== label)], { found: user }),
     fieldFor(
       'decimal',
       [
@@ -165,7 +170,7 @@ function fieldsOfExamples({ kind, source_columns: names, photos }: DataSummary):
  * Return `fields` with the option that the gateway asks about, whose name is `asked` ('' without a question).
  * If that field exists already, the question's `choices` replace its own, unless the question has none.
  */
-export function asking(
+export function withAskedField(
   fields: readonly OptionField[],
   asked: string,
   choices: readonly string[],

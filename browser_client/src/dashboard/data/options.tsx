@@ -8,7 +8,7 @@ import type { DataProblem, DataSummary } from '../../schemas/generated/uploads';
 import { Card, ExternalText } from '../parts/elements';
 import { Table } from '../parts/tables';
 import { usedColumns, withOption } from './option_changes';
-import { asking, fieldsFor, type OptionField } from './option_fields';
+import { fieldsFor, type OptionField, withAskedField } from './option_fields';
 import type { Options } from './upload';
 
 /** The value of the menu entry that opens a text field, for a value that is not listed. No real choice has it. */
@@ -25,8 +25,7 @@ export function DataOptions(props: {
   // A problem that names an option is a question. It spells the name with dashes, as the command line does.
   const question = problem !== null && problem.option !== '' ? problem : null;
   const asked = question?.option.replaceAll('-', '_') ?? '';
-  // `asking` makes sure that the option in question has a field, with the possible answers as its choices.
-  const fields = asking(fieldsFor(summary), asked, question?.choices ?? []);
+  const fields = withAskedField(fieldsFor(summary), asked, question?.choices ?? []);
   if (fields.length === 0) return null;
   const option = (shown: OptionField): JSX.Element => (
     <Option

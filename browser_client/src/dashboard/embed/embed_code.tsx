@@ -10,7 +10,7 @@ import { useModel } from '../context';
 import { FILE_SUFFIX } from '../model';
 import { Problem } from '../parts/elements';
 import { useDraft } from '../starting/drafts';
-import { hasAny, useSubmission } from '../starting/fields';
+import { hasAny, useSubmission } from '../starting/submission';
 import { ClientElement } from './client_element';
 import { CopyBlock } from './copy_block';
 import { mayManage, PageFields, problemsOfPage, useOwnersPage } from './owners_page';
@@ -34,10 +34,10 @@ const Embedded = record({
  * `isRequested`, the person has just entered their website while starting the run, so the form submits itself.
  */
 export function EmbedCode({ run, isRequested = false }: { run: string; isRequested?: boolean }): JSX.Element | null {
-  const model = useModel();
+  const dashboard = useModel();
   // Creating a token needs a gateway that has accepted the dashboard's token (`me`), and a run that is not from a file.
-  if (model.api === null || model.me === null || run.endsWith(FILE_SUFFIX)) return null;
-  if (mayManage(model)) return <FormOrCode key={run} api={model.api} run={run} isRequested={isRequested} />;
+  if (dashboard.api === null || dashboard.me === null || run.endsWith(FILE_SUFFIX)) return null;
+  if (mayManage(dashboard)) return <FormOrCode key={run} api={dashboard.api} run={run} isRequested={isRequested} />;
   return (
     <>
       <p class="lead">On the server, this command prints the code. Give it the address of your page.</p>

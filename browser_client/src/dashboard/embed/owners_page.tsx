@@ -9,7 +9,8 @@ import type { GatewayApi } from '../../gateway/api';
 import { type Checked, named, record, text } from '../../schemas/checks';
 import type { Model } from '../model';
 import { useDraft } from '../starting/drafts';
-import { Field, type Problems, type Submission } from '../starting/fields';
+import { Field } from '../starting/fields';
+import type { Problems, Submission } from '../starting/submission';
 
 const OwnersPage = record({ address: text(), owner: text(), policy: text() });
 type OwnersPage = Checked<typeof OwnersPage>;

@@ -1,8 +1,10 @@
 /**
  * The cards in which a person gives a run's model images from this device, to try the model or to train it.
  *
- * The dashboard's state (`useModel`) keeps two lists of files: `own.images` to train on, and `own.tried` only to
- * classify. Each list converts its files into a shard, which is one tensor file with images of the model's size.
+ * `dashboard.own` keeps two lists: `images` to train on, and `tried` only to classify. A list has its files in
+ * `chosen`, and converts them into a `shard`, which is one tensor file with images of the size that the model takes
+ * (`target`). `guesses` has for each image its most probable classes, each with its `index` and its probability
+ * (`share`).
  */
 import type { JSX } from 'preact';
 import { useMemo } from 'preact/hooks';
@@ -36,7 +38,7 @@ export function OwnImages(props: { run: OpenRun; manifest: Manifest; images: Ima
   const encode = convertingOnce((file) => toImages([file], target, invertLight));
   for (const list of [own.images, own.tried]) void list.convertTo(format, encode);
   const add = (files: readonly File[], label: string | null = null): void =>
-    void readable(files, label).then(({ examples, problem }) => own.images.add(examples, problem));
+    void readExamples(files, label).then(({ examples, problem }) => own.images.add(examples, problem));
   const converted = useImages(own.images);
   const hasCards = classes.length <= MAX_CARDS;
   const invertCheckbox = isGrey && (
@@ -92,7 +94,7 @@ function TryPhoto(props: { run: OpenRun; classes: readonly string[]; children?: 
   const images = useImages(tried);
   const { guesses, status } = useGuesses(run, tried.shard);
   const choose = (files: readonly File[]): void =>
-    void readable(files, null).then(({ examples, problem }) => tried.replace(examples, problem));
+    void readExamples(files, null).then(({ examples, problem }) => tried.replace(examples, problem));
   return (
     <Card title="Try the model" id="try" aside={<FileButton label="Try a photo" accept="image/*" onChoose={choose} />}>
       <Problem>{tried.problem}</Problem>
@@ -143,7 +145,7 @@ function convertingOnce(convert: (file: File) => Promise<Images>): Encode<File> 
  * Return the files as examples of the class `label`, or with null as unsorted ones. `problem` names the files that the
  * browser cannot read as images.
  */
-async function readable(files: readonly File[], label: string | null) {
+async function readExamples(files: readonly File[], label: string | null) {
   const unreadable: string[] = [];
   const examples: OwnExample<File>[] = [];
   for (const file of files) {

@@ -1,6 +1,14 @@
 /**
  * The card in which a person trains a run's model on examples from this device. It shows the model's prediction for
  * each example, and the person corrects it before training. images.tsx, rows.tsx and texts.tsx add the examples.
+ *
+ * `list.chosen` contains the added examples, and `list.shard` their bytes for the training worker, or null while they
+ * are being converted. `guesses` has for each example its most probable classes, the best first.
+ *
+ * Three things decide whether the tab may train on them:
+ * - The run's terms say how it masks updates and how much noise it adds. They are null if it does neither.
+ * - Its offer is the result of verifying those terms, and has the state `open` if that has succeeded.
+ * - The policy is the least protection that the person demands.
  */
 import type { ComponentChildren, JSX } from 'preact';
 import { useContext } from 'preact/hooks';
@@ -44,43 +52,45 @@ interface Props<Item> {
 
 export function OwnTraining<Item>(props: Props<Item>): JSX.Element {
   const { run, noun, list, classes, onFiles, onCardFiles, children } = props;
-  // `model` is the dashboard's state. `participation` is the tab's training client, once its code has loaded.
-  const model = useModel();
+  // `participation` is the training client of this browser tab, once its code has loaded.
+  const dashboard = useModel();
   const name = run.playback.run;
-  const participation = model.tab?.participation ?? null;
+  const participation = dashboard.tab?.participation ?? null;
   const { guesses, status } = useGuesses(run, list.shard);
   const hasEnded = run.playback.view.finished_at !== null;
-  const isTraining = !hasEnded && model.own.isTraining(name, list);
-  // The offer contains the run's privacy terms as the page shows them, and a click on "Train" agrees to exactly those.
-  // They must be complete (`open`), meet the person's demands, and be strong enough for own examples (`true`).
+  const isTraining = !hasEnded && dashboard.own.isTraining(name, list);
+  // The page shows the terms of this offer, and a click on "Train" agrees to exactly those.
   const offer = useContext(RunOffer);
-  const isAcceptable = offer?.state === 'open' && !obstacleOf(offer.terms, model.tab!.demands.policy, true);
+  // For a person's own examples, `obstacleOf` also refuses the weak terms that are meant for simulations.
+  const areOwnExamples = true;
+  const isAcceptable =
+    offer?.state === 'open' && !obstacleOf(offer.terms, dashboard.tab!.demands.policy, areOwnExamples);
   const acceptableOffer = isAcceptable ? offer : null;
   // The training client can still refuse the examples later, as when the run's privacy budget is spent.
   const whyUnused = isTraining ? (participation?.view.ownProblem ?? '') : '';
 
   useDroppedFiles(onFiles, list);
 
-  // `list.chosen` contains the added examples. One that the person has not labelled takes its prediction as its label.
+  // An example that the person has not labelled takes its predicted class as its label.
   const predictions = list.chosen.map((_, index) => guesses?.[index]?.[0]?.index ?? null);
   const labels = list.labels(classes, predictions);
   const wrong = labels.filter((label, index) => label !== predictions[index]).length;
   // Some runs train only on misclassified examples.
   const hasNothingToLearn = wrong === 0 && !trainsOnAll(runStartOf(run));
   const train = async (): Promise<void> => {
-    const loaded = await model.tab!.load();
+    const client = await dashboard.tab!.load();
     // Store the predicted labels as chosen ones, so that a later model cannot change them.
     list.accept(classes, predictions);
     const examples = { shard: list.shard!, labels: list.labels(classes, predictions) };
     // A token that is limited to one run (`me.run`) counts as public: strangers may have the same one.
-    loaded.trainOn({ ...examples, run: name, terms: acceptableOffer!.terms, isPublic: Boolean(model.me?.run) });
-    model.own.train(name, list);
-    loaded.start();
-    model.drawNow();
+    client.trainOn({ ...examples, run: name, terms: acceptableOffer!.terms, isPublic: Boolean(dashboard.me?.run) });
+    dashboard.own.train(name, list);
+    client.start();
+    dashboard.drawNow();
   };
   const stop = (): void => {
-    model.own.stopTraining();
-    model.drawNow();
+    dashboard.own.stopTraining();
+    dashboard.drawNow();
   };
   const cards = onCardFiles === undefined ? [] : classes;
   const gallery = (card: string | null): JSX.Element => (
@@ -94,7 +104,7 @@ export function OwnTraining<Item>(props: Props<Item>): JSX.Element {
       return `This run trains only on ${noun} that the model gets wrong. Add or correct one.`;
     const risk = ownRisk(acceptableOffer.terms, noun);
     if (isUsed) return `The tab trains on them once per round. ${risk}`;
-    return model.own.wasEndedByEdit
+    return dashboard.own.wasEndedByEdit
       ? `After your change, the tab does not use them until you press the button. ${risk}`
       : risk;
   };

@@ -12,7 +12,8 @@ import { useModel, useRunName } from '../context';
 import { asSentence, capital, toDecimals } from '../format';
 import { useLoaded } from '../loading';
 import type { OpenRun } from '../model';
-import { Banner, Card, Chip, ExternalText, Heading, Link, Notice } from '../parts/elements';
+import { Banner, Card, Chip, ExternalText, Link } from '../parts/elements';
+import { Heading, Notice } from '../parts/heading';
 import { ImageCanvas } from '../parts/image_canvas';
 
 interface AuditProps {
@@ -25,12 +26,12 @@ const TITLE = 'What the update reveals';
 
 /** The link from a user's page to the audit. It appears for runs on images, once the round has produced its model. */
 export function AuditLink({ run, round, user }: AuditProps): JSX.Element | null {
-  const model = useModel();
+  const dashboard = useModel();
   const name = useRunName();
   if (!run.playback.view.has.images || run.playback.latest('model.published', round) === null) return null;
   // Reading an update needs the role `train`. A token that is limited to one run (`me.run`) may not read updates even
   // with that role, because web pages publish such tokens.
-  if (run.feed !== null && (!model.hasRole('train') || model.me!.run !== null)) return null;
+  if (run.feed !== null && (!dashboard.hasRole('train') || dashboard.me!.run !== null)) return null;
   return (
     <p class="lead" id="audit-link">
       {run.feed === null ? (

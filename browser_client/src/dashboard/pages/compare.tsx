@@ -1,4 +1,10 @@
-/** The page that compares runs side by side. Its tables of results are in compare/. */
+/**
+ * The page that compares runs side by side. Its tables of results are in compare/.
+ *
+ * `dashboard.run` opens a run by its name, and the run's `playback.view` is the state that its events add up to.
+ * `dashboard.comparable` names all runs that can be added. A run's position among the compared ones gives its colour,
+ * the CSS variable `run-N`.
+ */
 import type { JSX } from 'preact';
 import { useState } from 'preact/hooks';
 import { hasEvaluations } from '../../runs/contents';
@@ -14,23 +20,25 @@ import { ByClass } from '../compare/by_class';
 import { ByRun, type Compared, MAX_RUNS, titleAmong } from '../compare/by_run';
 import { Results } from '../compare/results';
 import { useModel } from '../context';
-import { capital, NONE, percent, roundName, toDecimals } from '../format';
+import { capital, NONE, percent, toDecimals } from '../format';
 import { metricBy, sharedName, sharedText } from '../metric';
 import { isMissing } from '../model';
 import { type Curve, LineChart } from '../parts/charts';
-import { Banner, Card, Heading, Link, markedIn } from '../parts/elements';
+import { Banner, Card, Link, markedIn } from '../parts/elements';
+import { Heading } from '../parts/heading';
 import { AxisChoice, useCriterion } from '../parts/learning_curves';
 import { reportedPoints } from '../parts/visitors';
 import { runStartOf } from '../run_objects';
+import { roundName } from '../run_texts';
 import { labelOf } from '../setting_names';
 
 export function ComparePage({ names }: { names: readonly string[] }): JSX.Element {
-  const model = useModel();
+  const dashboard = useModel();
   const shown = names.slice(0, MAX_RUNS);
-  const missing = shown.filter((name) => isMissing(model.run(name)));
+  const missing = shown.filter((name) => isMissing(dashboard.run(name)));
   const available = shown.filter((name) => !missing.includes(name));
-  const runs = available.map((name) => model.run(name));
-  const others = model.comparable.filter((name) => !shown.includes(name));
+  const runs = available.map((name) => dashboard.run(name));
+  const others = dashboard.comparable.filter((name) => !shown.includes(name));
   const without = (name: string): readonly string[] => shown.filter((other) => other !== name);
   return (
     <>
@@ -49,12 +57,12 @@ export function ComparePage({ names }: { names: readonly string[] }): JSX.Elemen
           <select
             aria-label="Add a run"
             value=""
-            onChange={(event) => model.go({ view: 'compare', runs: [...shown, event.currentTarget.value] })}
+            onChange={(event) => dashboard.go({ view: 'compare', runs: [...shown, event.currentTarget.value] })}
           >
             <option value="">Add a run …</option>
             {others.reverse().map((name) => (
               <option key={name} value={name}>
-                {titleAmong(name, model.comparable)}
+                {titleAmong(name, dashboard.comparable)}
               </option>
             ))}
           </select>
@@ -62,7 +70,7 @@ export function ComparePage({ names }: { names: readonly string[] }): JSX.Elemen
       </div>
       {missing.length > 0 && (
         <Banner id="missing">
-          Not found {model.api === null ? 'in the opened files' : 'at this gateway'}: {missing.join(', ')}.
+          Not found {dashboard.api === null ? 'in the opened files' : 'at this gateway'}: {missing.join(', ')}.
         </Banner>
       )}
       {shown.length < 2 && <Suggestion shown={shown} />}
@@ -84,11 +92,12 @@ function ComparisonOnceRead({ names, runs }: Compared): JSX.Element {
 
 /** A link that fills the comparison up to two runs, with the latest ones that have trained a model. */
 function Suggestion({ shown }: { shown: readonly string[] }): JSX.Element | null {
-  const model = useModel();
+  const dashboard = useModel();
   // The gateway's list has the number of models of each run. For a run from a file, the events tell it.
-  const listedCounts = new Map(model.runList?.map((line) => [line.run, line.models]));
-  const modelCountOf = (name: string): number => listedCounts.get(name) ?? roundsDone(model.run(name).playback.view);
-  const others = model.comparable.filter((name) => !shown.includes(name) && modelCountOf(name) > 0);
+  const listedCounts = new Map(dashboard.runList?.map((line) => [line.run, line.models]));
+  const modelCountOf = (name: string): number =>
+    listedCounts.get(name) ?? roundsDone(dashboard.run(name).playback.view);
+  const others = dashboard.comparable.filter((name) => !shown.includes(name) && modelCountOf(name) > 0);
   const lacking = 2 - shown.length;
   const added = others.slice(-lacking);
   const runs = [...shown, ...added];

@@ -13,9 +13,10 @@ import { BLANK_METRICS } from '../../schemas/generated/events';
 import { useModel, useRunName } from '../context';
 import { exactTime, quantity } from '../format';
 import type { OpenRun } from '../model';
-import { Banner, Card, Heading, Link } from '../parts/elements';
+import { Banner, Card, Link } from '../parts/elements';
 import { Objects } from '../parts/event_objects';
 import { EventList, EventRow, eventTone } from '../parts/event_rows';
+import { Heading } from '../parts/heading';
 import { LongList } from '../parts/long_list';
 import { ReplayButton } from '../parts/scrubber';
 import { hrefOf } from '../route';
@@ -129,7 +130,7 @@ function Types(props: { playback: Playback; selected: string; onChoose: (type: s
 function EventDetails({ run, entry, filter }: { run: OpenRun; entry: Entry; filter: string }): JSX.Element {
   const name = useRunName();
   const { playback } = run;
-  const model = useModel();
+  const dashboard = useModel();
   const cause = playback.causeOf(entry);
   const effects = playback.effectsOf(entry);
   const card = useRef<HTMLElement>(null);
@@ -145,7 +146,11 @@ function EventDetails({ run, entry, filter }: { run: OpenRun; entry: Entry; filt
           {entry.type}
         </h2>
         <span class="actions">
-          <button type="button" class="mini" onClick={() => model.seek(playback, playback.entries.indexOf(entry) + 1)}>
+          <button
+            type="button"
+            class="mini"
+            onClick={() => dashboard.seek(playback, playback.entries.indexOf(entry) + 1)}
+          >
             Show the run at this event
           </button>
           <Link to={{ view: 'events', run: name, filter, sequence: null }}>Close</Link>

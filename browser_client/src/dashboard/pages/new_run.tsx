@@ -4,7 +4,8 @@
  */
 import type { JSX } from 'preact';
 import { useModel } from '../context';
-import { Heading, Link, Notice } from '../parts/elements';
+import { Link } from '../parts/elements';
+import { Heading, Notice } from '../parts/heading';
 import { newRun, type NewRunRoute } from '../route';
 import { AtSites } from '../starting/at_sites';
 import { TryIt } from '../starting/try_it';

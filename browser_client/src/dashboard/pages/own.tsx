@@ -12,7 +12,8 @@ import { OwnRows } from '../own/rows';
 import { OwnTexts } from '../own/texts';
 import type { Noun } from '../own/training';
 import { OwnConsent } from '../parts/consent';
-import { Heading, Link } from '../parts/elements';
+import { Link } from '../parts/elements';
+import { Heading } from '../parts/heading';
 import { RunOffer, useOffer } from '../parts/offer';
 import { useManifest, useTableOrigin } from '../run_objects';
 
@@ -20,14 +21,14 @@ import { useManifest, useTableOrigin } from '../run_objects';
 const MAX_ENDED = 20;
 
 export function OwnPage(): JSX.Element {
-  const model = useModel();
-  // `runsForTabs` leaves out the runs at sites and those with visitors. It lists the oldest run first.
-  const open = openRuns(model.runsForTabs);
-  const ended = model.runsForTabs.map(({ run }) => run).filter((run) => !open.includes(run));
-  const inAddress = model.route.view === 'own' ? model.route.first : undefined;
+  const dashboard = useModel();
+  // `runsForTabs` has the runs whose examples are on the server, oldest first. Only those take own examples here.
+  const open = openRuns(dashboard.runsForTabs);
+  const ended = dashboard.runsForTabs.map(({ run }) => run).filter((run) => !open.includes(run));
+  const inAddress = dashboard.route.view === 'own' ? dashboard.route.first : undefined;
   const [chosen, setChosen] = useState(inAddress ?? '');
   // Prefer the run that already trains on the person's examples, then the newest open run, then the newest ended one.
-  const training = open.find((run) => run === model.own.run);
+  const training = open.find((run) => run === dashboard.own.run);
   const byDefault = training ?? open.at(-1) ?? ended.at(-1) ?? '';
   const name = chosen || byDefault;
   // Stay with this run when it ends or another one starts. Otherwise a half-filled form would be lost.
@@ -54,7 +55,7 @@ export function OwnPage(): JSX.Element {
         <p class="lead" id="ended">
           Run {name} has ended. You can still try its last model.{' '}
           {newestOpen === undefined ? (
-            !model.own.isEmpty && 'The tab keeps your examples for the next run until you close it.'
+            !dashboard.own.isEmpty && 'The tab keeps your examples for the next run until you close it.'
           ) : (
             <button type="button" class="quiet" onClick={() => setChosen(newestOpen)}>
               Go to run {newestOpen}
@@ -70,7 +71,7 @@ export function OwnPage(): JSX.Element {
           <OwnConsent runs={[]} offer={{ state: 'no run' }} ownNoun="examples" />
         </>
       ) : (
-        <OwnExamples key={name} name={name} run={model.run(name)} isOpen={open.includes(name)} />
+        <OwnExamples key={name} name={name} run={dashboard.run(name)} isOpen={open.includes(name)} />
       )}
     </>
   );
@@ -83,7 +84,8 @@ function OwnExamples({ name, run, isOpen }: { name: string; run: OpenRun; isOpen
   // classify, and `values` for vectors. Vectors can be typed in only if they come from a table with a known schema.
   const model = manifest?.model;
   const origin = useTableOrigin(model !== undefined && 'values' in model ? name : null);
-  // The offer contains the run's terms of privacy, such as whether it masks updates.
+  // The offer contains the run's verified terms of privacy, such as whether it masks updates. `OwnConsent` explains
+  // them, and the button that starts the training gets them through the context `RunOffer`.
   const offer = useOffer(name);
   const schema = origin.value?.schema ?? null;
   if (manifest === null || model === undefined) {

@@ -11,7 +11,10 @@
  * - `interim_models`: each round's model is a result. In a regression, rounds are only the iterations of a solver.
  * - `classes`, `quantity`: the model predicts a class, or a number.
  *
- * A round is "dropped" if it has failed but the run goes on.
+ * A round is requested (`asked`), planned (`open`) and `closed`, and then its model is `published` and `evaluated`.
+ * Each time such as `planned_at` is null until then. A round is "dropped" if it has failed but the run goes on.
+ * `round.users` is the number of expected updates, and `round.ended` the reason for its end. The view is changed in
+ * place, so only `playback.version` shows that it has changed.
  */
 import type { JSX } from 'preact';
 import { useMemo } from 'preact/hooks';
@@ -33,12 +36,13 @@ import { measuresOwn, ownAccuracyByRound, roundsNeeded, type RunView } from '../
 import { settingsOf } from '../../runs/settings_table';
 import { secondsByStage, type Stage, STAGES } from '../../runs/timing';
 import { useModel, useRunName } from '../context';
-import { byteSize, learningRateText, quantity, toSignificant, userName } from '../format';
-import { errorText, furtherCriterion, measuredOn, metricBy, metricOf, reportedCriteria, thingsOf } from '../metric';
+import { byteSize, quantity, toSignificant } from '../format';
+import { errorText, furtherCriterion, measuredOn, metricBy, metricOf, reportedCriteria } from '../metric';
 import type { OpenRun } from '../model';
 import { Change } from '../parts/change';
 import { ClassMeasures } from '../parts/class_measures';
-import { Card, Chip, ExternalText, Figure, Heading, Link, Notice } from '../parts/elements';
+import { Card, Chip, ExternalText, Figure, Link } from '../parts/elements';
+import { Heading, Notice } from '../parts/heading';
 import { epsilonText, HelperSteps } from '../parts/privacy';
 import { Sites } from '../parts/sites';
 import { Table, useFirstRows } from '../parts/tables';
@@ -46,9 +50,11 @@ import { UserGrid } from '../parts/user_grid';
 import { VisitorCounts, VisitorScore } from '../parts/visitors';
 import { Waterfall } from '../parts/waterfall';
 import { useCommands } from '../run/command';
+import { CommandResponse } from '../run/command_response';
 import { RoundProgress } from '../run/current_round';
-import { Answer, RoundMarks, RoundUndo } from '../run/undo';
+import { RoundMarks, RoundUndo } from '../run/undo';
 import { runStartOf } from '../run_objects';
+import { learningRateText, thingsOf, userName } from '../run_texts';
 import { useSections } from '../sections';
 import { stateOf } from '../user_states';
 import { wordingOf } from '../wording';
@@ -67,10 +73,10 @@ const PHASE_TEXTS: Readonly<Record<Exclude<Phase, 'open'>, string>> = {
 const STAGE_NAMES: Partial<Record<Stage, string>> = { waiting: 'waiting for clients', updates: 'waiting and training' };
 
 export function RoundPage({ run, number }: { run: OpenRun; number: number }): JSX.Element {
-  const model = useModel();
+  const dashboard = useModel();
   const { view, version } = run.playback;
   const round = view.rounds.get(number) ?? newRoundView(number);
-  const now = model.timeOf(run.playback);
+  const now = dashboard.timeOf(run.playback);
   const commands = useCommands(run);
   // This counts from 1 to 4 in successive frames, so that no single frame has to draw the whole page.
   const drawnSections = useSections(4);
@@ -95,7 +101,7 @@ export function RoundPage({ run, number }: { run: OpenRun; number: number }): JS
         {view.has.shared_model && commands.isAllowed && <RoundUndo view={view} round={round} commands={commands} />}
         <Neighbours view={view} number={number} />
       </Heading>
-      <Answer commands={commands} />
+      <CommandResponse commands={commands} />
       <dl class="figures first-leads">
         {hasScores && <HeldOutScores view={view} round={round} />}
         <FurtherFigures run={run} round={round} hasScores={hasScores} />

@@ -7,7 +7,8 @@ import { useModel } from '../context';
 import { capital, counted, quantity } from '../format';
 import { sharedName } from '../metric';
 import { isMissing, titleOf } from '../model';
-import { Card, Chip, ExternalText, FileButton, Heading, Link } from '../parts/elements';
+import { Card, Chip, ExternalText, FileButton, Link } from '../parts/elements';
+import { Heading } from '../parts/heading';
 import { Invitation } from '../parts/invitation';
 import { MaskedChip } from '../parts/privacy';
 import { RunRow } from '../parts/run_row';
@@ -24,15 +25,15 @@ const MAX_DEVICES_LISTED = 8;
 const wide = (text: string | null) => ({ text, class: 'wide' });
 
 export function RunsPage(): JSX.Element {
-  const model = useModel();
+  const dashboard = useModel();
   // The runs that are ticked for a comparison, which takes at most `MAX_RUNS`.
   const [chosen, setChosen] = useState<readonly string[]>([]);
   // The gateway sends one summary line for each run. The list is null until it has arrived.
-  const lines = [...(model.runList ?? [])].reverse();
+  const lines = [...(dashboard.runList ?? [])].reverse();
   const [shown, showAllButton] = useFirstRows(lines, MAX_RUNS_LISTED, 'runs');
   // A run without a feed of live events was opened from a file.
-  const recordings = [...model.opened].filter(([, run]) => run.feed === null && !isMissing(run));
-  const isEmpty = model.runList?.length === 0;
+  const recordings = [...dashboard.opened].filter(([, run]) => run.feed === null && !isMissing(run));
+  const isEmpty = dashboard.runList?.length === 0;
   // `further` names a metric, such as the recall, that a row shows before its accuracy. The heading must then be
   // general.
   const hasFurther = lines.some(({ further }) => further !== '');
@@ -48,8 +49,12 @@ export function RunsPage(): JSX.Element {
               Compare {quantity(chosen.length, 'runs')}
             </Link>
           )}
-          <FileButton label="Open a recording" accept=".jsonl,.gz" onChoose={(files) => void model.openFiles(files)} />
-          {model.hasRole('admin') && (
+          <FileButton
+            label="Open a recording"
+            accept=".jsonl,.gz"
+            onChoose={(files) => void dashboard.openFiles(files)}
+          />
+          {dashboard.hasRole('admin') && (
             <Link to={newRun()} class="button">
               New run
             </Link>
@@ -75,7 +80,7 @@ export function RunsPage(): JSX.Element {
               <RunRow
                 key={line.run}
                 line={line}
-                now={model.now()}
+                now={dashboard.now()}
                 chosen={chosen.includes(line.run)}
                 full={chosen.length >= MAX_RUNS}
                 onToggle={() => toggle(line.run)}
@@ -87,8 +92,8 @@ export function RunsPage(): JSX.Element {
       )}
       {isEmpty && <NoRuns />}
       <InvitedSites />
-      {isEmpty && model.sites.length === 0 && model.clients !== null && <Devices clients={model.clients} />}
-      {model.runList === null && model.link.state === 'connecting' && <p class="lead">Loading the runs …</p>}
+      {isEmpty && dashboard.sites.length === 0 && dashboard.clients !== null && <Devices clients={dashboard.clients} />}
+      {dashboard.runList === null && dashboard.link.state === 'connecting' && <p class="lead">Loading the runs …</p>}
       {recordings.length > 0 && (
         <Card title="Opened recordings">
           <ul class="plain">

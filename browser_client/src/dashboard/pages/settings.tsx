@@ -3,10 +3,11 @@ import type { JSX } from 'preact';
 import { hasForm } from '../../runs/contents';
 import { type Flat, keyOf, meaningOf, settingsOf } from '../../runs/settings_table';
 import { useModel, useRunName } from '../context';
-import { Sources } from '../data/choose_data';
 import { CopyBlock } from '../embed/copy_block';
 import type { OpenRun } from '../model';
-import { Card, Heading, Link } from '../parts/elements';
+import { Card, Link } from '../parts/elements';
+import { Heading } from '../parts/heading';
+import { Sources } from '../parts/sources';
 import { runStartOf } from '../run_objects';
 import { groupOf, labelOf } from '../setting_names';
 

@@ -11,7 +11,8 @@ import { duration } from '../../runs/durations';
 import type { SweepEntry, SweepRun, SweepState } from '../../schemas/generated/results';
 import { useModel } from '../context';
 import { asSentence, capital, quantity } from '../format';
-import { Banner, Bar, Card, Chip, ExternalText, Heading } from '../parts/elements';
+import { Banner, Bar, Card, Chip, ExternalText } from '../parts/elements';
+import { Heading } from '../parts/heading';
 import { Table } from '../parts/tables';
 import { openSweptRun } from '../served_sweep';
 
@@ -151,7 +152,7 @@ function Results({ sweep, hasEnded }: { sweep: SweepState; hasEnded: boolean }):
 
 /** The state of the run with one seed, or the button that opens it once it is done. */
 function Seed({ run, rounds, isOver }: { run: SweepRun; rounds: number; isOver: boolean }): JSX.Element {
-  const model = useModel();
+  const dashboard = useModel();
   const [problem, setProblem] = useState('');
   const { seed, state, round, recording } = run;
   if (isOver && (state === 'waiting' || state === 'running')) return <Chip kind="waiting">{seed}: not finished</Chip>;
@@ -175,8 +176,8 @@ function Seed({ run, rounds, isOver }: { run: SweepRun; rounds: number; isOver: 
   const name = recording.replace(/^.*\//, '').replace(/\.jsonl\.gz$/, '');
   const open = async (): Promise<void> => {
     try {
-      await openSweptRun(model, name);
-      model.go({ view: 'run', run: name });
+      await openSweptRun(dashboard, name);
+      dashboard.go({ view: 'run', run: name });
     } catch (error) {
       setProblem((error as Error).message);
     }

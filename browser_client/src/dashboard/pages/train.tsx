@@ -1,6 +1,10 @@
 /**
- * The page "Take part", on which this tab becomes a training client. `participation` is that client, and is null until
- * its code has loaded.
+ * The page "Take part", on which this browser tab becomes a training client.
+ *
+ * `dashboard.tab` loads the training code on first use, and is null in a dashboard that was opened from a file. Its
+ * `participation` is the loaded client, whose `view` describes its connection and its tasks. A task is to train on the
+ * examples of one simulated user. `dashboard.me` describes the tab's token, and `dashboard.own.run` is the run for
+ * which the person has added examples from this device.
  */
 import type { JSX } from 'preact';
 import { useState } from 'preact/hooks';
@@ -11,16 +15,16 @@ import { rememberTraining } from '../../tab/settings';
 import { messageOf } from '../../training/engine';
 import { useModel } from '../context';
 import { useLoaded } from '../loading';
-import { Banner, Card, Chip, Heading, Link, Problem } from '../parts/elements';
+import { Banner, Card, Chip, Link, Problem } from '../parts/elements';
 import { FoldingCard } from '../parts/folding_card';
+import { Heading } from '../parts/heading';
 import { Invitation } from '../parts/invitation';
 import { describeClient, TaskPanel } from '../parts/task_panel';
 import { isTouched } from '../screen';
 
 export function TrainPage(): JSX.Element {
-  // `model` is the dashboard's state, and `model.me` describes its token.
-  const model = useModel();
-  const participation = model.tab?.participation ?? null;
+  const dashboard = useModel();
+  const participation = dashboard.tab?.participation ?? null;
   const [loading, setLoading] = useState(false);
   const [problem, setProblem] = useState('');
   const start = async (): Promise<void> => {
@@ -29,23 +33,23 @@ export function TrainPage(): JSX.Element {
     // If an upgrade has replaced the training code, the dashboard reloads and then starts training by itself.
     rememberTraining(true);
     try {
-      (await model.tab!.load()).start();
+      (await dashboard.tab!.load()).start();
     } catch (error) {
       setProblem(`The training code failed to load: ${messageOf(error)}. Reload the dashboard.`);
     }
     setLoading(false);
-    model.drawNow();
+    dashboard.drawNow();
   };
-  const isForbidden = model.me !== null && !model.hasRole('train');
+  const isForbidden = dashboard.me !== null && !dashboard.hasRole('train');
   const running = participation?.view.running === true;
   // This page trains only for runs whose examples are on the server (`runsForTabs`).
-  const open = openRuns(model.runsForTabs);
-  const isIdle = model.runList !== null && open.length === 0;
+  const open = openRuns(dashboard.runsForTabs);
+  const isIdle = dashboard.runList !== null && open.length === 0;
   // A run with `places` leaves its tasks to the visitors of a website, so the page only mentions it.
-  const visitorRuns = model.runList?.filter((line) => listedContents(line).places) ?? [];
+  const visitorRuns = dashboard.runList?.filter((line) => listedContents(line).places) ?? [];
   // The panel shows the latest task whose data have loaded, also while the next one is downloading.
   const shownTask = participation?.view.shown ?? null;
-  const usesOwnExamples = open.some((run) => run === model.own.run);
+  const usesOwnExamples = open.some((run) => run === dashboard.own.run);
   const consent = useConsent();
   return (
     <>
@@ -66,7 +70,7 @@ export function TrainPage(): JSX.Element {
           <button
             id="start"
             type="button"
-            disabled={loading || isForbidden || model.tab === null}
+            disabled={loading || isForbidden || dashboard.tab === null}
             onClick={() => void start()}
           >
             {participation === null || participation.state === 'idle' ? 'Start training' : 'Continue'}
@@ -105,8 +109,8 @@ export function TrainPage(): JSX.Element {
         </div>
         <div>
           <HowItWorks />
-          {model.tab !== null && <OwnExamplesLink />}
-          {model.hasRole('admin') && (
+          {dashboard.tab !== null && <OwnExamplesLink />}
+          {dashboard.hasRole('admin') && (
             <FoldingCard title="Invite other devices" id="invite">
               <Invitation />
             </FoldingCard>

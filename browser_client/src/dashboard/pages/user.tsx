@@ -5,6 +5,10 @@
  * examples on the server, or a site such as a hospital (`real_users`), or a place: a slot in the round that any visitor
  * of a website may take. A place that nobody has filled has the state `free`. A user is `excused` if the round went on
  * without it, which is not shown as a rejection.
+ *
+ * `task` sums up the task's events. Its `code` and `reason` are those of its latest rejection, and the code is null
+ * without one. `staleness` counts the rounds by which its update was late. Fields with `images` in their name count
+ * examples of any type. `playback.latest` finds an event by type, round and user, and `fullData` parses its content.
  */
 import type { JSX } from 'preact';
 import { lossCurve } from '../../runs/curves';
@@ -16,14 +20,16 @@ import { median } from '../../runs/statistics';
 import { secondsBetween, secondsWaited } from '../../runs/timing';
 import { BLANK_METRICS, UpdateSubmitted } from '../../schemas/generated/events';
 import { useRunName } from '../context';
-import { byteSize, counted, toDecimals, toSignificant, userName } from '../format';
+import { byteSize, counted, toDecimals, toSignificant } from '../format';
 import type { OpenRun } from '../model';
 import { LineChart } from '../parts/charts';
-import { Banner, Card, Chip, ExternalText, Figure, Heading, Link, Notice } from '../parts/elements';
+import { Banner, Card, Chip, ExternalText, Figure, Link } from '../parts/elements';
 import { EventList } from '../parts/event_rows';
+import { Heading, Notice } from '../parts/heading';
 import { Sites } from '../parts/sites';
 import { TaskExamples } from '../parts/task_examples';
 import { runStartOf } from '../run_objects';
+import { userName } from '../run_texts';
 import { useSections } from '../sections';
 import { ageOf, STATE_MEANINGS, stateOf } from '../user_states';
 import { wordingOf } from '../wording';

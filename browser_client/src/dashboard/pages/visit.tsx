@@ -12,7 +12,7 @@ import { useModel } from '../context';
 import { ClientElement } from '../embed/client_element';
 import { OwnConsent } from '../parts/consent';
 import { Demands, Obstacle } from '../parts/demands';
-import { Heading } from '../parts/elements';
+import { Heading } from '../parts/heading';
 import { obstacleOf, useOffer } from '../parts/offer';
 
 /**

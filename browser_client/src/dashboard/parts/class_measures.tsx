@@ -7,9 +7,10 @@ import type { RunView } from '../../runs/run_view';
 import { NO_LAST_ROUND } from '../../schemas/generated/events';
 import { CLASS_MEASURES, FEW_CLASS_EXAMPLES } from '../../schemas/generated/results';
 import { capital, counted, quantity, toDecimals } from '../format';
-import { metricBy, thingsOf } from '../metric';
+import { metricBy } from '../metric';
 import type { OpenRun } from '../model';
 import { useDetails } from '../run_objects';
+import { thingsOf } from '../run_texts';
 import { Chip, ExternalText } from './elements';
 import { Table, useFirstRows } from './tables';
 

@@ -1,4 +1,10 @@
-/** The card that shows for each class how the latest model compares with the base model. */
+/**
+ * The card that shows for each class how the latest model compares with the base model, from which the run started.
+ *
+ * `details` has the results of both on the held-out examples, and calls the latest model `updated`. `changes` turns
+ * them into a `ClassChange` for each class, with its number of `examples` and its accuracies `base` and `final`, from 0
+ * to 1. `pointsGained` is their difference in percentage points.
+ */
 import type { JSX } from 'preact';
 import { useState } from 'preact/hooks';
 import { bestRound, isOutdone, keptRounds, scoredRounds } from '../../runs/best';
@@ -42,7 +48,7 @@ export function Classes({ run, details }: { run: OpenRun; details: ClassResults 
   const shown = chosen ?? byDefault;
   // `keptRounds` leaves out the latest models if they were undone, or withheld from the web pages that use the run.
   const latestRound = keptRounds(view).at(-1)?.round ?? 0;
-  const number = round !== null && rounds.includes(round) ? round : latestRound;
+  const shownRound = round !== null && rounds.includes(round) ? round : latestRound;
   const best = hasBestRound(view.has) ? bestRound(view) : null;
   const optionText = (option: number): string => {
     const name = option === 0 ? 'Base model' : `Round ${option}`;
@@ -58,7 +64,11 @@ export function Classes({ run, details }: { run: OpenRun; details: ClassResults 
       aside={
         <div class="tools">
           {shown === 'measures' && (
-            <select aria-label="Round" value={number} onChange={(event) => setRound(Number(event.currentTarget.value))}>
+            <select
+              aria-label="Round"
+              value={shownRound}
+              onChange={(event) => setRound(Number(event.currentTarget.value))}
+            >
               {rounds.reverse().map((option) => (
                 <option key={option} value={option}>
                   {optionText(option)}
@@ -75,7 +85,7 @@ export function Classes({ run, details }: { run: OpenRun; details: ClassResults 
         </div>
       }
     >
-      {shown === 'change' ? <Changes details={details} /> : <ClassMeasures run={run} round={number} />}
+      {shown === 'change' ? <Changes details={details} /> : <ClassMeasures run={run} round={shownRound} />}
     </Card>
   );
 }

@@ -1,9 +1,13 @@
 /**
  * The card "What leaves this device", which a person reads before this tab trains.
  *
- * A run's offer says on which terms the tab would train. In a plain run, the server sees each update. In a protected
- * run, updates are masked, and helpers hold the keys and sign the terms, such as the noise. privacy/wording.ts puts an
- * offer into sentences. Below them, the person can demand protection (demands.tsx).
+ * In a plain run, the server sees each update. In a protected run, updates are masked, and only their sum can be
+ * unmasked, by all of the run's helpers together. Those are separate parties that hold the keys.
+ * - The terms are what the helpers have signed, such as the noise. A plain run has none.
+ * - The offer is the result of verifying the terms. It is `open` if that has succeeded, and always for a plain run.
+ * - The policy is the least protection that the person demands. They set it in `Demands`, at the end of the card.
+ *
+ * privacy/wording.ts puts an offer into sentences. `runsForTabs` are the runs whose examples are on the server.
  *
  * A dashboard that is saved as a file cannot train, so it does not load this module.
  */
@@ -23,10 +27,10 @@ const TITLE = 'What leaves this device';
 
 /** The card for the page "Take part". It explains all open runs, because the tab gets tasks from each of them. */
 export function OpenRunsConsent(): JSX.Element {
-  const model = useModel();
-  const open = openRuns(model.runsForTabs);
-  const isIdle = model.runList !== null && open.length === 0;
-  const plainRuns = open.filter((run) => isPlainOnServerExamples(model, run));
+  const dashboard = useModel();
+  const open = openRuns(dashboard.runsForTabs);
+  const isIdle = dashboard.runList !== null && open.length === 0;
+  const plainRuns = open.filter((run) => isPlainOnServerExamples(dashboard, run));
   const others = open.filter((run) => !plainRuns.includes(run));
   return (
     <FoldingCard title={TITLE} id="privacy">
@@ -51,10 +55,10 @@ export function OwnConsent(props: ExplanationProps): JSX.Element {
 }
 
 /** Return whether a run has no masks and gets none of the person's examples. All such runs share one text. */
-function isPlainOnServerExamples(model: Model, run: string): boolean {
+function isPlainOnServerExamples(dashboard: Model, run: string): boolean {
   // `own.run` is the run for which the person has added examples from this device.
-  if (run === model.own.run) return false;
-  const { helpers } = model.runList!.find((line) => line.run === run)!;
+  if (run === dashboard.own.run) return false;
+  const { helpers } = dashboard.runList!.find((line) => line.run === run)!;
   return helpers === null;
 }
 

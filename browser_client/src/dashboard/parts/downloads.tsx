@@ -6,8 +6,9 @@ import { hasBestRound } from '../../runs/contents';
 import { roundsDone } from '../../runs/run_view';
 import { messageOf } from '../../training/engine';
 import { useModel } from '../context';
-import { asSentence, roundName } from '../format';
+import { asSentence } from '../format';
 import type { OpenRun } from '../model';
+import { roundName } from '../run_texts';
 import { saveFile } from '../save_file';
 import { wordingOf } from '../wording';
 import { Card, Problem } from './elements';
@@ -18,7 +19,7 @@ import { hasPhotos } from './photos';
  * file by its path below the run, and `busy` is that path while it does, or else empty.
  */
 function useDownloads(run: OpenRun) {
-  const model = useModel();
+  const dashboard = useModel();
   const { view } = run.playback;
   const [busy, setBusy] = useState('');
   const [problem, setProblem] = useState('');
@@ -28,14 +29,14 @@ function useDownloads(run: OpenRun) {
   const round = view.visitors?.shared_round ?? best?.round ?? roundsDone(view);
   // The gateway serves no files for a run that was opened from a file (it has no `feed`), nor to a token that is
   // limited to one run (`me.run`). Models and photos also need a token that may train.
-  const isServed = run.feed !== null && model.me?.run === null;
-  const mayTrain = isServed && model.hasRole('train');
+  const isServed = run.feed !== null && dashboard.me?.run === null;
+  const mayTrain = isServed && dashboard.hasRole('train');
   const save = async (path: string): Promise<void> => {
     setBusy(path);
     setProblem('');
     try {
       // Without the gateway, the only button is that for the table of rounds, which an HTML report contains.
-      const content = isServed ? await model.api!.file(`runs/${view.run}/${path}`) : run.table!;
+      const content = isServed ? await dashboard.api!.file(`runs/${view.run}/${path}`) : run.table!;
       const download = `${view.run}-${path.replace(/^rounds\/(\d+)\//, 'round-$1-')}`;
       saveFile(content, download);
     } catch (error) {

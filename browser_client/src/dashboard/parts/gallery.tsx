@@ -1,4 +1,13 @@
-/** A gallery of a user's examples, each with its label and the model's prediction. */
+/**
+ * A gallery of a user's examples, each with its label and the model's prediction.
+ *
+ * An `Exhibit` contains the examples in a form that depends on its `type`:
+ * - `images` have `pictures`.
+ * - `rows` of a table have `rows`, whose `data` is one flat array with `size` numbers for each example.
+ * - `vectors` have both, because they may be flattened images or rows.
+ * - `texts` to classify have `texts`, or the ids of their `tokens`, which `useReadable` decodes.
+ * - `windows` have `texts`. They are pieces of running text, whose label is the next token.
+ */
 import type { ComponentChildren, JSX } from 'preact';
 import { useMemo, useState } from 'preact/hooks';
 import type { Ref } from '../../schemas/generated/protocol';
@@ -184,8 +193,8 @@ export function classNameOf(classes: readonly string[], index: number, type: Exh
 }
 
 /**
- * Largest tokenizer that is downloaded to show texts, in bytes. That of BERT has 0.5 MB. Those for many languages have up
- * to 17 MB, which is much for a phone.
+ * Largest tokenizer that is downloaded to show texts, in bytes. That of BERT has 0.5 MB. Those for many languages have
+ * up to 17 MB, which is much for a phone.
  */
 const MAX_TOKENIZER_BYTES = 3_000_000;
 
@@ -197,10 +206,10 @@ type ReadableExhibit = Exclude<Exhibit, { readonly tokens: unknown }>;
  * that is missing, too large or still loading, each text is described by its length.
  */
 function useReadable(run: string, tokenizer: Ref | null, exhibit: Exhibit): ReadableExhibit {
-  const model = useModel();
+  const dashboard = useModel();
   const isUseful = 'tokens' in exhibit && tokenizer !== null && tokenizer.size <= MAX_TOKENIZER_BYTES;
   const { value: decoder } = useLoaded(isUseful ? tokenizer.sha256 : null, async () => {
-    const bytes = await model.run(run).object(tokenizer!);
+    const bytes = await dashboard.run(run).object(tokenizer!);
     return bytes && { toText: parseTokenizer(new TextDecoder().decode(bytes)) };
   });
   return useMemo(() => {

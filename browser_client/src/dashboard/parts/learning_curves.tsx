@@ -6,7 +6,8 @@ import { roundsDone, roundsNeeded, type RunView } from '../../runs/run_view';
 import { DEFAULT_KIND } from '../../schemas/generated/constants';
 import { DEFAULT_CRITERION } from '../../schemas/generated/results';
 import { capital } from '../format';
-import { criteriaOf, measuredOn, metricBy, reportedCriteria, thingsOf } from '../metric';
+import { criteriaOf, measuredOn, metricBy, reportedCriteria } from '../metric';
+import { thingsOf } from '../run_texts';
 import { type Curve, LineChart } from './charts';
 import { Choice } from './elements';
 

@@ -12,16 +12,16 @@ import { wordingOf } from '../wording';
 /** Show the button and its dialog. `me.steers` is false if the gateway lacks the password for managing runs. */
 export function ManageRun({ run }: { run: OpenRun }): JSX.Element | null {
   const { view } = run.playback;
-  const model = useModel();
+  const dashboard = useModel();
   const dialog = useRef<HTMLDialogElement>(null);
-  if (!model.hasRole('admin') || view.started_at === null || view.finished_at !== null) return null;
+  if (!dashboard.hasRole('admin') || view.started_at === null || view.finished_at !== null) return null;
   return (
     <>
       <button type="button" class="quiet" id="steer" onClick={() => dialog.current!.showModal()}>
         Manage run
       </button>
       <dialog ref={dialog} aria-label={`Manage run ${view.run}`}>
-        {model.me!.steers ? <RunCommands run={run} /> : <Unavailable />}
+        {dashboard.me!.steers ? <RunCommands run={run} /> : <Unavailable />}
         <form method="dialog">
           <button class="quiet">Close</button>
         </form>

@@ -1,6 +1,9 @@
 /**
  * The card "Before and after training", which shows on the users' photos what a run has changed. The gateway chooses
- * the photos, or a report contains them.
+ * the photos, or a report (the dashboard as a single file) contains them.
+ *
+ * A `Photo` has three class indices: its true `label`, the base model's prediction (`before`), and that of the trained
+ * model (`after`). The base model is the one from which the run started.
  */
 import type { JSX } from 'preact';
 import { useEffect, useRef, useState } from 'preact/hooks';
@@ -28,7 +31,7 @@ export const hasPhotos = ({ playback: { view } }: OpenRun): boolean => view.has.
 
 /** Show the photos of a report or of the gateway, or the reason why they are missing. */
 export function RunPhotos({ run }: { run: OpenRun }): JSX.Element | null {
-  const model = useModel();
+  const dashboard = useModel();
   const { view } = run.playback;
   const done = roundsDone(view);
   const isOver = view.finished_at !== null;
@@ -36,15 +39,17 @@ export function RunPhotos({ run }: { run: OpenRun }): JSX.Element | null {
   // `useLoaded` requests the photos again whenever `key` changes. To limit the requests, the key follows the number of
   // completed rounds only every `REFRESH_MS`. The previous photos stay on the screen while the next ones load.
   const lastRefresh = useRef({ done: 0, time: 0 });
-  const isOutdated = lastRefresh.current.done < FEWEST_ROUNDS || model.now() - lastRefresh.current.time > REFRESH_MS;
-  if (isOutdated) lastRefresh.current = { done, time: model.now() };
+  const isOutdated =
+    lastRefresh.current.done < FEWEST_ROUNDS || dashboard.now() - lastRefresh.current.time > REFRESH_MS;
+  if (isOutdated) lastRefresh.current = { done, time: dashboard.now() };
   // A run from a file has no `feed` from a gateway. The gateway shows users' data only to tokens that may train.
-  const mayAsk = run.feed !== null && model.hasRole('train') && isDue;
+  const mayAsk = run.feed !== null && dashboard.hasRole('train') && isDue;
   const key = isOver ? 'over' : String(lastRefresh.current.done);
+  const keepsPrevious = true;
   const { value, problem } = useLoaded(
     mayAsk ? key : null,
-    () => model.api!.compute(`runs/${view.run}/photos`, Photos),
-    true,
+    () => dashboard.api!.compute(`runs/${view.run}/photos`, Photos),
+    keepsPrevious,
   );
   // `run.photos` are those that an HTML report contains. `missing` says why there are none, and is otherwise empty.
   const photos = run.photos ?? value;

@@ -1,8 +1,9 @@
 /**
  * The cards about the privacy of a protected run.
  *
- * In such a run, clients mask their updates, and send the seeds of the masks to the run's helpers in encrypted seals.
- * The helpers unmask only the sum of a round. With noise, each round spends a part of a privacy budget ε.
+ * In a protected run, clients hide their updates under random masks. Helpers are separate parties, all of which are
+ * needed to remove the masks, and they do so only for the sum of a round. A client sends each helper a seal, which is
+ * the encrypted seed of one mask. With noise, each round spends a part of a budget ε of differential privacy.
  *
  * The terms are the noise and the budget that the helpers have signed. `real_users` are sites, such as hospitals.
  * `BLANK_METRICS` is a sentence on why a masked update reports no figures.
@@ -16,7 +17,7 @@ import { secondsBetween } from '../../runs/timing';
 import { OWN_HELPER } from '../../schemas/generated/constants';
 import { BLANK_METRICS } from '../../schemas/generated/events';
 import { counted, NONE, percent, quantity, toDecimals, toSignificant } from '../format';
-import { thingsOf } from '../metric';
+import { thingsOf } from '../run_texts';
 import { Bar, Card, Chip, ExternalText, Figure } from './elements';
 import { Table } from './tables';
 
@@ -114,7 +115,8 @@ export function HelperSteps({ view, round }: { view: RunView; round: RoundView }
   const awaited = view.finished_at === null ? awaitedHelpers(round) : [];
   // A helper's sum is due only after all helpers have checked their seals.
   const haveAllChecked = round.checked_at.size === round.has.helpers.length;
-  const cell = (name: string, times: ReadonlyMap<string, string>, isDue: boolean): JSX.Element => {
+  // `times` has the time at which each helper took a step, by its name. The cell counts from the round's close.
+  const cell = (name: string, times: ReadonlyMap<string, string>, { isDue }: { isDue: boolean }): JSX.Element => {
     const seconds = secondsBetween(round.closed_at, times.get(name) ?? null);
     const missing = isDue && awaited.includes(name) ? <Chip kind="awaited">awaited</Chip> : NONE;
     return <td>{seconds === null ? missing : `after ${formatSeconds(seconds)}`}</td>;
@@ -135,8 +137,8 @@ export function HelperSteps({ view, round }: { view: RunView; round: RoundView }
               <th scope="row">
                 <ExternalText>{name}</ExternalText>
               </th>
-              {cell(name, round.checked_at, true)}
-              {cell(name, round.summed_at, haveAllChecked)}
+              {cell(name, round.checked_at, { isDue: true })}
+              {cell(name, round.summed_at, { isDue: haveAllChecked })}
             </tr>
           ))}
         </Table>

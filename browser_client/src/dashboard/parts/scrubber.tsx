@@ -26,14 +26,14 @@ const KEYS: Readonly<Record<string, number>> = {
 };
 
 export function ReplayButton({ playback }: { playback: Playback }): JSX.Element {
-  const model = useModel();
+  const dashboard = useModel();
   const toggle = (): void => {
-    model.toggleReplay(playback);
+    dashboard.toggleReplay(playback);
     // The controls are at the end of the page, which a keyboard would take long to reach.
     document.querySelector<HTMLElement>('.scrubber input')?.focus({ preventScroll: true });
   };
   return (
-    <button type="button" class="quiet" id="replay" aria-expanded={model.isReplaying(playback)} onClick={toggle}>
+    <button type="button" class="quiet" id="replay" aria-expanded={dashboard.isReplaying(playback)} onClick={toggle}>
       Replay
     </button>
   );
@@ -45,7 +45,7 @@ export function Scrubber({ playback }: { playback: Playback }): JSX.Element | nu
 }
 
 function Controls({ playback }: { playback: Playback }): JSX.Element | null {
-  const model = useModel();
+  const dashboard = useModel();
   const [playing, setPlaying] = useState(false);
   const [speed, setSpeed] = useState(5);
   const { entries, isLive, position } = playback;
@@ -62,23 +62,23 @@ function Controls({ playback }: { playback: Playback }): JSX.Element | null {
       const isAtEnd = next >= playback.entries.length;
       // At the last event, stop the replay and follow the run live.
       if (isAtEnd) setPlaying(false);
-      if (next > playback.position) model.seek(playback, isAtEnd ? null : next);
+      if (next > playback.position) dashboard.seek(playback, isAtEnd ? null : next);
     }, STEP_MS);
     return () => clearInterval(timer);
   }, [playing, speed, playback]);
   if (entries.length < 2) return null;
   const seek = (to: number | null): void => {
     setPlaying(false);
-    model.seek(playback, to);
+    dashboard.seek(playback, to);
   };
   const close = (): void => {
-    model.toggleReplay(playback);
+    dashboard.toggleReplay(playback);
     document.getElementById('replay')?.focus({ preventScroll: true });
   };
   const togglePlaying = (): void => {
     // At the end of the run, playing starts again from the first event.
     const from = position >= entries.length ? 1 : position;
-    if (!playing) model.seek(playback, from);
+    if (!playing) dashboard.seek(playback, from);
     setPlaying(!playing);
   };
   const first = Date.parse(entries[0]!.time);

@@ -2,11 +2,15 @@
  * The card with the sites of a run, which are institutions that train on their own data.
  *
  * Each entry shows the site's state, and how the run's model ("together") compares with one that the site has trained
- * alone. A site is excused if a round goes on without it. Events call a site a real user.
+ * alone. A site is excused if a round goes on without it. Events call a site a real user, so `user` is a site's name.
+ * A criterion is the key of the measure to show, such as `accuracy` or `f1`.
  *
  * A site replies to the start of the run (`joined`), and then evaluates each round's model on its held-out examples. An
  * evaluation has the `score` of the run's model, and can have that of training `alone`. The card shows no scores for a
  * run without `interim_models`: that is a regression, of which only the final model counts.
+ *
+ * `joined` is null until the site has replied, and its `problem` is null if the site can take part. `evaluations` is
+ * keyed by round, where 0 is the base model. A connection is the gateway's word for a site's state, such as `revoked`.
  */
 import type { JSX } from 'preact';
 import type { RunContents } from '../../runs/contents';
@@ -16,9 +20,10 @@ import type { TaskView } from '../../runs/round_view';
 import { currentRound, roundsDone, roundsNeeded } from '../../runs/run_view';
 import type { UserEvaluated } from '../../schemas/generated/events';
 import { useRunName } from '../context';
-import { asSentence, capital, counted, quantity, roundName } from '../format';
+import { asSentence, capital, counted, quantity } from '../format';
 import { criteriaOf, metricBy, reportedCriteria } from '../metric';
 import type { OpenRun } from '../model';
+import { roundName } from '../run_texts';
 import { stateOf } from '../user_states';
 import { wordingOf } from '../wording';
 import { Change } from './change';

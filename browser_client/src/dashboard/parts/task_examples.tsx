@@ -1,4 +1,9 @@
-/** The card with the examples that the server gave to one task. It marks those that the client trained on. */
+/**
+ * The card with the examples that the server gave to one task. It marks those that the client trained on.
+ *
+ * A task contains the class index of each example (`labels`), and refers to two stored objects: its encoded examples
+ * (`shard`) and its round's settings (`spec`). The run's manifest describes the model, with the names of its classes.
+ */
 import type { JSX } from 'preact';
 import { useMemo, useState } from 'preact/hooks';
 import { hasUserPredictions } from '../../runs/contents';
@@ -31,7 +36,7 @@ interface LoadedTask {
 /** `assignment` is the task's event. `update` has the client's predictions, and is null while they are unknown. */
 export function TaskExamples(props: { run: OpenRun; assignment: Entry; update: UpdateSubmitted | null }): JSX.Element {
   const { run, assignment, update } = props;
-  const model = useModel();
+  const dashboard = useModel();
   const name = useRunName();
   const { value: manifest, problem: manifestProblem } = useManifest(run);
   const { value: loaded, problem } = useLoaded(manifest && assignment.id, () => load(run, assignment, manifest!));
@@ -42,7 +47,7 @@ export function TaskExamples(props: { run: OpenRun; assignment: Entry; update: U
     return (
       <NoExamples
         run={name}
-        isForbidden={run.feed !== null && model.me !== null && !model.hasRole('train')}
+        isForbidden={run.feed !== null && dashboard.me !== null && !dashboard.hasRole('train')}
         isFromFile={run.feed === null}
         problem={manifestProblem || problem}
       />
@@ -119,9 +124,11 @@ function Copies(props: {
   // Keep the result, because augmenting a large image takes longer than the time between two drawings of the page.
   const batch = useMemo(() => {
     const image = sliceImages(exhibit.pictures, index, index + 1);
+    const { augmentations: copies, augmentation: settings } = spec;
+    // The copies depend on both the seed and the image's index, so an image with its own seed is passed alone, at 0.
     return task.seed === FROM_IMAGES
-      ? augment(image, 0, spec.augmentations, crc32(image.data), spec.augmentation)
-      : augment(exhibit.pictures, index, spec.augmentations, task.seed, spec.augmentation);
+      ? augment(image, 0, copies, crc32(image.data), settings)
+      : augment(exhibit.pictures, index, copies, task.seed, settings);
   }, [loaded, index]);
   return (
     <div class="copies" id="copies">
@@ -165,6 +172,7 @@ async function load(run: OpenRun, assignment: Entry, manifest: Manifest): Promis
   const [spec, shard] = await Promise.all([run.object(task.spec), task.shard && run.object(task.shard)]);
   if (spec === null || shard === null) return null;
   const parsed = parseJson(spec, TaskSpec, 'spec');
-  const taskType = taskTypeOf(parsed)(manifest.model);
+  const makeTaskType = taskTypeOf(parsed);
+  const taskType = makeTaskType(manifest.model);
   return { task, spec: parsed, exhibit: taskType.decode(shard).exhibit };
 }

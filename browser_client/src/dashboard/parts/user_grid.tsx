@@ -8,9 +8,10 @@ import type { JSX } from 'preact';
 import { useEffect, useLayoutEffect, useMemo, useRef, useState } from 'preact/hooks';
 import type { RoundView } from '../../runs/round_view';
 import { useModel, useRunName } from '../context';
-import { counted, percent, userName } from '../format';
+import { counted, percent } from '../format';
 import type { OpenRun } from '../model';
 import { runStartOf } from '../run_objects';
+import { userName } from '../run_texts';
 import { type Cell, STATE_MEANINGS, USER_STATES, userCells, type UserState } from '../user_states';
 import { markedIn } from './elements';
 
@@ -39,7 +40,7 @@ export function gridFor(count: number, width: number): Grid {
 
 /** Show the users of a round, or all users of the run if `round` is null. */
 export function UserGrid({ run, round }: { run: OpenRun; round: RoundView | null }): JSX.Element {
-  const model = useModel();
+  const dashboard = useModel();
   const name = useRunName();
   const { view, version } = run.playback;
   // The view is changed in place, so only `version` shows that it has changed.
@@ -68,7 +69,7 @@ export function UserGrid({ run, round }: { run: OpenRun; round: RoundView | null
   };
   const open = (index: number | null): void => {
     const user = index === null ? undefined : cells[index]?.user;
-    if (user && round !== null) model.go({ view: 'user', run: name, round: round.round, user });
+    if (user && round !== null) dashboard.go({ view: 'user', run: name, round: round.round, user });
   };
   const steps: Readonly<Record<string, number>> = {
     ArrowLeft: -1,

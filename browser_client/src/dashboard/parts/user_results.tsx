@@ -1,4 +1,10 @@
-/** The cards that show how a run has changed the accuracy for its users. runs/user_results.ts computes the figures. */
+/**
+ * The cards that show how a run has changed the accuracy for its users. runs/user_results.ts computes the figures.
+ *
+ * A user owns one part of the training data. A `UserSummary` describes the distribution of the users' accuracies with
+ * the base model (`before`) and with the model of its `round` (`after`). If it is `personal`, each user was measured
+ * with a model of their own instead. Hostile users are simulated attackers, and do not count.
+ */
 import type { JSX } from 'preact';
 import { useRef } from 'preact/hooks';
 import { sleep } from '../../objects/requests';
@@ -53,7 +59,9 @@ function useSummary({ run, details, isLoading }: Props): Omit<Loadable<UserSumma
   const computed = useLoaded(
     key.current,
     async () => {
-      const results = await userResults(playback.entries.slice(0, playback.position), details, () => sleep(0));
+      const shownEvents = playback.entries.slice(0, playback.position);
+      const letBrowserDraw = () => sleep(0);
+      const results = await userResults(shownEvents, details, letBrowserDraw);
       return results && summaryOf(results);
     },
     keepsPrevious,

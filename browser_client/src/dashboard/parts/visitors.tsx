@@ -6,7 +6,8 @@
 import type { JSX } from 'preact';
 import type { RunView } from '../../runs/run_view';
 import type { Pool } from '../../runs/visitors';
-import { nounFor, percent, poolText } from '../format';
+import { nounFor, percent } from '../format';
+import { poolText } from '../run_texts';
 import { type Curve, LineChart } from './charts';
 import { Figure } from './elements';
 

@@ -1,6 +1,10 @@
 /**
  * Draws the tasks of a round as bars on a shared time axis.
  *
+ * A task is to train on one user's examples, and a client does that work. Its times, such as `submitted_at`, are ISO
+ * texts, or null before they have happened. `predict_s` and `train_s` are the seconds that the client has reported.
+ * `round.refused` counts published updates that were not used, and `round.rejections` the events `update.rejected`.
+ *
  * `round.has.user_figures` is false if updates are masked. They then report no times, so a bar has only one part.
  */
 import type { JSX } from 'preact';
@@ -10,8 +14,8 @@ import { formatSeconds } from '../../runs/durations';
 import type { RoundView, TaskView } from '../../runs/round_view';
 import { computationStart, secondsBetween } from '../../runs/timing';
 import { useRunName } from '../context';
-import { userName } from '../format';
 import type { Route } from '../route';
+import { userName } from '../run_texts';
 import { ageOf, stateOf } from '../user_states';
 import { wordingOf } from '../wording';
 import { Link, markedIn } from './elements';

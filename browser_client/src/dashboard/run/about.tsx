@@ -6,12 +6,12 @@ import type { RunView } from '../../runs/run_view';
 import { settingsOf } from '../../runs/settings_table';
 import { TOKENIZER } from '../../schemas/generated/constants';
 import type { Manifest } from '../../schemas/generated/manifest';
-import { byteSize, capital, modelText, percent, quantity, shortList } from '../format';
-import { thingsOf } from '../metric';
+import { byteSize, capital, percent, quantity, shortList } from '../format';
 import type { OpenRun } from '../model';
 import { Card, ExternalText } from '../parts/elements';
 import { runStartOf, useManifest } from '../run_objects';
-import { strategyText, wordingOf } from '../wording';
+import { modelText, strategyText, thingsOf } from '../run_texts';
+import { wordingOf } from '../wording';
 
 /** With more classes than this, the first few say nothing about the data. */
 const MAX_NAMED_CLASSES = 100;

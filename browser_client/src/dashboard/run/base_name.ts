@@ -4,9 +4,9 @@
  * The last layer of a classifier, its head, can start from the embeddings of the class names, from labelled examples
  * that the run's owner gives, or from both. Any other model is named `roundName(0)`, which is "the base model".
  */
-import { roundName } from '../format';
 import type { OpenRun } from '../model';
 import { useManifest } from '../run_objects';
+import { roundName } from '../run_texts';
 
 /** Return a name for the middle of a sentence, such as "the base model" or "class names alone". */
 export function useBaseName(run: OpenRun): string {

@@ -6,7 +6,7 @@ import { useModel } from '../context';
 import { NONE, quantity, toDecimals } from '../format';
 import { Card, ExternalText } from '../parts/elements';
 import { Table, useFirstRows } from '../parts/tables';
-import { currentTask } from '../user_states';
+import { currentTask } from './client_activity';
 
 /** Number of clients to show at first. */
 const MAX_CLIENTS = 100;

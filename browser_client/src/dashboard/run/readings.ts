@@ -7,7 +7,12 @@
  *
  * A criterion names a measure, such as `f1` or `recall:fraud`, and `view.best_by` is the one that selects the best
  * round. A run with a stop rule can split its held-out examples: one half decides on stopping, and the "report half"
- * gives the result. `isIndependent` is true for such a result.
+ * gives the result. `isIndependent` is true for such a result, and `resultOf` returns the score that counts.
+ *
+ * `keptRounds` lists the evaluated models in order, beginning with the base model as round 0. Sites (`real_users`) are
+ * institutions that score the model on their own examples, and the pooled value combines all of their scores.
+ * `measuredClasses` gives each class's recall and precision for the `base` model or the trained (`updated`) one, and
+ * `meansOf` averages them over some classes.
  */
 import {
   areComparable,
@@ -34,8 +39,9 @@ import type { RunView } from '../../runs/run_view';
 import { sum } from '../../runs/statistics';
 import type { Pool } from '../../runs/visitors';
 import { DEFAULT_CRITERION } from '../../schemas/generated/results';
-import { counted, percent, poolText, quantity, roundName, roundRange } from '../format';
-import { fitCriterion, measuredOn, type Metric, metricBy, metricOf, reportedCriteria, thingsOf } from '../metric';
+import { counted, percent, quantity } from '../format';
+import { fitCriterion, measuredOn, type Metric, metricBy, metricOf, reportedCriteria } from '../metric';
+import { poolText, roundName, roundRange, thingsOf } from '../run_texts';
 import { wordingOf } from '../wording';
 
 export interface Alternative {
@@ -133,24 +139,24 @@ function ofCriterion(evidence: Evidence, criterion: string): Reading[] {
   const metric = metricBy(criterion, view.kind);
   const pooled = { metric, value, label: metric.name + measuredOn(criterion, examplesText(evidence)) };
 
-  const simple = [];
-  if (hasBase(evidence)) simple.push({ name: baseName, value: valueOf(keptRounds(view)[0]!) });
+  const baselines = [];
+  if (hasBase(evidence)) baselines.push({ name: baseName, value: valueOf(keptRounds(view)[0]!) });
   // `guess` is the model that always predicts the most frequent class.
   const guess = details !== null && view.has.classes ? guessOf(measuredClasses(details, 'updated')) : null;
-  if (guess !== null) simple.push({ name: alwaysText(guess.name), value: guess.values.get(criterion) ?? null });
+  if (guess !== null) baselines.push({ name: alwaysText(guess.name), value: guess.values.get(criterion) ?? null });
   // For a numeric label, the default criterion is R², which is 0 for always predicting the mean.
-  if (view.has.quantity && criterion === DEFAULT_CRITERION) simple.push({ name: 'always the mean', value: 0 });
+  if (view.has.quantity && criterion === DEFAULT_CRITERION) baselines.push({ name: 'always the mean', value: 0 });
 
   const sites = meanOfSites(evidence, criterion);
-  if (sites === null) return [reading(evidence, pooled, simple)];
+  if (sites === null) return [reading(evidence, pooled, baselines)];
   const alone = { name: 'a site alone', value: sites.alone };
   // One reading is enough if the sites' mean and the pooled value look the same after rounding.
-  if (metric.text(sites.together) === metric.text(value)) return [reading(evidence, pooled, [alone, ...simple])];
+  if (metric.text(sites.together) === metric.text(value)) return [reading(evidence, pooled, [alone, ...baselines])];
   // A pooled AUC or R² is not the mean of those of the sites, so only two means can be compared.
   const label = `${pooled.label}, averaged over ${quantity(sites.count, 'sites')}`;
   return [
     reading(evidence, { metric, value: sites.together, label }, [alone]),
-    reading(evidence, { ...pooled, label: `${pooled.label}, pooled` }, simple),
+    reading(evidence, { ...pooled, label: `${pooled.label}, pooled` }, baselines),
   ];
 }
 
@@ -194,6 +200,7 @@ function ofClasses(evidence: Evidence): Reading[] {
     ? { name: alwaysText(guess.name), classes: guess.classes }
     : { name: baseName, classes: hasBase(evidence) ? measuredClasses(details, 'base') : [] };
   const things = `held-out ${thingsOf(view.kind)}`;
+  /** Return the mean of a measure over a group of classes, beside the rival's mean over the same classes. */
   const read = (name: string, measure: ClassMeasure, group: readonly MeasuredClass[]): Reading => {
     const indices = new Set(group.map(({ index }) => index));
     const examples = sum(group.map((member) => member.examples));

@@ -1,4 +1,13 @@
-/** Chooses the columns for the table of a run's rounds, by what the run has measured. */
+/**
+ * Chooses the columns for the table of a run's rounds, by what the run has measured.
+ *
+ * A run learns from simulated users, whose examples are on the server (`has.labels`), from sites that keep their data,
+ * or from the visitors of a website. `view.has` has flags for what the run has, and `view.kind` is its task type.
+ *
+ * A round's `score` is the evaluation of its model on held-out examples, and `round.users` its number of expected
+ * updates. "Own" examples are those that the users train on. A criterion is the key of a measure, such as `f1`, and
+ * `best_by` is the one that selects the best round.
+ */
 import type { JSX } from 'preact';
 import { scoredRounds } from '../../runs/best';
 import { hasEvaluations } from '../../runs/contents';
@@ -8,9 +17,10 @@ import { countedUpdates, rejectedTasks, type RoundView } from '../../runs/round_
 import { measuresOwn, ownAccuracyByRound, type RunView } from '../../runs/run_view';
 import { roundSeconds } from '../../runs/timing';
 import { capital, counted, NONE, quantity, toDecimals } from '../format';
-import { errorText, furtherCriterion, metricBy, metricOf, reportedCriteria, thingsOf } from '../metric';
+import { errorText, furtherCriterion, metricBy, metricOf, reportedCriteria } from '../metric';
 import { epsilonText } from '../parts/privacy';
 import type { ColumnHeading } from '../parts/tables';
+import { thingsOf } from '../run_texts';
 import { wordingOf } from '../wording';
 
 interface RoundColumn {
@@ -70,7 +80,10 @@ function* workColumns(view: RunView, shown: readonly RoundView[]): Generator<Rou
     // A website's visitors report counts, such as their corrections. All rounds have the same kinds of counts, so
     // round 0 serves to get the labels.
     for (const [label] of visitors.counts(0)) {
-      yield textColumn(capital(label), ({ round }) => counted(new Map(visitors.counts(round)).get(label)!));
+      yield textColumn(capital(label), ({ round }) => {
+        const countsByLabel = new Map(visitors.counts(round));
+        return counted(countsByLabel.get(label)!);
+      });
     }
   }
   yield textColumn('Updates', (round) => (round.users === 0 ? NONE : `${countedUpdates(round)} / ${round.users}`));

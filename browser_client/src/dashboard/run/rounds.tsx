@@ -7,21 +7,23 @@ import type { RoundView } from '../../runs/round_view';
 import { ownAccuracyByRound, roundsNeeded, type RunView } from '../../runs/run_view';
 import type { Score } from '../../schemas/generated/events';
 import { useRunName } from '../context';
-import { capital, roundName, roundRange } from '../format';
-import { metricBy, thingsOf } from '../metric';
+import { capital } from '../format';
+import { metricBy } from '../metric';
 import type { OpenRun } from '../model';
 import { Card, Chip, Link } from '../parts/elements';
 import { Table, usePage } from '../parts/tables';
+import { roundName, roundRange, thingsOf } from '../run_texts';
 import { useCommands } from './command';
+import { CommandResponse } from './command_response';
 import { roundColumns } from './round_columns';
-import { Answer, RoundMarks, RoundUndo } from './undo';
+import { RoundMarks, RoundUndo } from './undo';
 
 /** Number of rounds on a page of their table. It is small because keyboard users must tab through each round's link. */
 const ROUNDS_PER_PAGE = 10;
 
 export function Rounds({ run }: { run: OpenRun }): JSX.Element | null {
   const { view } = run.playback;
-  // `commands` sends an administrator's commands, such as an undo, and `Answer` shows the gateway's response.
+  // `commands` sends an administrator's commands, such as an undo, and `CommandResponse` shows the gateway's response.
   const commands = useCommands(run);
   const name = useRunName();
   // When a run completes early, its next round may already have been requested. Leave that round out.
@@ -59,7 +61,7 @@ export function Rounds({ run }: { run: OpenRun }): JSX.Element | null {
   );
   return (
     <Card title="Rounds" id="rounds" aside={pager}>
-      <Answer commands={commands} />
+      <CommandResponse commands={commands} />
       <Table label="Rounds" class="rounds" head={head}>
         {shown.map(row)}
       </Table>

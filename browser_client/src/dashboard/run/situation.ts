@@ -3,7 +3,11 @@
  *
  * A run learns from simulated users, for whom devices train, from sites such as hospitals (`real_users`), or from the
  * visitors of websites. "Pages" are the web pages that embed its model, and a model that is "held back" is not given to
- * them. Helpers hold the keys of a protected run, whose updates are masked.
+ * them. That is unrelated to held-out examples, which are the test set. A protected run masks its updates, and needs
+ * separate parties, its helpers, to unmask their sum.
+ *
+ * `view` is the state that the run's events add up to, and `view.last_at` the time of the latest one. `view.visitors`
+ * is null unless the run has visitors. Its `shared_round` is the round whose model pages get.
  */
 import { about, duration, formatSeconds } from '../../runs/durations';
 import { timeLeft } from '../../runs/pace';
@@ -11,7 +15,8 @@ import { absentHelpers } from '../../runs/privacy';
 import { problemOf } from '../../runs/real_users';
 import { currentRound, roundsDone, type RunView } from '../../runs/run_view';
 import { secondsBetween } from '../../runs/timing';
-import { asSentence, capital, modelName, NAMES_IN_A_LINE, quantity, shortList } from '../format';
+import { asSentence, capital, NAMES_IN_A_LINE, quantity, shortList } from '../format';
+import { modelName } from '../run_texts';
 import { statusText } from './progress_text';
 
 export interface Situation {
@@ -82,6 +87,7 @@ export function situationOf(view: RunView, presence: Presence): Situation {
 /** Explain why pages do not get the newest model. The text is empty if they do, or if it only awaits its evaluation. */
 export function heldBackText({ visitors }: RunView): string {
   if (visitors === null) return '';
+  // `newest` is the round from which training continues, and `held_back` has the reason for each withheld round.
   const { newest, held_back } = visitors.choice;
   switch (held_back.get(newest)) {
     case 'worse':

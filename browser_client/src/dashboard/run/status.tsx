@@ -5,7 +5,8 @@ import { useModel, useRunName } from '../context';
 import { quantity, runTime } from '../format';
 import type { OpenRun } from '../model';
 import { ModelDownload } from '../parts/downloads';
-import { Chip, ExternalText, Heading, Link, Problem } from '../parts/elements';
+import { Chip, ExternalText, Link, Problem } from '../parts/elements';
+import { Heading } from '../parts/heading';
 import { ManageRun } from '../parts/manage_run';
 import { MaskedChip } from '../parts/privacy';
 import { ReplayButton } from '../parts/scrubber';
@@ -14,14 +15,14 @@ import { useCommands } from './command';
 import { type Situation, situationOf } from './situation';
 
 export function RunStatus({ run }: { run: OpenRun }): JSX.Element {
-  const model = useModel();
+  const dashboard = useModel();
   const name = useRunName();
   const { view, isLive } = run.playback;
   // A recording (which has no feed from the gateway) or a replay shows the past, in which nobody can act.
   const isNow = run.feed !== null && isLive;
   const { tone, title, text, step } = situationOf(view, {
-    now: isNow ? model.now() : Date.parse(view.last_at!),
-    devices: isNow ? (model.clients?.length ?? null) : null,
+    now: isNow ? dashboard.now() : Date.parse(view.last_at!),
+    devices: isNow ? (dashboard.clients?.length ?? null) : null,
     sites: useConnections(run),
   });
   // Find the round whose failure has ended the run. After a dropped round, the run goes on.
@@ -65,7 +66,7 @@ export function RunStatus({ run }: { run: OpenRun }): JSX.Element {
 /** Show the run's name, its chips and its menu. A run has a privacy `budget` exactly if its updates are masked. */
 function RunHeading({ run, status }: { run: OpenRun; status: string }): JSX.Element {
   const name = useRunName();
-  const model = useModel();
+  const dashboard = useModel();
   const { view, isLive } = run.playback;
   return (
     <Heading title={view.run}>
@@ -78,7 +79,7 @@ function RunHeading({ run, status }: { run: OpenRun; status: string }): JSX.Elem
         </Chip>
       )}
       {!isLive && <Chip kind="past">as it was at {runTime(view.last_at!, view.started_at!)}</Chip>}
-      {run.feed === null && model.api !== null && <Chip kind="file">from a file</Chip>}
+      {run.feed === null && dashboard.api !== null && <Chip kind="file">from a file</Chip>}
       <span class="actions run-menu">
         <Link to={{ view: 'events', run: name, filter: '', sequence: null }}>Events</Link>
         <ReplayButton playback={run.playback} />
@@ -91,12 +92,12 @@ function RunHeading({ run, status }: { run: OpenRun; status: string }): JSX.Elem
 
 /** Show the button for the suggested next step, if the token's role allows that step. */
 function NextStep({ run, step }: { run: OpenRun; step: Situation['step'] }): ComponentChildren {
-  const model = useModel();
+  const dashboard = useModel();
   const { view } = run.playback;
   switch (step) {
     case 'add-device':
       return (
-        model.hasRole('train') && (
+        dashboard.hasRole('train') && (
           <Link class="button" to={{ view: 'train' }}>
             Train in this tab
           </Link>
@@ -116,7 +117,7 @@ function NextStep({ run, step }: { run: OpenRun; step: Situation['step'] }): Com
       return <ModelDownload run={run} />;
     case 'try-again':
       // The form for a new run cannot repeat a regression, nor a run at sites or with visitors.
-      if (!model.hasRole('admin') || !hasForm(view.has)) return null;
+      if (!dashboard.hasRole('admin') || !hasForm(view.has)) return null;
       return (
         <Link class="button" to={{ view: 'new', like: view.run, data: '' }}>
           Start again

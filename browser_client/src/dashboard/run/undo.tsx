@@ -6,6 +6,8 @@
  *
  * In `view.visitors.choice`, `round` is the round whose model pages get, and `newest` the one from which training
  * continues. They differ while a model is held back from the pages, for one of the reasons in `WHY_HELD_BACK`.
+ * (Held-out examples are something else: the server's test set.) An undo is itself a round. By its number, `went_back`
+ * has the earlier round whose model it restored, and `taken_out` has the rounds and visitors whose answers it removed.
  */
 import type { JSX } from 'preact';
 import { useEffect, useRef, useState } from 'preact/hooks';
@@ -13,22 +15,10 @@ import type { RoundView } from '../../runs/round_view';
 import type { RunView } from '../../runs/run_view';
 import { modelsWithRemovedAnswers } from '../../runs/way_back';
 import type { Removal } from '../../schemas/generated/events';
-import { modelName, roundName, shortList } from '../format';
-import { Chip, ExternalText } from '../parts/elements';
+import { shortList } from '../format';
+import { Chip } from '../parts/elements';
+import { modelName, roundName } from '../run_texts';
 import type { Commands } from './command';
-
-/** The gateway's response to the operator's last command. */
-export function Answer({ commands: { answer } }: { commands: Commands }): JSX.Element {
-  return (
-    <div role="status">
-      {answer !== null && (
-        <p class="banner" data-kind={answer.isError ? 'problem' : 'done'}>
-          <ExternalText>{answer.text}</ExternalText>
-        </p>
-      )}
-    </div>
-  );
-}
 
 const removalText = ({ rounds, visitors }: Removal): string => shortList([...rounds.map(roundName), ...visitors], 2);
 

@@ -12,7 +12,8 @@ import { Card, Chip, ExternalText } from '../parts/elements';
 import { Table, usePage } from '../parts/tables';
 import { VisitorScore } from '../parts/visitors';
 import { useCommands } from './command';
-import { Answer, TakeOut } from './undo';
+import { CommandResponse } from './command_response';
+import { TakeOut } from './undo';
 
 const VISITORS_PER_PAGE = 10;
 
@@ -32,7 +33,7 @@ export function VisitorList({ run }: { run: OpenRun }): JSX.Element | null {
   const mayTakeOut = commands.isAllowed && rows.some(({ isRemovable }) => isRemovable);
   return (
     <Card title="Visitors" id="visitor-list" aside={pager}>
-      <Answer commands={commands} />
+      <CommandResponse commands={commands} />
       {held_out && (
         <dl class="figures small">
           <VisitorScore view={view} />

@@ -10,12 +10,14 @@ import { useMemo, useState } from 'preact/hooks';
 import { safeRound } from '../../runs/way_back';
 import type { HeadCounts } from '../../schemas/generated/events';
 import { EmbedCode } from '../embed/embed_code';
-import { modelName, quantity, roundName } from '../format';
+import { quantity } from '../format';
 import type { OpenRun } from '../model';
 import { Card } from '../parts/elements';
+import { modelName, roundName } from '../run_texts';
 import { useCommands } from './command';
+import { CommandResponse } from './command_response';
 import { heldBackText } from './situation';
-import { Answer, UseModel } from './undo';
+import { UseModel } from './undo';
 
 export function YourPages({ run }: { run: OpenRun }): JSX.Element {
   const { view, version, isLive } = run.playback;
@@ -49,7 +51,7 @@ export function YourPages({ run }: { run: OpenRun }): JSX.Element {
   return (
     <Card title="Your pages" id="visitors" aside={buttons}>
       {/* This is the outcome of the last command, not an answer of a visitor. */}
-      <Answer commands={commands} />
+      <CommandResponse commands={commands} />
       <p>
         Pages get <b>{modelName(choice.round)}</b>. {head !== null && basisText(head)}
       </p>

@@ -1,6 +1,10 @@
 /**
  * The page "Try it", with the form that starts a run with simulated users. The gateway supplies the fields, checks the
  * settings while they are typed, and returns the command that would start the same run.
+ *
+ * A `FormField` describes one setting, and its `value` is the default. The draft contains only what the person has
+ * changed. A recommendation proposes a value for the field whose name is its `path`. The `record` constants below
+ * validate the gateway's responses and the stored draft.
  */
 import type { JSX } from 'preact';
 import { useEffect, useState } from 'preact/hooks';
@@ -13,10 +17,12 @@ import { UploadedData } from '../data/preparation';
 import { usePreparedData } from '../data/prepared_data';
 import { CopyBlock } from '../embed/copy_block';
 import { startLoading } from '../loading';
-import { Banner, Card, Heading, Problem } from '../parts/elements';
+import { Banner, Card, Problem } from '../parts/elements';
+import { Heading } from '../parts/heading';
 import { groupTitle } from '../setting_names';
 import { forgetDraft, useDraft } from './drafts';
-import { CHECK_AFTER_MS, Field, Fold, hasAny, NameField } from './fields';
+import { Field, Fold, NameField } from './fields';
+import { CHECK_AFTER_MS, hasAny } from './submission';
 
 const recommendation = record({ path: text(), value: text(), benefit: text() });
 const form = record({ fields: list(FormField), recommended: list(recommendation) });
@@ -24,7 +30,7 @@ const notice = record({ text: text(), is_warning: flag });
 /** `problems` has a message by the name of its field. The name is empty for a problem of the settings as a whole. */
 const checkResult = record({ problems: named(text()), notices: list(notice), toml: text(), command: text() });
 const started = record({ run: text() });
-type Form = Checked<typeof form>;
+type FormDescription = Checked<typeof form>;
 type CheckResult = Checked<typeof checkResult>;
 
 /** Entered texts by the name of their field. */
@@ -49,9 +55,8 @@ export function knownSettings(fields: readonly { readonly name: string }[], valu
 }
 
 /**
- * Return a general error message in the form for one field, or an empty text if it is not about that field. It is
- * about the field if it quotes its label and value, as in `“Stop at” 80`. The label is removed, since the field shows
- * it.
+ * Return a general error message as one field should show it, or an empty text if it is not about that field. It is
+ * about the field if it quotes its label and value, as in `“Stop at” 80`. The label is removed, as the field shows it.
  */
 export const problemAt = (label: string, value: string, message: string): string =>
   value !== '' && message.includes(`“${label}” ${value}`) ? message.replaceAll(`“${label}” `, '') : '';
@@ -61,9 +66,9 @@ export const problemAt = (label: string, value: string, message: string): string
  * least one of them is empty. With `showsAll`, the section "All settings" is open from the start.
  */
 export function TryIt({ like, data, showsAll }: { like: string; data: string; showsAll: boolean }): JSX.Element {
-  const model = useModel();
+  const dashboard = useModel();
   const prepared = usePreparedData(data);
-  const [loaded, setLoaded] = useState<Form | null>(null);
+  const [loaded, setLoaded] = useState<FormDescription | null>(null);
   const [problem, setProblem] = useState('');
   const isPrepared = data === '' || (prepared.state?.is_prepared ?? false);
   const hasModel = data === '' || (prepared.state?.model ?? null) !== null;
@@ -75,7 +80,7 @@ export function TryIt({ like, data, showsAll }: { like: string; data: string; sh
     if (data !== '') query = `?data=${data}`;
     else if (like !== '') query = `?like=${encodeURIComponent(like)}`;
     return startLoading(
-      () => model.callGateway((api) => api.get(`runs/new${query}`, form)),
+      () => dashboard.callGateway((api) => api.get(`runs/new${query}`, form)),
       (result) => {
         setLoaded(result.value);
         setProblem(result.problem);
@@ -95,7 +100,7 @@ export function TryIt({ like, data, showsAll }: { like: string; data: string; sh
 
 /** Let the gateway check a request whenever the typing pauses. `problem` is a failure that concerns no single field. */
 function useCheck(body: object, hasModel: boolean) {
-  const model = useModel();
+  const dashboard = useModel();
   const [result, setResult] = useState<CheckResult | null>(null);
   const [problem, setProblem] = useState('');
   const bodyText = JSON.stringify(body);
@@ -109,7 +114,7 @@ function useCheck(body: object, hasModel: boolean) {
     let cancelRequest = (): void => undefined;
     const timer = setTimeout(() => {
       cancelRequest = startLoading(
-        () => model.callGateway((api) => api.post('runs/check', body, checkResult)),
+        () => dashboard.callGateway((api) => api.post('runs/check', body, checkResult)),
         (checked) => {
           if (checked.value !== null) setResult(checked.value);
           setProblem(checked.problem);
@@ -125,7 +130,7 @@ function useCheck(body: object, hasModel: boolean) {
 }
 
 /** Say in a sentence for each recommended value what it is good for. */
-function benefitsText(recommended: Form['recommended'], fields: Form['fields']): string {
+function benefitsText(recommended: FormDescription['recommended'], fields: FormDescription['fields']): string {
   const sentences = recommended.map(({ path, value, benefit }) => {
     const label = fields.find(({ name }) => name === path)?.label ?? path;
     return `${label} “${value}” ${benefit}.`;
@@ -134,9 +139,9 @@ function benefitsText(recommended: Form['recommended'], fields: Form['fields']):
 }
 
 function Form(props: {
-  fields: Form['fields'];
+  fields: FormDescription['fields'];
   /** The values that `fedbus demo` chooses for the same data and model. */
-  recommended: Form['recommended'];
+  recommended: FormDescription['recommended'];
   like: string;
   data: string;
   /** False while a model for own data is being built, or if that failed. */
@@ -144,7 +149,7 @@ function Form(props: {
   showsAll: boolean;
 }): JSX.Element {
   const { fields, recommended, like, data, hasModel } = props;
-  const model = useModel();
+  const dashboard = useModel();
   const draftKey = `new-run.${like || data}`;
   const [{ name, settings: values }, setDraft] = useDraft(draftKey, draft, { name: '', settings: {} });
   const setValues = (settings: Values): void => setDraft({ name, settings });
@@ -156,9 +161,9 @@ function Form(props: {
     setBusy(true);
     setProblem('');
     try {
-      const { run } = await model.callGateway((api) => api.post('runs', body, started));
+      const { run } = await dashboard.callGateway((api) => api.post('runs', body, started));
       forgetDraft(draftKey);
-      model.go({ view: 'run', run });
+      dashboard.go({ view: 'run', run });
     } catch (error) {
       if (!(error instanceof GatewayError)) throw error;
       setProblem(error.message);

@@ -10,10 +10,12 @@ import { useModel } from '../context';
 import { CopyBlock } from '../embed/copy_block';
 import { PageFields, problemsOfPage, useOwnersPage } from '../embed/owners_page';
 import { useLoaded } from '../loading';
-import { Card, Heading, Problem } from '../parts/elements';
+import { Card, Problem } from '../parts/elements';
+import { Heading } from '../parts/heading';
 import { newRun } from '../route';
 import { forgetDraft, useDraft } from './drafts';
-import { CHECK_AFTER_MS, Field, Fold, hasAny, NameField, Options, useSubmission } from './fields';
+import { Field, Fold, NameField, Options } from './fields';
+import { CHECK_AFTER_MS, hasAny, useSubmission } from './submission';
 
 /**
  * The fields as the person has typed them. `classes` has a name on each line, and `visitors` is the number per round.
@@ -62,7 +64,7 @@ export const useRequestedRun = () => useDraft(REQUESTED_DRAFT, text(), '');
 export const forgetForm = (): void => [FORM_DRAFT, REQUESTED_DRAFT].forEach(forgetDraft);
 
 export function VisitorForm({ api }: { api: GatewayApi }): JSX.Element {
-  const model = useModel();
+  const dashboard = useModel();
   const [form, setForm] = useDraft(FORM_DRAFT, Form, EMPTY_FORM);
   // `page` has the fields about the website that will embed the model.
   const [page, setPage] = useOwnersPage();
@@ -73,7 +75,7 @@ export function VisitorForm({ api }: { api: GatewayApi }): JSX.Element {
     if (hasAny(problems)) return problems;
     const { run } = await api.post('visitor-runs', form, accepted);
     setRequested(run);
-    model.go({ ...newRun('visitors'), requested: run });
+    dashboard.go({ ...newRun('visitors'), requested: run });
     return {};
   });
   // The problems are listed by the name of their field. The empty name stands for the whole form.
@@ -136,7 +138,8 @@ function Command({ api, form }: { api: GatewayApi; form: Form }): JSX.Element {
     const timer = setTimeout(() => setSettled(form), CHECK_AFTER_MS);
     return () => clearTimeout(timer);
   }, [form]);
-  const { value } = useLoaded(JSON.stringify(settled), () => check(api, settled), true);
+  const keepsPrevious = true;
+  const { value } = useLoaded(JSON.stringify(settled), () => check(api, settled), keepsPrevious);
   return (
     <>
       <p class="lead">

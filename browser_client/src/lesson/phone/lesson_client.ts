@@ -1,6 +1,7 @@
 /**
  * The training client of a pupil's phone. It takes part in the lesson's run as a visitor, which means that it brings
  * its own examples to each round. `Phone` gives it the photos as a shard, the bytes that the training worker takes.
+ * A `Ref` names a stored object by its digest. `artifacts` refers to the manifest, which describes the model's input.
  *
  * In a lesson, a school class trains one model on its photos. The base class `TabClient` connects and trains. This
  * class adds the conversion of photos, and predictions ("guesses") for them.
@@ -43,6 +44,7 @@ export class LessonClient extends TabClient {
       client: `phone-${api.token.split('_')[1]}`,
       wasmFolder: api.base,
       engine: 'ort-wasm',
+      // Train with one thread, instead of first measuring which number of threads is fastest.
       threads: [1],
       skipsMeasuring: true,
       // Turn off the client's caches, so that they keep nothing that was computed from a pupil's photos.
@@ -72,8 +74,11 @@ export class LessonClient extends TabClient {
       this.#pixels = new WeakMap();
     }
     const { target } = this.#target;
+    const invertsLightBackground = false;
     for (const photo of photos) {
-      if (!this.#pixels.has(photo)) this.#pixels.set(photo, (await toImages([photo], target, false)).data);
+      if (this.#pixels.has(photo)) continue;
+      const image = await toImages([photo], target, invertsLightBackground);
+      this.#pixels.set(photo, image.data);
     }
     const data = bytesOf(photos.map((photo) => this.#pixels.get(photo)!));
     return writeImages({ ...target, count: photos.length, data });

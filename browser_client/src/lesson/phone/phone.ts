@@ -114,6 +114,7 @@ export class Phone {
 
   /** Whether the page reaches the laptop, but its WebSocket does not. */
   get isBlocked(): boolean {
+    // The training client begins its message with this code if something between it and the server blocks WebSockets.
     return this.#client?.view.problem.startsWith('proxy: ') === true && !this.#isOver;
   }
 
@@ -277,7 +278,7 @@ export class Phone {
     const shift = this.cheats === 'none' ? 0 : 1;
     const labels = photos.map(({ thing }) => (view.things.indexOf(thing) + shift) % view.things.length);
     const scale = this.cheats === 'loud' ? view.loudness : 1;
-    // The photos may serve any run of the lesson (`run`), and their updates are not masked (`terms`).
+    // `run: null` offers the photos to any run of the lesson. `terms: null` agrees to send updates without masks.
     this.#client!.trainOn(photos.length === 0 ? null : { run: null, terms: null, shard, labels, scale });
   }
 
@@ -337,7 +338,8 @@ export class Phone {
   async #check(view: PhoneView, { photos, shard }: Converted): Promise<void> {
     // Null stands for the photos that `#train` has given to the client. Only the blank image has to be passed.
     const guesses = await this.#client!.guess(view.model, photos.length === 0 ? shard : null);
-    const right = photos.map(({ thing }, index) => view.things[guesses[index]![0]!.index] === thing);
+    const bestThings = guesses.map(([best]) => view.things[best!.index]);
+    const right = photos.map(({ thing }, index) => bestThings[index] === thing);
     this.checked = this.#isOver ? { view, photos: [], right: [] } : { view, photos, right };
   }
 

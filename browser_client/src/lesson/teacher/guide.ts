@@ -6,11 +6,14 @@
  * robust aggregation. An order is a command to the lesson's server.
  *
  * `view.rounds` has a result for each model, and begins with the untrained one. The teacher can choose new saboteurs,
- * so `since` is the first round of the present ones, and earlier cheating is ignored.
+ * so `saboteursFrom` is the first round of the present ones, and earlier cheating is ignored. `view.training` is `on`
+ * for round after round, `once` for a single one, or `stopped`. A `Damage` has the accuracy `before` the cheating, at
+ * its `lowest`, and `now`. It says whether the model is clearly worse now (`isHarmed`), or has been (`wasHarmed`).
  */
-import { asSentence, NAMES_IN_A_LINE, percent, quantity, shortList } from '../../dashboard/format';
+import { percent, quantity } from '../../dashboard/format';
 import { type GoToStep, type Order, type TeacherView, WANTED_PHOTOS } from '../../schemas/generated/lesson';
 import { type Damage, damageOf, firstCheatingRound } from './story';
+import { strangerTo } from './things';
 
 /** A button, which sends its orders one after the other. A button without orders is disabled. */
 export interface Action {
@@ -29,65 +32,35 @@ export interface Guide {
 
 const action = (label: string, ...orders: Order[]): Action => ({ label, orders });
 const goTo = (label: string, step: GoToStep['step']): Action => action(label, { type: 'step', step });
-const HALT: Order = { type: 'train', training: 'stopped' };
-const GO_ON: Order = { type: 'train', training: 'on' };
-const ONCE = action('Train one round', { type: 'train', training: 'once' });
-const KEEP = action('Keep training', GO_ON);
-const STOP = action('Stop training', HALT);
+const STOP_ORDER: Order = { type: 'train', training: 'stopped' };
+const TRAIN_ORDER: Order = { type: 'train', training: 'on' };
+const TRAIN_ONCE = action('Train one round', { type: 'train', training: 'once' });
+const KEEP_TRAINING = action('Keep training', TRAIN_ORDER);
+const STOP = action('Stop training', STOP_ORDER);
 const SHOUT = action('Let them shout', { type: 'cheat', cheating: 'loud' });
 /** Saboteurs normally start shouting with a button on their phones. This makes them shout without it. */
-const FORCE = action('Shout for them', { type: 'cheat', cheating: 'loud', is_forced: true });
-const HONEST = action('Make all honest', { type: 'cheat', cheating: 'none' });
-const DEFEND = action('Defend the model', { type: 'defend', is_defended: true }, GO_ON);
+const FORCE_SHOUTING = action('Shout for them', { type: 'cheat', cheating: 'loud', is_forced: true });
+const MAKE_HONEST = action('Make all honest', { type: 'cheat', cheating: 'none' });
+const DEFEND = action('Defend the model', { type: 'defend', is_defended: true }, TRAIN_ORDER);
 const FINISH = goTo('Next: the end', 'end');
 /** Rounds after which the guide leads on, whatever the numbers show. */
 const ENOUGH_ROUNDS = 3;
 /** Rounds that the guide waits for the model to recover. */
 const PATIENT_ROUNDS = 15;
 
-/** Count the phones that can train: those that wait for a round, train in one, or have sent their update. */
-export const readyPhones = ({ phones }: TeacherView): number =>
-  phones.filter(({ state }) => ['ready', 'learning', 'sent'].includes(state)).length;
-
-/** Return what keeps phones or the whole class from training, or an empty text. */
-export function obstacleOf({ phones, problem }: TeacherView): string {
-  // Phones are named after animals.
-  const blocked = phones.filter(({ state }) => state === 'blocked').map(({ animal }) => animal);
-  const advice = 'cannot train: the browser or the Wi-Fi blocks the connection. Try another browser, such as Chrome.';
-  const sentences = [];
-  if (problem) sentences.push(asSentence(problem));
-  if (blocked.length > 0) sentences.push(`${shortList(blocked, NAMES_IN_A_LINE)} ${advice}`);
-  return sentences.join(' ').trim();
-}
-
-/** Return an everyday thing that the model has not learned, with its article. */
-export function strangerTo(things: readonly string[]): string {
-  const names = things.join(' ').toLowerCase();
-  const stranger = ['spoon', 'shoe', 'key', 'book', 'chair', 'window'].find((name) => !names.includes(name));
-  return stranger === undefined ? 'something else' : `a ${stranger}`;
-}
-
-/** Return why a lesson cannot have these things, or an empty text. */
-export function problemWith(things: readonly string[]): string {
-  const names = things.map((name) => name.trim().toLowerCase());
-  if (names.includes('')) return 'Give each thing a name.';
-  const twice = things.find((_, index) => names.indexOf(names[index]!) < index);
-  return twice === undefined ? '' : `“${twice.trim()}” is there twice. Give each thing its own name.`;
-}
-
 /** Return the script for the present state, with the buttons that start or stop the training. */
-export function guideOf(view: TeacherView, since: number): Guide {
-  const guide = linesOf(view, since);
+export function guideOf(view: TeacherView, saboteursFrom: number): Guide {
+  const guide = linesOf(view, saboteursFrom);
   const { step, training } = view;
   const trains = step === 'train' || step === 'cheat';
   // While a single or last round finishes, disable the main button. During continuous training, it offers to stop.
   const isFinishingRound = training === 'once' || (training === 'stopped' && view.is_in_round);
   let { next } = guide;
   if (trains && isFinishingRound) next = action('Training…');
-  else if (training === 'on' && (next === ONCE || next === KEEP)) next = STOP;
+  else if (training === 'on' && (next === TRAIN_ONCE || next === KEEP_TRAINING)) next = STOP;
   const buttons = [...guide.others];
   if (training !== 'stopped') buttons.push(STOP);
-  else if (trains) buttons.push(ONCE, KEEP);
+  else if (trains) buttons.push(TRAIN_ONCE, KEEP_TRAINING);
   return { ...guide, next, others: buttons.filter(({ label }) => label !== next?.label) };
 }
 
@@ -99,7 +72,7 @@ const lines = (title: string, say: string, next: Action | null, ...others: Actio
 });
 
 /** Return the script of the current step, regardless of whether a round is running. */
-function linesOf(view: TeacherView, since: number): Guide {
+function linesOf(view: TeacherView, saboteursFrom: number): Guide {
   const trained = view.rounds.length - 1;
   switch (view.step) {
     case 'join':
@@ -117,13 +90,13 @@ function linesOf(view: TeacherView, since: number): Guide {
     case 'train':
       if (trained < 1) {
         const say = 'The model is a program that learns from examples. So far it can only guess. Let us teach it.';
-        return lines('The model knows nothing yet', say, ONCE);
+        return lines('The model knows nothing yet', say, TRAIN_ONCE);
       }
       return trained < ENOUGH_ROUNDS
         ? lines(
             'Our class trains one model',
             'In a round, each phone improves the model with its photos and sends only the change. The laptop takes the average.',
-            KEEP,
+            KEEP_TRAINING,
           )
         : lines(
             'Our class trains one model',
@@ -137,7 +110,7 @@ function linesOf(view: TeacherView, since: number): Guide {
         goTo('Next: cheat', 'cheat'),
       );
     case 'cheat':
-      return cheatingLines(view, since);
+      return cheatingLines(view, saboteursFrom);
     case 'end':
       return lines(
         'What left your phone?',
@@ -147,9 +120,9 @@ function linesOf(view: TeacherView, since: number): Guide {
   }
 }
 
-function cheatingLines(view: TeacherView, since: number): Guide {
+function cheatingLines(view: TeacherView, saboteursFrom: number): Guide {
   if (view.cheating === 'none') return linesBeforeCheating(view);
-  return view.cheating === 'quiet' ? quietLines(view, since) : loudLines(view, since);
+  return view.cheating === 'quiet' ? quietLines(view, saboteursFrom) : loudLines(view, saboteursFrom);
 }
 
 function linesBeforeCheating({ saboteurs }: TeacherView): Guide {
@@ -159,7 +132,7 @@ function linesBeforeCheating({ saboteurs }: TeacherView): Guide {
       'Saboteurs need an honest majority around them. Let more phones join and take photos, or skip this step.';
     return lines('Too few phones for cheating', say, FINISH);
   }
-  const orders: Order[] = [HALT, { type: 'defend', is_defended: false }, { type: 'cheat', cheating: 'quiet' }];
+  const orders: Order[] = [STOP_ORDER, { type: 'defend', is_defended: false }, { type: 'cheat', cheating: 'quiet' }];
   return lines(
     'What if somebody cheats?',
     'Nobody can check your photos. The laptop will now pick saboteurs in secret. Hide your screen, and keep a straight face!',
@@ -173,64 +146,67 @@ function damageText(damage: Damage | null): string {
   return damage ? `Before the cheating ${percent(damage.before)} were right, now ${percent(damage.now)}.` : '';
 }
 
-/**
- * Return the script while the saboteurs only swap labels. `damage.isHarmed` means that the accuracy is clearly lower.
- */
-function quietLines({ rounds, saboteurs }: TeacherView, since: number): Guide {
+/** Return the script while the saboteurs only swap labels. */
+function quietLines({ rounds, saboteurs }: TeacherView, saboteursFrom: number): Guide {
   // No result shows cheating yet. If a round has nevertheless ended since the saboteurs were chosen, they all missed
   // it.
-  if (firstCheatingRound(rounds, 'quiet', since) < 0) {
+  if (firstCheatingRound(rounds, 'quiet', saboteursFrom) < 0) {
     const say =
-      since > 0 && rounds.length > since
+      saboteursFrom > 0 && rounds.length > saboteursFrom
         ? 'No saboteur took part in that round. Everybody, wake your phone and keep the page open.'
         : 'The saboteurs’ phones now teach the model wrong names. What will happen to the right answers?';
-    return lines(`${quantity(saboteurs, 'saboteurs')} among us`, say, ONCE, SHOUT, HONEST);
+    return lines(`${quantity(saboteurs, 'saboteurs')} among us`, say, TRAIN_ONCE, SHOUT, MAKE_HONEST);
   }
-  const damage = damageOf(rounds, since);
+  const damage = damageOf(rounds, saboteursFrom);
   const question = damage?.isHarmed
     ? 'Could they do even more harm?'
     : 'They are too few. What could they do to be heard?';
   const title = damage && !damage.isHarmed ? 'Wrong names do little harm' : 'The saboteurs teach wrong names';
-  return lines(title, `${damageText(damage)} ${question}`, SHOUT, HONEST);
+  return lines(title, `${damageText(damage)} ${question}`, SHOUT, MAKE_HONEST);
 }
 
 /**
  * Return the script while the saboteurs may shout. It leads to the defence once the harm shows, or after a few rounds.
  */
-function loudLines(view: TeacherView, since: number): Guide {
+function loudLines(view: TeacherView, saboteursFrom: number): Guide {
   const { rounds, saboteurs, shouting } = view;
-  const loudRounds = rounds.slice(since).filter((round) => round.cheating === 'loud').length;
+  const loudRounds = rounds.slice(saboteursFrom).filter((round) => round.cheating === 'loud').length;
   if (loudRounds === 0) {
     return lines(
       `Saboteurs who shout: ${shouting} of ${saboteurs}`,
       `Everybody, wake your phone and press its button. Honest phones only pretend. A saboteur’s change becomes ${view.loudness} times as big.`,
-      shouting > 0 ? ONCE : FORCE,
-      FORCE,
-      HONEST,
+      shouting > 0 ? TRAIN_ONCE : FORCE_SHOUTING,
+      FORCE_SHOUTING,
+      MAKE_HONEST,
     );
   }
-  if (view.is_defended) return defendedLines(view, since);
-  const damage = damageOf(rounds, since);
+  if (view.is_defended) return defendedLines(view, saboteursFrom);
+  const damage = damageOf(rounds, saboteursFrom);
   const numbers = damageText(damage);
   if (damage?.isHarmed) {
     const say = `${numbers} Who was it? The bars have no names. What could the laptop take instead of the average?`;
-    return lines('Shouting harms the model', say, DEFEND, HONEST);
+    return lines('Shouting harms the model', say, DEFEND, MAKE_HONEST);
   }
-  const next = loudRounds < ENOUGH_ROUNDS ? ONCE : DEFEND;
-  return lines('The saboteurs shout', `${numbers} Look at the bars: can you spot the shouting?`, next, HONEST);
+  const next = loudRounds < ENOUGH_ROUNDS ? TRAIN_ONCE : DEFEND;
+  return lines('The saboteurs shout', `${numbers} Look at the bars: can you spot the shouting?`, next, MAKE_HONEST);
 }
 
 /** Explain the defence until a defended round has given an unharmed model, and then announce the success. */
-function defendedLines({ rounds }: TeacherView, since: number): Guide {
-  const damage = damageOf(rounds, since);
+function defendedLines({ rounds }: TeacherView, saboteursFrom: number): Guide {
+  const damage = damageOf(rounds, saboteursFrom);
   const numbers = damageText(damage);
-  const defendedRounds = rounds.slice(since).filter((round) => round.is_defended).length;
+  const defendedRounds = rounds.slice(saboteursFrom).filter((round) => round.is_defended).length;
   if (damage === null || damage.isHarmed || !rounds.at(-1)!.is_defended) {
     const say =
       defendedRounds < PATIENT_ROUNDS
         ? 'Of 2, 3 and 100, the average is 35, but the middle value is 3. In that spirit, the laptop now averages only the half of the changes that are most alike.'
         : `${numbers} Even this defence has limits: it works best if the honest phones have similar photos.`;
-    return lines('The laptop ignores unusual changes', say, defendedRounds < PATIENT_ROUNDS ? KEEP : FINISH, HONEST);
+    return lines(
+      'The laptop ignores unusual changes',
+      say,
+      defendedRounds < PATIENT_ROUNDS ? KEEP_TRAINING : FINISH,
+      MAKE_HONEST,
+    );
   }
   const course = damage.wasHarmed
     ? `Right answers fell to ${percent(damage.lowest)} and are back at ${percent(damage.now)}.`
@@ -239,6 +215,6 @@ function defendedLines({ rounds }: TeacherView, since: number): Guide {
     damage.wasHarmed ? 'The model has recovered' : 'The model holds',
     `${course} What if most of us cheated?`,
     FINISH,
-    HONEST,
+    MAKE_HONEST,
   );
 }

@@ -10,8 +10,8 @@ import { quantity } from '../../dashboard/format';
 import { QrCode } from '../../dashboard/parts/qr_code';
 import { FEWEST_THINGS, MAX_THING_NAME, MOST_THINGS } from '../../schemas/generated/lesson';
 import { DialogButton } from './dialog_button';
-import { problemWith } from './guide';
 import { type Lesson, Screen } from './screen';
+import { problemWith } from './things';
 
 const ADDRESS_KEY = 'fedbus.lesson.address';
 /** More phones than this get smaller names, so that a whole class fits on the projector. */

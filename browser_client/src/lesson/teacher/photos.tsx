@@ -3,7 +3,7 @@ import type { JSX } from 'preact';
 import { quantity } from '../../dashboard/format';
 import { WANTED_PHOTOS } from '../../schemas/generated/lesson';
 import { Dots } from './dots';
-import { readyPhones } from './guide';
+import { readyPhones } from './readiness';
 import type { Lesson } from './screen';
 
 export function Photos({ view }: Lesson): JSX.Element {

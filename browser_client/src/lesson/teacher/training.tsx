@@ -4,14 +4,17 @@
  *
  * A quiet cheat trains on wrong labels, and a loud one also scales its update up. The defence is the robust
  * aggregation. `view.rounds` has the result of each round at its number, beginning with the untrained model at 0.
+ *
+ * In a result, `right` of `of` photos were classified correctly, and `guesses` has the predicted class of each of the
+ * teacher's test photos. Like a photo's true `thing`, that is an index into `view.things`.
  */
 import type { JSX } from 'preact';
 import { percent } from '../../dashboard/format';
 import { Choice } from '../../dashboard/parts/elements';
 import { Dots } from './dots';
-import { strangerTo } from './guide';
 import type { Lesson } from './screen';
 import { marksOf, countedRounds } from './story';
+import { strangerTo } from './things';
 
 export function Training(lesson: Lesson): JSX.Element {
   const { view } = lesson;
@@ -56,11 +59,11 @@ export function Training(lesson: Lesson): JSX.Element {
 }
 
 const MARKS = { quiet: 'wrong names', loud: 'shouting', defended: 'middle value', undefended: 'average' };
-/**
- * The fewest rounds on the axis. It is also the most rounds that are shown before the first mark, so that a long
- * training leaves room for the cheating, and the number of scores that screen readers get.
- */
-const SPAN = 5;
+const FEWEST_AXIS_ROUNDS = 5;
+/** The most rounds to show before the first mark, so that a long training leaves room for the cheating. */
+const ROUNDS_BEFORE_MARKS = 5;
+/** The number of latest scores that screen readers get. */
+const SPOKEN_SCORES = 5;
 /** Columns per row in the grid of test photos. It is flatter when the bars of the changes take a part of the height. */
 const GRID_SHAPE = 1.25;
 const FLAT_GRID_SHAPE = 2.4;
@@ -68,17 +71,18 @@ const FLAT_GRID_SHAPE = 2.4;
 /** The share of right answers by round. From round `since` on, marks show where cheating or defence began. */
 function Curve({ view, since }: Lesson): JSX.Element {
   const marks = marksOf(view.rounds, since);
-  const first = Math.max(0, (marks[0]?.round ?? 0) - 1 - SPAN);
+  const lastUnmarkedRound = (marks[0]?.round ?? 0) - 1;
+  const first = Math.max(0, lastUnmarkedRound - ROUNDS_BEFORE_MARKS);
   // Extend the axis beyond each mark by half of the mark's distance from the start. That keeps about the last third
   // free for the labels.
   const last = Math.max(
-    first + SPAN,
+    first + FEWEST_AXIS_ROUNDS,
     view.rounds.length - 1,
     ...marks.map(({ round }) => round - 1 + Math.floor((round - first) / 2)),
   );
   const x = (round: number): number => (100 * (round - first)) / (last - first);
   const scores = countedRounds(view.rounds).filter(({ round }) => round >= first);
-  const course = scores.slice(-SPAN).map(({ round, share }) => `round ${round}: ${percent(share)}`);
+  const course = scores.slice(-SPOKEN_SCORES).map(({ round, share }) => `round ${round}: ${percent(share)}`);
   const description = [...course, ...marks.map(({ kind, round }) => `${MARKS[kind]} from round ${round}`)];
   return (
     <div class="curve" style={{ '--marks': marks.length }}>

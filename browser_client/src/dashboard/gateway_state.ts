@@ -1,0 +1,103 @@
+/**
+ * Keeps what the dashboard knows about its gateway, fedbus's web server, and refreshes it by polling.
+ *
+ * The subclass `Model` calls `poll` from its timer whenever `isPollDue`. A `RunLine` or `ClientLine` is the summary of
+ * one run or client in a list of the gateway. `listedContents` turns a run's line into flags that say what the run has.
+ */
+import { type ClientLine, type GatewayApi, GatewayError, type Me, openRuns, REFUSAL_CODES } from '../gateway/api';
+import { listedContents } from '../runs/contents';
+import { ROLES } from '../schemas/generated/constants';
+import type { RunLine, SiteState } from '../schemas/generated/gateway';
+
+/** Milliseconds between two polls. */
+const POLL_MS = 3_000;
+
+/** State of the connection to the gateway. `none` means that there is no gateway: the dashboard shows files only. */
+export type GatewayLink =
+  | { readonly state: 'connecting' | 'open' | 'none' }
+  | { readonly state: 'refused' | 'lost'; readonly code: string; readonly problem: string };
+
+/** The lists that a poll should refresh. The others keep their last content. */
+export type WantedLists = Readonly<Record<'runs' | 'clients' | 'sites', boolean>>;
+
+export class GatewayState {
+  link: GatewayLink;
+  /** This tab's token: its `role`, and the `run` to which it is limited, if any. Null until the first poll. */
+  me: Me | null = null;
+  /** Null until the gateway has sent the list. */
+  runList: readonly RunLine[] | null = null;
+  /** The connected clients. Only administrators get them. */
+  clients: readonly ClientLine[] | null = null;
+  /** The invited sites, which are institutions that train on their own data. Empty while their states are unknown. */
+  sites: readonly SiteState[] = [];
+  /** True if a run may be missing in `runList`. The next poll then requests that list even if it is not wanted. */
+  protected isRunListOld = true;
+  /** When the next poll is due, by `performance.now()`. Infinity stops the polling. */
+  #pollAt = 0;
+
+  /** `api` is null in a dashboard that was opened from a file. */
+  constructor(readonly api: GatewayApi | null) {
+    this.link = { state: api === null ? 'none' : 'connecting' };
+  }
+
+  /** Return the gateway's time in milliseconds, because this device's clock may be wrong. */
+  now = (): number => Date.now() + (this.api?.ahead ?? 0);
+
+  /** The runs whose examples and `labels` are on the server. Any tab can train for them, or start a run like them. */
+  get runsForTabs(): readonly RunLine[] {
+    return (this.runList ?? []).filter((line) => listedContents(line).labels);
+  }
+
+  /**
+   * The run that this tab can join as a website's visitor would, with its own examples. That is the run of its token,
+   * or else the only open run. It is null unless that run has `places`, which are tasks that any visitor may take.
+   */
+  get visitedRun(): string | null {
+    const candidates = this.me?.run ? [this.me.run] : openRuns(this.runList ?? []);
+    if (candidates.length !== 1 || !this.hasRole('train')) return null;
+    const line = this.runList?.find(({ run }) => run === candidates[0]);
+    return line && listedContents(line).places ? line.run : null;
+  }
+
+  /** Return true if the token has this role or a higher one. */
+  hasRole(role: Me['role']): boolean {
+    return this.me !== null && ROLES.indexOf(this.me.role) >= ROLES.indexOf(role);
+  }
+
+  protected get isPollDue(): boolean {
+    return this.api !== null && performance.now() >= this.#pollAt;
+  }
+
+  /** Make the next poll due at once, even after a refusal. */
+  protected pollSoon(): void {
+    this.#pollAt = 0;
+  }
+
+  /**
+   * Request the token's role and the wanted lists. A failure is stored in `link`. `wanted` is a function, because the
+   * page can change while a request is under way.
+   */
+  protected async poll(wanted: () => WantedLists): Promise<void> {
+    const api = this.api!;
+    this.#pollAt = performance.now() + POLL_MS;
+    try {
+      this.me = await api.me();
+      this.link = { state: 'open' };
+      if (this.isRunListOld || wanted().runs) {
+        this.runList = await api.runs();
+        this.isRunListOld = false;
+      }
+      if (wanted().clients) this.clients = this.hasRole('admin') ? await api.clients() : null;
+      // A token for a single run cannot list the sites. Pages also work without this list, so a failure is ignored,
+      // such as that of a proxy which does not forward the path.
+      if (wanted().sites && this.me.run === null) this.sites = await api.sites().catch(() => []);
+    } catch (error) {
+      if (!(error instanceof GatewayError)) throw error;
+      this.sites = [];
+      const refused = REFUSAL_CODES.includes(error.code);
+      // Asking again with a refused token cannot help.
+      if (refused) this.#pollAt = Infinity;
+      this.link = { state: refused ? 'refused' : 'lost', code: error.code, problem: error.message };
+    }
+  }
+}

@@ -1,0 +1,19 @@
+/**
+ * Examines the names of a lesson's things. In a lesson, a school class trains a model to tell a few everyday things
+ * apart, such as a cup and a pen, so the things are the model's classes.
+ */
+
+/** Return why a lesson cannot have these things, or an empty text. */
+export function problemWith(things: readonly string[]): string {
+  const names = things.map((name) => name.trim().toLowerCase());
+  if (names.includes('')) return 'Give each thing a name.';
+  const twice = things.find((_, index) => names.indexOf(names[index]!) < index);
+  return twice === undefined ? '' : `“${twice.trim()}” is there twice. Give each thing its own name.`;
+}
+
+/** Return an everyday thing that the model has not learned, with its article. */
+export function strangerTo(things: readonly string[]): string {
+  const names = things.join(' ').toLowerCase();
+  const stranger = ['spoon', 'shoe', 'key', 'book', 'chair', 'window'].find((name) => !names.includes(name));
+  return stranger === undefined ? 'something else' : `a ${stranger}`;
+}
