@@ -178,7 +178,10 @@ def reference_to(digest: str, size: int, media_type: str) -> Ref:
 
 
 def part_of(content: bytes, ref: Ref) -> bytes | None:
-    """Return the bytes that a reference names within the content of its object; ``None`` if they do not match."""
+    """Return the bytes that a reference names within the content of its object; ``None`` if they do not match.
+
+    A ``RefWithin`` names a range of bytes in an object into which several small ones were packed.
+    """
     if isinstance(ref, RefWithin):
         content = content[ref.offset : ref.offset + ref.size]
     return content if (len(content), hashlib.sha256(content).hexdigest()) == (ref.size, ref.sha256) else None

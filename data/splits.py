@@ -5,6 +5,9 @@ show how the model does for new persons.
 
 A *user* is the person to whom an example belongs. An `Owner` is the name of a user (a string), or the index of an
 example that has no user (an integer). The two *parts* are the examples for training and the held-out ones.
+`Counts` has an owner's number of examples in each class. Classes of up to `TINY_CLASS_SIZE` examples are left to
+chance. An `Origin` links examples to their table: `contents` has its parsed columns by name, and `rows` each example's
+row.
 """
 
 from __future__ import annotations
@@ -194,10 +197,10 @@ def _relative_positions(users: Sequence[str | None], labels: Sequence[str | None
     series: defaultdict[Hashable, list[int]] = defaultdict(list)
     for index, key in enumerate(pairs if is_sorted else users):
         series[key].append(index)
-    places = np.empty(len(pairs))
+    positions = np.empty(len(pairs))
     for rows in series.values():
-        places[rows] = (np.arange(len(rows)) + 0.5) / len(rows)
-    return places
+        positions[rows] = (np.arange(len(rows)) + 0.5) / len(rows)
+    return positions
 
 
 def distinct_indices(keys: Sequence[Iterable[Hashable]], seed: int, note: Note) -> list[list[int]]:
@@ -247,14 +250,14 @@ def _keep_small_classes_in_proportion(held_out: list[int], training: list[int], 
     # `surplus` is how many examples of a class are held out too many, and is negative for too few. The first pass moves
     # the excess to training, and the second fetches what is lacking. Each swaps with an example of a frequent class.
     for part, other, sign in ((held_out, training, 1), (training, held_out, -1)):
-        frequent = (place for place, index in enumerate(other) if totals[labels[index]] >= limit)
-        for place, index in enumerate(part):
+        frequent = (position for position, index in enumerate(other) if totals[labels[index]] >= limit)
+        for position, index in enumerate(part):
             label = labels[index]
             if label is None or label not in surplus or sign * surplus[label] <= 0:
                 continue
             freed = next(frequent, None)
             if freed is not None:
-                part[place] = other[freed]
+                part[position] = other[freed]
                 other[freed] = index
                 surplus[label] -= sign
 
@@ -267,17 +270,23 @@ def _add_missing_classes(part: list[int], other: list[int], labels: Sequence[str
     """
     totals = Counter(labels)
     share = len(part) / len(labels)
-    places: defaultdict[str | None, list[int]] = defaultdict(list)
-    for place, index in enumerate(part):
-        places[labels[index]].append(place)
-    for place, index in enumerate(other):
+    positions_by_class: defaultdict[str | None, list[int]] = defaultdict(list)
+    for position, index in enumerate(part):
+        positions_by_class[labels[index]].append(position)
+    for position, index in enumerate(other):
         label = labels[index]
-        if label is None or label in places or totals[label] <= TINY_CLASS_SIZE or totals[label] * share < 0.5:
+        # Skip classes that the part already has, or that are too small to expect one of their examples in it.
+        if (
+            label is None
+            or label in positions_by_class
+            or totals[label] <= TINY_CLASS_SIZE
+            or totals[label] * share < 0.5
+        ):
             continue
-        spare = [name for name in places if len(places[name]) > 1]
+        spare = [name for name in positions_by_class if len(positions_by_class[name]) > 1]
         if not spare:
             return
-        most_overrepresented = max(spare, key=lambda name: len(places[name]) - totals[name] * share)
-        freed = places[most_overrepresented].pop()
-        part[freed], other[place] = index, part[freed]
-        places[label].append(freed)
+        most_overrepresented = max(spare, key=lambda name: len(positions_by_class[name]) - totals[name] * share)
+        freed = positions_by_class[most_overrepresented].pop()
+        part[freed], other[position] = index, part[freed]
+        positions_by_class[label].append(freed)

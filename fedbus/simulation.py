@@ -98,9 +98,10 @@ class Simulation:
             return self.recording.table(name)
         # This table needs each user's predictions with the last model, or with personal models. No event contains them,
         # so they are computed now from the examples, which a simulation still has in memory.
-        return as_frame(
-            results_table(run_to_end(measure_users(self._bus, list(self._bus.log), alone=False, workers=1)))
-        )
+        events = list(self._bus.log)
+        # ``alone`` would also train a model for each user, for comparison. ``run_to_end`` waits for the coroutine.
+        results = run_to_end(measure_users(self._bus, events, alone=False, workers=1))
+        return as_frame(results_table(results))
 
     def record(self, path: str | os.PathLike[str]) -> Recording:
         """Write the run to a file ``NAME.jsonl`` or ``NAME.jsonl.gz``.

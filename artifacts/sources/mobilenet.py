@@ -104,7 +104,7 @@ class MobileNetV3(nn.Module):
 
     def __init__(self, weights: _Tensors, classes: int | None = None) -> None:
         super().__init__()
-        self.conv_stem = _convolution(weights, "conv_stem", 2)
+        self.conv_stem = _convolution(weights, "conv_stem", stride=2)
         self.bn1 = _norm(weights, "bn1")
         self.blocks = nn.Sequential()
         for stage, (stride, activation) in zip(_numbered(_below(weights, "blocks")), _STAGES, strict=True):
@@ -162,7 +162,8 @@ def load_mobilenet(classes: Sequence[str] | None, *, stage: Stage = lambda _: No
         )
     weights = load_weights(stage)
     # timm keeps the pixels' mean and deviation in config.json, so there are no settings of an image processor to pass.
-    steps, _ = image_steps({}, fetch_json(FEW_PHOTOS_MODEL, "config.json"), 3)
+    config = fetch_json(FEW_PHOTOS_MODEL, "config.json")
+    steps, _ = image_steps(settings={}, config=config, channels=3)
     return _WithNewHead(
         MobileNetV3(weights, len(classes)).eval(),
         Images(IMAGE_SIDE, mean=steps.mean, std=steps.std),

@@ -1,6 +1,6 @@
-"""Adapt the library nats-py to the bus, which needs safe connections and errors that it can act on.
+"""Adapt the client of the library nats-py to the bus, which needs safe connections and calls that can be cancelled.
 
-An error is an *outage* if it may end by itself, and a *refusal* if waiting does not help.
+``NatsClient`` overrides parts of the library's client. ``cancellable`` and ``best_effort`` wrap single calls to it.
 """
 
 from __future__ import annotations

@@ -2,6 +2,9 @@
 
 ``topology.py`` defines the streams. If the broker has a login for each role, only the operator may create them. The
 agents, which are fedbus's server processes, then wait until that has happened.
+
+A ``link`` is the open connection. Its ``persist`` repeats a call until the broker replies, and ``outage`` is the error
+that has prevented a reply. ``settings.place`` is the broker's address for messages.
 """
 
 from __future__ import annotations

@@ -6,6 +6,9 @@ that it names. After an interruption, whatever is left can therefore still be fo
 
 Several small updates can be packed into one shared object. An event then names only a *part* of it, a byte range
 (``RefWithin``). If a shared object has to go, the parts that kept events need are first stored as objects of their own.
+
+As in a garbage collector, ``MarkedObjects.mark`` adds objects to the ordered set ``digests``, and follows documents to
+the objects that they name. ``digests_in`` finds the digests in a message's bytes, even if the message is malformed.
 """
 
 from __future__ import annotations

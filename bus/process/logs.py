@@ -1,4 +1,4 @@
-"""Write the logs of all processes as readable lines or as JSON, without flooding them while a process waits."""
+"""Write the logs of all processes as readable lines or as JSON, and make untrusted or secret text safe for them."""
 
 from __future__ import annotations
 

@@ -10,6 +10,10 @@ ones count as a flood: their dead letters share a subject, which keeps only the 
 
 A client can name a subject of the DLQ for the reply to a request, and so make the broker write a message there.
 ``is_broker_reply`` recognises these forgeries, which never count as dead letters.
+
+A *sequence* is a message's position in the event stream, and a *DLQ sequence* its position in the DLQ. A ``DlqSubject``
+consists of a kind, a consumer and the event's sequence. Dead letters copy their events, so this module also erases
+those of erased events.
 """
 
 from __future__ import annotations

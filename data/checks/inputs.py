@@ -6,6 +6,13 @@ of the label: 1 if it decides the label alone, and 0 if it is unrelated.
 
 A `Survey` has the prepared examples and all columns of their table. Its `inputs` are the columns that the model gets.
 For any other column, `left_out` is the reason. In advice, `OTHER_DATA` is a page of the manual.
+
+A `Column` has one number for each example in `values`, and the parsed cells in `content`, whose `cells.values` are the
+distinct texts. Its statistics come from a random sample: `tally.values` are the different values, `distinct` is their
+number, and `neighbours.all` are the pairs of rows with adjacent values, whose labels give the share `explained`.
+
+`finding` takes the check's name, the evidence, the advice, and then the command-line arguments that end the advice.
+The name "empty" stands for a model whose inputs carry little information.
 """
 
 from __future__ import annotations

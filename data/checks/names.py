@@ -3,6 +3,9 @@
 A model can recognise such a person, so its score says little about new ones. `persons.py` finds persons who have a
 column of their own. This check looks at the random examples in `survey.sample`. It advises `--user-pattern`, which
 declares each person a *user*, so that the split keeps all of a person's examples on one side.
+
+A `Survey` numbers the examples of its `parts`, training and held out, in one sequence. `sample` has indices into it,
+and `entries` has each example's user and `source`, which is its file or row.
 """
 
 from __future__ import annotations
@@ -84,7 +87,9 @@ def _kinds_of_names(survey: Survey) -> Iterator[_Names]:
         if column.reason not in (ID, UNIQUE_WORDS):
             continue
         if all(column.name in origin.contents.table.columns for origin in origins):
-            cells = np.concatenate([origin.contents.table.columns[column.name][origin.rows] for origin in origins])
+            # `origin.rows` has the row of each of a part's examples in its table.
+            cells_by_part = [origin.contents.table.columns[column.name][origin.rows] for origin in origins]
+            cells = np.concatenate(cells_by_part)
             yield _Names(column.name, list(map(str, cells[survey.sample])), ("--user", column.name))
 
 
@@ -115,8 +120,11 @@ def _are_persons(survey: Survey, groups: Indices) -> bool:
     pairs = survey.sample[neighbours[in_one_group]]
     if len(pairs) < MIN_PAIRS:
         return False
-    # `explained` is 1 if the labels within all pairs agree, and about 0 if they agree only by chance.
+    # `explained` is 1 if the labels within all pairs agree, and about 0 if they agree only by chance. It must exceed
+    # the threshold `TELLING` by more than chance could.
     if survey.explained(pairs) > TELLING + chance_margin(len(pairs)):
         return True
     # Otherwise compare the inputs. The sample is shuffled, so its neighbours are random pairs.
-    return bool(np.median(survey.distances(pairs, adjacent(survey.sample))) < _ALIKE)
+    random_pairs = adjacent(survey.sample)
+    relative_distances = survey.distances(pairs, random_pairs)
+    return bool(np.median(relative_distances) < _ALIKE)

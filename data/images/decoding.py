@@ -104,7 +104,7 @@ def open_upright(source: Path | IO[bytes]) -> tuple[Image.Image, tuple[int, int]
         # If the EXIF rotation has turned landscape into portrait or the reverse, the original's sides swap too.
         if (upright.width < upright.height) != (width < height):
             width, height = height, width
-        return _with_channels(_eight_bits(upright, None), 3), (width, height)
+        return _with_channels(_eight_bits(upright, grey_range=None), channels=3), (width, height)
 
 
 def read_levels(source: Path | IO[bytes]) -> Levels | None:
@@ -274,9 +274,11 @@ def _levels_of(image: Image.Image) -> Levels:
     """Return the lowest and highest value of an image. Missing measurements do not count."""
     pixels = np.asarray(image)
     if pixels.dtype.kind != "f":
-        return Levels(int(pixels.min()), int(pixels.max()), True)
+        return Levels(int(pixels.min()), int(pixels.max()), whole=True)
     measured = pixels[np.abs(pixels) < _NO_MEASUREMENT]
-    return Levels(float(measured.min()), float(measured.max()), False) if measured.size else Levels(0, 0, False)
+    if not measured.size:
+        return Levels(0, 0, whole=False)
+    return Levels(float(measured.min()), float(measured.max()), whole=False)
 
 
 def _scaled_to_eight_bits(image: Image.Image, grey_range: GreyRange) -> Image.Image:

@@ -7,6 +7,11 @@ A gap is a missing value, and a user is the owner of some rows. A label is a cla
 as the nearest of some fixed numbers, its levels, which then serve as classes.
 A schema column's `gap` is the number that fills its gaps, or None if rows with a gap are skipped. A gap code is a
 number such as -9 that stands for a gap. The notation is a table's decimal sign and its order of day and month.
+
+A `Table` has the raw `columns` by name. Its file can declare the `label`, the `user` column, and the `classes` of a
+column. `table.row(i)` names a row for messages. `Contents` maps a column's name to its parsed cells, and `contents.of`
+selects several columns. One column can become several values of a vector, whose slice `positions_of` yields.
+"The users' rows" are the training rows, as opposed to the held-out ones.
 """
 
 from __future__ import annotations
@@ -86,12 +91,12 @@ def vectors_of(
     # 2. Read the labels. Guess their type, unless --predict states it or the file declares class names.
     contents = rows.contents
     is_guess = options.predict is None and label not in table.classes
-    quantity = options.predict == "quantity"
+    has_quantity = options.predict == "quantity"
     if is_guess:
-        quantity = is_quantity(contents[label]) and _are_numbers(classes)
-    unit = contents[label].unit if quantity else ""
+        has_quantity = is_quantity(contents[label]) and _are_numbers(classes)
+    unit = contents[label].unit if has_quantity else ""
     _note_units(contents.of(candidates), details.append)
-    if quantity:
+    if has_quantity:
         rows.read_quantities(label, unit)
     else:
         rows.read_classes(label, classes or ())
@@ -107,12 +112,13 @@ def vectors_of(
     rows.read_values(columns, user, fill=fill, known=True)
 
     # 4. Divide the rows. The first part is for the users, and a second one is held out.
-    strata = [None] * len(rows.labels) if quantity else rows.labels.tolist()
-    parts = replace(splitter, note=details.append).indices(users_of(rows.table, user), strata, rows.origin)
+    strata = [None] * len(rows.labels) if has_quantity else rows.labels.tolist()
+    users = users_of(rows.table, user)
+    parts = replace(splitter, note=details.append).indices(users, strata, rows.origin)
 
     # 5. Record all decisions in the schema.
     predicted: ClassLabel | QuantityLabel
-    if quantity:
+    if has_quantity:
         levels = tuple(map(float, classes)) if classes else levels_of(_for_levels(rows, parts, other, label, unit))
         low = float(rows.labels.min())
         high = float(rows.labels.max())
@@ -122,7 +128,8 @@ def vectors_of(
         predicted = ClassLabel(name=label, classes=check_name_lengths(tuple(class_names)))
     if fill:
         # Only the users' rows decide how gaps are filled.
-        columns = _filled(columns, rows.values[parts[0]])
+        training_rows = parts[0]
+        columns = _filled(columns, rows.values[training_rows])
     schema = TableSchema(
         columns=columns,
         label=predicted,
@@ -293,7 +300,8 @@ class _Rows:
             if isinstance(column, CategoryColumn):
                 # An empty cell is encoded as all zeros, which is a valid input. It counts as missing only with `fill`,
                 # so that the test below can recognise a row that is completely empty.
-                missing[:, span] = fill & ~self.values[:, span].any(axis=1, keepdims=True)
+                is_empty = ~self.values[:, span].any(axis=1, keepdims=True)
+                missing[:, span] = fill & is_empty
             elif column.gap is not None:
                 missing[:, span] = False
         incomplete = np.flatnonzero(missing.all(axis=1) if fill else missing.any(axis=1)).tolist()

@@ -4,6 +4,8 @@ A model is either an export that runs by itself (an ``InferenceModel``), or it b
 graphs and weights that clients train, which its *manifest* describes.
 
 A regression model estimates a *quantity*. Ranges of that number serve as its classes, so the same counts apply to it.
+A *task type* decodes examples, and turns a model's outputs into predictions and scores. ``ModelFacts`` describe a
+model's input and classes.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Define the values that pass between a simulated run and the learner that trains its users.
+"""Define and construct the values that pass between a simulated run and the learner that trains its users.
 
 The learner gets the tasks of a round with ``RoundInputs``, and returns a ``TrainedUpdate`` for each. It can be in
 another process, so all these values can be pickled. A user's *state* is what one training leaves for the next, such as

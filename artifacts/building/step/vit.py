@@ -92,8 +92,9 @@ def _converted(weights: Mapping[str, Tensor], layers: int) -> dict[str, Tensor]:
     positions = weights["vit.embeddings.position_embeddings"][0].clone()
     positions[0] += weights["vit.embeddings.cls_token"][0, 0]
     positions[1:] += weights[f"{patches}.bias"]
+    patch_matrix = weights[f"{patches}.weight"].flatten(1)  # [outputs, inputs]
     tensors = {
-        "patches": weights[f"{patches}.weight"].flatten(1).unflatten(0, (-1, PANEL)).transpose(1, 2),
+        "patches": patch_matrix.unflatten(0, (-1, PANEL)).transpose(1, 2),
         "positions": positions,
         "norm": norm("layernorm"),
     }
@@ -128,6 +129,7 @@ def _rounded(rows: Tensor, largest: int, length: int) -> tuple[Tensor, Tensor]:
     by_sum = by_place_in_group.unflatten(-1, (2, 2)).sum(-1)
     lengths = by_sum.amax(-1).sqrt()
     peaks = blocks.abs().amax(-1)
+    # The lower limit keeps a block of zeros from dividing by zero.
     scales = torch.maximum(peaks / largest, lengths / length).clamp_min(1e-20)[..., None]
     return (blocks / scales).round(), scales
 
@@ -144,6 +146,8 @@ def to_panels(matrix: Tensor) -> Tensor:
 
 def from_panels(panels: Tensor) -> tuple[Tensor, Tensor]:
     """Return the integers [outputs, blocks, 128] and scales [outputs, blocks, 1] of a stored matrix."""
+    # A block has PANEL * BLOCK bytes of weights, and then its scales.
+    # ``groups`` is [panels, outputs, blocks, groups, 4].
     groups = panels[..., : PANEL * BLOCK].unflatten(2, (-1, PANEL, 4)).permute(0, 3, 1, 2, 4)
     scales = panels[..., PANEL * BLOCK :].contiguous().view(torch.float32).transpose(1, 2)
     return groups.flatten(3).flatten(0, 1).float() - _ZERO_POINT, scales.flatten(0, 1)[..., None]
@@ -157,6 +161,7 @@ def features_of(tensors: Mapping[str, Tensor], config: Mapping[str, Any], inputs
         return functional.layer_norm(rows, gain.shape, gain, offset, config["layer_norm_eps"])
 
     def linear(name: str, rows: Tensor) -> Tensor:
+        # Both functions return integers and their scales, whose product is the rounded values.
         activations = torch.mul(*_rounded(rows, _MAX_ACTIVATION, _ACTIVATION_LENGTH))
         matrix = torch.mul(*from_panels(tensors[name]))
         return functional.linear(activations.flatten(-2), matrix.flatten(-2), tensors[f"{name}.bias"])
@@ -167,6 +172,7 @@ def features_of(tensors: Mapping[str, Tensor], config: Mapping[str, Any], inputs
     tokens += tensors["positions"]
     for layer in range(config["num_hidden_layers"]):
         qkv = linear(f"{layer}.qkv", norm(f"{layer}.attention_norm", tokens))
+        # From [n, tokens, 3 * width] to three times [n, heads, tokens, width of a head].
         queries, keys, values = qkv.unflatten(2, (3, config["num_attention_heads"], -1)).permute(2, 0, 3, 1, 4)
         mixed = functional.scaled_dot_product_attention(queries, keys, values)
         tokens += linear(f"{layer}.out", mixed.transpose(1, 2).flatten(2))
