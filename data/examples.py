@@ -1,7 +1,8 @@
-"""Hold labelled examples in memory, between reading their source and writing their dataset folder.
+"""Hold labelled examples in memory, and finish them as a dataset: scale them, settle their classes, and write them.
 
 `parts` are the sets into which a source was split: first the training examples, and then any held-out ones. An
 `ImageEntry` contains the id, label and user of an example of any form, not only of an image.
+A `Scaling` lists the `mean`, the `deviation` and the name (`columns`) of each value in a vector.
 """
 
 from __future__ import annotations
@@ -110,10 +111,9 @@ def _merged_scaling(measured: Scaling, earlier: Scaling | None) -> Scaling:
         return measured
     earlier_by_name = dict(zip(earlier.columns, zip(earlier.mean, earlier.deviation, strict=True), strict=False))
     measurements = zip(measured.columns, measured.mean, measured.deviation, strict=True)
-    mean, deviation = zip(
-        *(earlier_by_name.get(name, (mean, deviation)) for name, mean, deviation in measurements), strict=True
-    )
-    return Scaling(mean=mean, deviation=deviation, columns=measured.columns)
+    merged = [earlier_by_name.get(name, (mean, deviation)) for name, mean, deviation in measurements]
+    means, deviations = zip(*merged, strict=True)
+    return Scaling(mean=means, deviation=deviations, columns=measured.columns)
 
 
 def _measure_scaling(examples: Examples) -> Scaling:

@@ -2,6 +2,10 @@
 
 This is the Python form of ``fedbus data prepare``. Its arguments are generated from the same declarations as the
 command's options. It returns a ``Dataset``, which prints what was understood and can be passed as ``data=``.
+
+A *finding* is a warning of the data checks. Its ``options`` are the words of a command line that would follow its
+advice. An option's declaration has three names: ``name`` in Python, ``flag`` in the command, and ``field_name`` in
+``Preparation``.
 """
 
 from __future__ import annotations

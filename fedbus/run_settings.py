@@ -1,4 +1,4 @@
-"""Prepare a run from the arguments of a Python function, such as ``fedbus.simulate`` or ``Fedbus.start``.
+"""Prepare a run from the arguments of a Python function such as ``fedbus.simulate``, and pass on the run's warnings.
 
 The arguments become the same ``RunRequest`` as the options of a command. What a command would print reaches the
 program through ``logging`` and ``warnings``.

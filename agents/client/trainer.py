@@ -1,7 +1,8 @@
 """Turn a task into an upload, for the native client in ``runner``.
 
 A task is one user's work in one round. It refers to the user's examples (the *shard*) and to the round's settings (the
-*spec*), which the trainer downloads. ``RoundUploads`` encodes the result, and in a protected run masks it.
+*spec*), which the trainer downloads. ``RoundUploads`` encodes the result. In a *protected* run, which uses secure
+aggregation, it also masks it. The ``ClientPolicy`` lists the privacy guarantees without which the client refuses a run.
 
 Longer tasks are trained in a thread, so that the connection to the gateway stays alive meanwhile.
 """

@@ -1,6 +1,7 @@
-"""Estimate what a labelling will cost.
+"""Look up the prices of the vision models that label images through an API, and estimate what a labelling will cost.
 
-``ModelTable`` has the prices of the models behind an API. ``estimate`` computes the expected cost from them.
+``ModelTable`` lists each model's prices, and the date on which OpenAI stops offering it. ``estimate`` computes the
+expected cost from the prices. An image's *detail* is the resolution at which the API is asked to look at it.
 """
 
 from __future__ import annotations
@@ -250,6 +251,7 @@ def estimate(
     requests = math.ceil(images / images_per_request)
     text = prompt.system + prompt.schema_text(min(images, images_per_request)) if images else ""
     per_image = image_tokens(like.shape[0], like.shape[1], prompt.detail, facts) + _MESSAGE_TOKENS
+    # A request has two messages: the system's with the instructions, and the user's with the images.
     text_tokens = math.ceil(len(text) / CHARACTERS_PER_TOKEN) + 2 * _MESSAGE_TOKENS
     prompt_tokens = requests * text_tokens + images * per_image
     largest_prompt = text_tokens + min(images, images_per_request) * per_image

@@ -1,5 +1,9 @@
 """Select the parameters of a torch model that a training mode, such as `head` or `last-2`, trains.
 
+The modes are `full`, `head` (the output layers), `head-weight` (only their last weight), `last-N` (the last N blocks
+and all that follows), `lora:RANK`, or a shell pattern for names. A `TrainMode` has N in `size`, and the pattern in
+`names`.
+
 The last layers of a model are those that it uses last, which need not be those that it defines last. `order_of_use`
 finds this order from a forward pass. The other functions take it as `used`, and fall back on the order of definition.
 """

@@ -6,6 +6,10 @@ is trained user by user with the ordinary `StepEngine`, which also does all pred
 
 A session is such a graph, opened in onnxruntime. The graph for `many` users has a first axis for them, and the graph
 for a single user does not. "Feeds" are the inputs of a graph, by name.
+
+A step takes FEATURES (the outputs of the frozen layers), TARGETS (class probabilities), PARAMETERS and the learning
+RATE. It returns the LOSS and NEW_PARAMETERS. An optimizer such as AdamW also takes its STATE and the STEP number, and
+returns NEW_STATE. `spec.state` is the number of vectors in that state.
 """
 
 from __future__ import annotations
@@ -97,7 +101,8 @@ class ManyUsersEngine:
         """
         # Each user has the old and the new parameters, and the optimizer's state, in float32.
         vectors = 2 + self._single.spec.state
-        user_bytes = self._manifest.memory.step_per_image * batch + 4 * vectors * self._manifest.trainable_count
+        parameter_bytes = np.float32().itemsize * vectors * self._manifest.trainable_count
+        user_bytes = self._manifest.memory.step_per_image * batch + parameter_bytes
         most = min(_MOST_USERS, _CALL_BYTES // user_bytes)
         return most if most > 1 and self._session(batch, many=True) else 1
 
@@ -170,8 +175,9 @@ class ManyUsersEngine:
 
         All arrays have a first axis for the users.
         """
-        many = len(self._steps) > 1
-        everyone = len(users) == len(self._steps)
+        user_count = len(self._steps)
+        many = user_count > 1
+        everyone = len(users) == user_count
         session = self._session(features.shape[1], many=many)
         if many and session is None:
             raise EngineError(
@@ -216,7 +222,8 @@ class ManyUsersEngine:
     def _advance_alone(self, features: Floats, targets: Floats) -> Floats:
         """Take a step for the only user with the graph that serves batches of any size."""
         self._divide((self._manifest.trainable_count,))
-        feeds = {**self._single.task_feeds(), PARAMETERS: self._parameters[0][0]}
+        (whole,) = self._parameters  # [1, trainable_count]
+        feeds = {**self._single.task_feeds(), PARAMETERS: whole[0]}
         if self._state is not None:
             # `advance` adds 1 to the step number itself, and writes its results into `feeds`.
             feeds |= {STATE: self._state[0], STEP: np.array(self._steps[0], np.float32)}

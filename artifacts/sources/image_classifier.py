@@ -1,4 +1,10 @@
-"""Load a Hugging Face image classifier to build artifacts from, with the pixel statistics that it was trained on."""
+"""Load a Hugging Face image classifier to build artifacts from, and give its head the wanted classes.
+
+The *head* is the last layers, which turn features into logits, and the *body* is the rest. `load_base` keeps, reorders
+or replaces the head. It also reads the settings of the model's *image processor* from the file `FILE_NAME`, so that
+images get the size and the pixel statistics that the model was trained on. Text classifiers share the functions for
+class names.
+"""
 
 from __future__ import annotations
 
@@ -153,11 +159,10 @@ def load_base(
     channels = getattr(model.config, "num_channels", 3)
     processor = fetch_json(source, FILE_NAME)
     try:
-        # `steps` describes the preprocessing: resizing, mean and deviation, and the order of the channels.
-        steps, size = image_steps(processor, config.to_dict(), channels)
+        preprocessing, size = image_steps(processor, config.to_dict(), channels)
     except PreparationError as error:
         raise ExportError(f"{source!r}: {error.message}", hint=error.hint) from None
-    if steps.swaps_channels:
+    if preprocessing.swaps_channels:
         _swap_channels(model)
     configured_size = getattr(config, "image_size", None)
     if size is not None and configured_size is not None and size != sides(configured_size):
@@ -165,13 +170,13 @@ def load_base(
     base = ImageModel(
         model=model.eval(),
         name=Path(source).name or source,
-        mean=steps.mean,
-        std=steps.std,
+        mean=preprocessing.mean,
+        std=preprocessing.std,
         licence=fetch_licence(source),
         origin={"source": source, "revision": getattr(config, "_commit_hash", None), "processor": processor},
         size=size,
-        resizing=steps.resizing,
-        swaps_channels=steps.swaps_channels,
+        resizing=preprocessing.resizing,
+        swaps_channels=preprocessing.swaps_channels,
     )
     if classes is None:
         return base

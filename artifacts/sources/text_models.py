@@ -2,6 +2,9 @@
 
 Training artifacts are the ONNX graphs and weights that clients train with, and their manifest describes them. The
 classifier's torch module takes token ids only, and computes the attention mask from the padding token.
+
+The `classes` of a `Tokenizer` are its vocabulary: the text of each token, in the order of their ids. They are unrelated
+to the classes that the model predicts.
 """
 
 from __future__ import annotations
@@ -135,8 +138,11 @@ def load_text_classifier(
         module = MeanPoolingClassifier(
             model, padding, classes=len(names), frozen=frozen, seed=seed, tokenizer=tokenizer
         )
-        is_named = module.start_from_names(texts_for(names, descriptions or {}), tokenizer, tokens)
-        about_head = {POOLING_KEY: {"layers": list(module.layers), "length": module.length}, FROM_NAMES_KEY: is_named}
+        starts_from_names = module.start_from_names(texts_for(names, descriptions or {}), tokenizer, tokens)
+        about_head = {
+            POOLING_KEY: {"layers": list(module.layers), "length": module.length},
+            FROM_NAMES_KEY: starts_from_names,
+        }
 
     # The manifest lists the classes itself.
     settings = json.loads(model.config.to_json_string())

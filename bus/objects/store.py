@@ -1,4 +1,8 @@
-"""Write immutable objects, named by their SHA-256, to JetStream's object store. ``reader.py`` reads them.
+"""Provide ``ObjectStore``, which keeps immutable objects, named by their SHA-256, in JetStream's object store.
+
+This module adds writing, batches and the cleanup of failed uploads to ``ObjectReader``, which reads single objects.
+Both send their requests through ``bucket``. A ``Ref`` contains an object's name, digest and size, and a ``RefWithin``
+refers to a range of bytes inside an object. A *short* object fits into one chunk.
 
 An upload sends the bytes in chunks, under a unique id (``nuid``). A metadata message then links the object's name to
 this id. The metadata is written only if ``replaces`` is still the sequence of the last message for that name, or 0 for
@@ -246,12 +250,12 @@ class ObjectStore(ObjectReader):
             nuid = self._new_upload_id()
             try:
                 if 0 < ref.size <= CHUNK_BYTES:
-                    only = b"".join([chunk async for chunk in chunks()])
-                    if await self.bucket.write_short(ref, nuid, only, replaces=replaces):
+                    only_chunk = b"".join([chunk async for chunk in chunks()])
+                    if await self.bucket.write_short(ref, nuid, only_chunk, replaces=replaces):
                         return
                     continue
-                first, count = await self.bucket.send(nuid, chunks())
-                if await self.bucket.write_meta(ref, nuid, first=first, chunks=count, replaces=replaces):
+                first_sequence, count = await self.bucket.send(nuid, chunks())
+                if await self.bucket.write_meta(ref, nuid, first=first_sequence, chunks=count, replaces=replaces):
                     return
             except (nats.errors.Error, TimeoutError) as error:
                 # A broker with a full disk replies that its service is unavailable.

@@ -5,7 +5,15 @@ with the training example that follows it, its *neighbour*. Such pairs *explain*
 always agree, and 0 if they agree only by chance. `Column.explained` is that share for pairs with similar values in the
 column. An input's *distance* is how much it differs between neighbours, where 1 is as much as within unrelated pairs.
 
-A `Survey` has the training and held-out examples, and their source's columns. A finding is a warning with advice.
+A `Survey` numbers the training and the held-out examples as one sequence. An *order* is an array of these indices, and
+*pairs* are such indices [n, 2]. `survey.shuffled` is a random order, and `survey.sample` is its beginning.
+`adjacent(order)` pairs each example with the next one, so `adjacent(survey.sample)` gives unrelated pairs.
+
+`survey.columns` are all columns of the source, and `survey.inputs` are those that the model gets. The others are
+`left_out`. A column's `values` contain a number for each example, with infinity for a missing one.
+
+A *finding* is a warning with advice, which ends with the options to pass. `survey.new_split` adds the option that
+splits the examples anew, if the advice needs it.
 """
 
 from __future__ import annotations
@@ -60,13 +68,12 @@ def find_neighbours(survey: Survey, persons: Column | None) -> Iterator[Finding]
     if survey.options.latest:
         # `--latest` holds out the last examples already.
         return
-    # These are the indices of all examples, in the order of the source.
-    rows = np.argsort(survey.positions)
-    times = [column for column in survey.columns if _orders_examples(column, rows)]
+    file_order = np.argsort(survey.positions)
+    times = [column for column in survey.columns if _orders_examples(column, file_order)]
     found = _neighbours_in_time(survey, times, persons)
     # Adjacent rows of one person are alike without being a series.
     if found is None and persons is None:
-        found = _neighbours_in_file(survey, times, rows)
+        found = _neighbours_in_file(survey, times, file_order)
     if found:
         yield found
 
@@ -131,42 +138,47 @@ def _clearly_exceeds(explained: float, baseline: float, pairs: int) -> bool:
 
 def _model_can_find_neighbours(survey: Survey, time: Column, pairs: Indices) -> bool:
     """Return whether a model gets the time itself, or an input that changes slowly with it."""
-    return not time.left_out or bool(survey.distances(pairs, adjacent(survey.sample)).min() < _ALIKE)
+    if not time.left_out:
+        return True
+    unrelated_pairs = adjacent(survey.sample)
+    return bool(survey.distances(pairs, unrelated_pairs).min() < _ALIKE)
 
 
-def _neighbours_in_file(survey: Survey, times: list[Column], rows: Indices) -> Finding | None:
+def _neighbours_in_file(survey: Survey, times: list[Column], file_order: Indices) -> Finding | None:
     """Find a series by the order of the source, such as the frames of a recording.
 
     Evidence: adjacent rows have similar labels. In addition, most inputs are alike, or two are nearly equal.
     Limits: it misses a shuffled series. It can be wrong about a file that is sorted by several related inputs.
     """
-    pairs = _pairs_across_split(survey, rows)
+    pairs = _pairs_across_split(survey, file_order)
     explained = survey.explained(pairs)
     if explained <= _NOTICEABLE + chance_margin(len(pairs) + 1):
         return None
     # Many files are sorted by their label, which harms nothing. So the pairs to compare with have similar labels too.
-    others = adjacent(survey.by_label(survey.sample))
-    are_alike = explained > _MUCH and typical_distance(survey.distances(pairs, others)) < _ALIKE
-    if not (are_alike or _inputs_tell_time(survey, pairs, others)):
+    control_pairs = adjacent(survey.by_label(survey.sample))
+    are_alike = explained > _MUCH and typical_distance(survey.distances(pairs, control_pairs)) < _ALIKE
+    if not (are_alike or _inputs_tell_time(survey, pairs, control_pairs)):
         return None
     evidence = (
         f"neighbouring examples are in both parts, have similar inputs, and explain {explained:.0%} of each "
         "other's label"
     )
     advice = "if they form a series, hold out the last ones with"
-    return finding("time", evidence, advice, "--latest", _order_to_advise(times, pairs, others), *survey.new_split)
+    return finding(
+        "time", evidence, advice, "--latest", _order_to_advise(times, pairs, control_pairs), *survey.new_split
+    )
 
 
-def _inputs_tell_time(survey: Survey, neighbours: Indices, others: Indices) -> bool:
+def _inputs_tell_time(survey: Survey, neighbours: Indices, control_pairs: Indices) -> bool:
     """Return whether several inputs hardly change between neighbours, as interest rates do from day to day."""
     # One such input may just be the column that the file is sorted by. So may several columns in which most cells have
     # one value, so these do not count.
     sparse = [column for column in survey.inputs if column.has_usual_value]
-    distances = survey.distances(neighbours, others, without=sparse)
+    distances = survey.distances(neighbours, control_pairs, without=sparse)
     return bool(np.count_nonzero(distances < _NEARLY_EQUAL) > 1)
 
 
-def _order_to_advise(times: list[Column], neighbours: Indices, others: Indices) -> str:
+def _order_to_advise(times: list[Column], neighbours: Indices, control_pairs: Indices) -> str:
     """Return the value for `--latest`: a column of dates in which neighbours are close, or `ROW` for the file's order.
 
     Dates are preferred, because a file's last rows may be the whole series of one shop, and not the latest times.
@@ -174,13 +186,13 @@ def _order_to_advise(times: list[Column], neighbours: Indices, others: Indices) 
     for column in times:
         if column.is_date and np.isfinite(column.values).all():
             near = np.median(np.abs(np.diff(column.values[neighbours])))
-            far = np.median(np.abs(np.diff(column.values[others])))
+            far = np.median(np.abs(np.diff(column.values[control_pairs])))
             if near < _NEARLY_EQUAL * far:
                 return column.name
     return ROW
 
 
-def _orders_examples(column: Column, rows: Indices) -> bool:
+def _orders_examples(column: Column, file_order: Indices) -> bool:
     """Return whether a column has dates, or times that the file is sorted by. This excludes durations."""
     if not column.is_time or column.distinct < _MIN_TIMES:
         return False
@@ -188,12 +200,12 @@ def _orders_examples(column: Column, rows: Indices) -> bool:
         return True
     if column.content.kind == "words":
         return False
-    values = column.values[rows]
+    values = column.values[file_order]
     rising = np.count_nonzero(values[1:] > values[:-1])
     falling = np.count_nonzero(values[1:] < values[:-1])
     # The file may be sorted in either direction.
     steps_back = min(rising, falling)
-    largest = column.tally.values[-1]
+    largest = column.tally.values[-1]  # The tally lists the distinct values in ascending order.
     if largest in _CYCLE_ENDS:
         return bool(steps_back == 0)
     return bool(steps_back <= _MAX_STEPS_BACK * max(rising, falling))

@@ -6,6 +6,10 @@ of the input always have the same label, and 0 if their labels agree only by cha
 
 The rules here judge each input alone, and those in `joint_leaks.py` judge several together. No rule can know when an
 input was measured, so each can be wrong about an *honest* input, one that is known in time, if the task is easy.
+
+A `Survey` describes the examples, with a `Column` for each of the model's `inputs`, and the name of the `label`. A
+`Leak` contains the suspected columns, and the evidence as a clause. It becomes a *finding*: a warning with advice,
+which ends with the options to pass. A finding names at most `MAX_NAMED` columns.
 """
 
 from __future__ import annotations

@@ -5,6 +5,10 @@ was requested, has the held-out examples for evaluation. Image files are convert
 
 The content is a `Table`, `Texts` (a mapping from each user to running text, for a language model), `LabelledTexts` to
 classify, or `Examples` with images that were stored as arrays. A user is a participant who owns some of the examples.
+
+A table's *schema* says how its columns are encoded as vectors. `vectors_of` infers one and splits the rows, whereas
+`vectors_like` applies a given one. `Examples` and an earlier dataset both store their schema as `table`. The `entries`
+of `Examples` contain each example's label and user. Running text is cut into *windows* of tokens.
 """
 
 from __future__ import annotations

@@ -9,6 +9,10 @@ This is the first step of preparing data, and `conversion.py` is the second. The
 All take a callback `note`, which receives a sentence on each guess and on skipped data.
 The type of a `Part` shows its content: a `list` has images, a `Table` has rows, and the other types have texts or
 finished examples. A *user* is the person to whom an example belongs.
+
+`SourceOptions` contains the options of `fedbus data prepare`. `options.reject_except(names, what)` raises an error if
+one is set that does not apply to this kind of source. A `TableUse` says what to make of a table: its `kind` (see
+`_OPTIONS`), the `column` with its images or texts, and the columns with its `label` and its `user`.
 """
 
 from __future__ import annotations
@@ -104,6 +108,7 @@ def read_parts(
         options.reject_except((), "an IDX file")
         return {WHOLE: read_mnist(source)}
     if is_batch(source):
+        # CIFAR calls its files batches.
         return read_cifar(source, options)
     # A file such as X_train.txt may have its labels in y_train.txt beside it. They are not needed if an option names a
     # label column, or asks for running text for a language model.
@@ -205,12 +210,14 @@ def _part_for_use(
     if use.kind == "continued":
         return join_texts(table.texts(use.column, "--text"), users)
     table = with_joined_label(table, use.label)
+    # The notation is the way in which the table writes decimals and dates.
     notation = likely_notation(table, [name for name in table.columns if name not in (use.column, use.label)])
     # The examples keep a link to their table, because the data checks later search its other columns for leaks.
-    origin = Origin(Contents(table, notation), np.arange(len(table)), use.label or "", use.column)
+    origin = Origin(Contents(table, notation), rows=np.arange(len(table)), label=use.label or "", subject=use.column)
     labels = labels_of(table, use.label, options, note=note)
     if use.label is not None and is_first:
         note(f"the label is {use.label}, with {len({*labels} - {None})} classes")
+    # Some formats store the labels as ids, and declare the class names themselves.
     classes = table.classes.get(use.label or "")
     match use.kind:
         case "classified":

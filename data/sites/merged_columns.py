@@ -6,6 +6,11 @@ functions, `columns` maps each site's name to its summary of the same column. A 
 privacy, sites hide values that fewer than `--min-count` rows have. `conflict` receives a sentence on each disagreement.
 
 In the schema, a column's `gap` is the number that fills its empty cells, which is the mean over all sites.
+
+A summary's `type` is "number", "date", "yes-no", "words" (categories), "text" (free text) or "id". Its `sums` contain
+one `Sums` for each number in a cell: the count (`summed`), the sum and the sum of squares. `moments` pools several of
+them into a mean and a deviation. `names_of(column)` names the model's inputs that a column becomes, such as one for
+each category.
 """
 
 from __future__ import annotations
@@ -80,9 +85,8 @@ def merge_column(name: str, columns: BySite, sites: Sequence[str], conflict: Not
     # the site or its region, such as a postcode, is exempt, because it differs between sites by nature.
     if types == {"number"} and not names_places(name, informative):
         informative = {**in_usual_unit(name, informative, conflict)}
-    return _numbers_or_dates(name, informative, are_dates="date" in types) or _without_deviation(
-        name, columns, conflict
-    )
+    merged = _numbers_or_dates(name, informative, are_dates="date" in types)
+    return merged or _without_deviation(name, columns, conflict)
 
 
 def _numbers_or_dates(name: str, informative: BySite, *, are_dates: bool) -> Input | None:
@@ -125,6 +129,7 @@ def _categories(name: str, columns: BySite, conflict: Note) -> CategoryColumn:
 
     Report a site that shares none of its words with another one, unless the column names sites or regions.
     """
+    # The most frequent word comes first. Spellings such as "Male" and "male" count as one word.
     sites_by_word = sites_by_value(columns, category_key)
     if len(columns) > 1 and not names_places(name, columns):
         for site in columns:
@@ -162,6 +167,7 @@ def scaling_of(inputs: Sequence[Input]) -> Scaling:
     The inputs of a series, such as pixel1 and pixel2, share theirs if their magnitudes are similar. Inputs without
     sums, such as categories, get 0 and 1, which leave them as they are.
     """
+    # Both mappings are by the name of an input. `sums` contains the sums of all sites, and `scales` mean and deviation.
     sums = {name: value for column, by_value in inputs for name, value in zip(names_of(column), by_value, strict=False)}
     scales = {name: moments(sums.get(name, ())) for column, _ in inputs for name in names_of(column)}
     for series in series_of(sums).values():

@@ -2,6 +2,10 @@
 
 A site, an institution with its own data, may pass anything that `fedbus data prepare` reads or writes. The result has
 one of a few forms (`SitePart`), from which the site computes its summary and later its examples.
+These forms are a `Table`, a list of image files, running texts by user, and `Examples` that are encoded already.
+
+`Contents` parses a table's columns on demand. Each parsed column has a `kind`, its cells as `numbers` (NaN if missing),
+the count of its `unreadable` cells, and the row and the cell of the first of these (`example`).
 """
 
 from __future__ import annotations
@@ -74,6 +78,7 @@ def _source_of(parts: Sequence[Part], without: Sequence[str], note: Note) -> Sit
     return SiteSource(
         _site_part(first, without, note),
         _site_part(others[0], without, note) if others else None,
+        # An earlier run may have divided the rows by columns that `without` now removes, so those stay available.
         whole_table=whole_table if without else None,
         has_unit_row=first is not parts[0],
     )
@@ -92,7 +97,7 @@ def _without_unit_row(part: Part, note: Note) -> Part:
     if not isinstance(part, Table) or len(part) <= FIFTH:
         return part
     # Count the numeric columns that have a word only in the first row, and those that have a number there.
-    words = numbers = 0
+    with_word = with_number = 0
     notation = Notation()
     # If the notation of numbers or dates is ambiguous, the default will do here.
     with suppress(QuestionError):
@@ -100,17 +105,18 @@ def _without_unit_row(part: Part, note: Note) -> Part:
     contents = Contents(part, notation)
     for name, cells in part.columns.items():
         if len(cells) != len(part):
+            # An NPZ file can contain shorter arrays, which do not belong to the rows.
             continue
         content = contents[name]
         if content.kind not in ("number", "date"):
             continue
         first_unreadable_row, _ = content.example
         if content.unreadable == 1 and first_unreadable_row == 0:
-            words += 1
+            with_word += 1
         elif not np.isnan(content.numbers[0]).all():
-            numbers += 1
+            with_number += 1
     # Some numbers are allowed, because even a row of units may have a running number and a label.
-    if words < max(2, numbers):
+    if with_word < max(2, with_number):
         return part
     note(f"{part.row(0)} has the units of the columns and was skipped")
     return part.at(np.arange(1, len(part)))
@@ -119,7 +125,8 @@ def _without_unit_row(part: Part, note: Note) -> Part:
 def _prepared(folder: Path) -> Examples:
     dataset = load_dataset(folder)
     manifest = dataset.manifest
-    examples = Examples(dataset.examples, manifest.images, manifest.classes, vocabulary=manifest.form.vocabulary)
+    entries = manifest.images  # Each example has an entry with its label and user, even if it is no image.
+    examples = Examples(dataset.examples, entries, manifest.classes, vocabulary=manifest.form.vocabulary)
     return replace(examples, scaling=manifest.scaling, table=manifest.table)
 
 
@@ -142,5 +149,6 @@ def _site_part(part: Part, without: Sequence[str], note: Note) -> SitePart:
         use = find_use(table, SourceOptions(), folder, note=lambda sentence: None)
         # In these tables, each row has an image: as pixel values, as the bytes of a file, or as the name of a file.
         if use.kind in ("pixels", "encoded", "files"):
-            return _site_part(read_sources(table, None, SourceOptions(), note=note)[0], (), note)
+            images = read_sources(table, held_out=None, options=SourceOptions(), note=note)[0]
+            return _site_part(images, without=(), note=note)
     return table

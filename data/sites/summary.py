@@ -3,6 +3,15 @@
 A site, such as a hospital, keeps its rows. The coordinator, who runs the study, merges the summaries of all sites into
 a common schema. `min_count` is the site's `--min-count`: a value that fewer rows have is *rare*. It is not named, and
 counts and sums are adjusted so that subtracting the frequent values does not reveal it. A *gap* is a missing cell.
+
+A site's data are a `Table`, a list of image files, running texts by user, or `Examples` that are encoded already.
+`rows` always contains the indices of the training rows. A table's column has two forms:
+
+- `table.cells(name)` is the column as it was read: a plain array, or `Cells` for text. `Cells` stores each distinct
+  cell once in `values`, and each row's index into these in `codes`.
+- `contents[name]` is the parsed column, a `Content`. It has a `kind` (number, date, yes-no or words), and counts its
+  `filled` cells and its `distinct` values. Unless it consists of words, `numbers` contains each row's value, with NaN
+  in gaps.
 """
 
 from __future__ import annotations
@@ -47,6 +56,8 @@ _MAX_BLANKS_IN_NAME = 4
 """A name with more blanks, above a column of sentences, is probably one of these sentences."""
 _FEWEST_HIDDEN = 3
 """Fewest unknown numbers in a sum. The sum and the sum of squares would determine one or two."""
+_FEWEST_TO_GUESS = 2
+"""Fewest rows with the same value for which that value counts as guessable. Among unique values, none stands out."""
 Count = Annotated[int, Field(ge=0, le=10**12)]
 NoisyCount = Annotated[int, Field(ge=-(10**12), le=10**12)]
 Sum = Annotated[float, Field(ge=-1e90, le=1e90)]
@@ -90,6 +101,7 @@ class Summary(Frozen):
     min_count: Count
     training_examples: Count = 0
     image: ImageFormat | None = None
+    # How the table writes numbers and dates: its decimal mark, and whether the day comes before the month.
     decimal: Decimal = "."
     day_first: bool = False
     columns: Annotated[tuple[ColumnSummary, ...], FailFast()] = ()
@@ -104,8 +116,9 @@ def summarise(source: SiteSource, min_count: int, allowed: Collection[str] = ())
     if isinstance(data, Mapping):
         # A mapping has the texts for a language model, which need no description.
         return Summary(version=1, data="running text", min_count=min_count)
-    # Describe only the rows that a new run would train on, and not the held-out ones.
-    rows, _ = source.divided(Split()).rows()
+    # Describe only the rows that a new run would train on. An empty `Split` is one that no earlier run has determined.
+    division = source.divided(Split())
+    rows, _held_out_rows = division.rows()
     if isinstance(data, Table):
         fields = _table_fields(source.contents, rows, min_count, allowed)
     else:
@@ -114,6 +127,7 @@ def summarise(source: SiteSource, min_count: int, allowed: Collection[str] = ())
 
 
 def _table_fields(contents: Contents, rows: Rows, min_count: int, allowed: Collection[str]) -> dict[str, Any]:
+    """Return the fields of a table's `Summary`. A column of ids gets only its name and type, unless it is `allowed`."""
     check_header(contents.table)
     columns = []
     for name in contents:
@@ -178,13 +192,14 @@ def _column(contents: Contents, name: str, rows: Rows, min_count: int) -> Column
     """Describe these rows of a column. Its type follows from all rows."""
     content = contents[name]
     is_text = is_free_text(name, content)
+    # This is [rows, numbers in a cell], because a cell can be an array.
     numbers = _as_numbers(content)[rows].astype(np.float64).reshape(len(rows), -1)
     count = int(np.count_nonzero(~np.isnan(numbers).all(axis=1)))
     fields = dict[str, Any](name=name, type="text" if is_text else content.kind, count=count, gaps=len(rows) - count)
     if count < min_count:
         return ColumnSummary(**fields)
     if is_text:
-        texts = contents.table.at(rows).texts(name, "")
+        texts = contents.table.at(rows).texts(name, option="")
         return ColumnSummary(**fields, usual_length=usual_length(texts, open_tokenizer()))
     is_listed = numbers.shape[1] == 1 and _may_be_categories(name, content)
     if is_listed:
@@ -199,7 +214,8 @@ def _column(contents: Contents, name: str, rows: Rows, min_count: int) -> Column
 def _as_numbers(content: Content) -> NDArray[Any]:
     """Return the number in each row, or the index of its word. Gaps are NaN."""
     if content.kind == "words" and content.cells:
-        return content.cells.spread(np.arange(content.distinct, dtype=float))
+        word_indices = np.arange(content.distinct, dtype=float)
+        return content.cells.spread(word_indices)  # This looks up the entry for each row's word.
     return content.numbers
 
 
@@ -210,12 +226,15 @@ def _may_be_categories(name: str, content: Content) -> bool:
     if content.distinct <= FEW_VALUES:
         return True
     if content.kind == "words":
+        # Words recur if each fills at least two cells on average.
         return content.distinct <= content.filled / 2
-    return usual_label([name]) is not None and not is_quantity(content)
+    # Many distinct numbers can still be class ids, if the column is named like a label and they are no measurements.
+    has_label_name = usual_label([name]) is not None
+    return has_label_name and not is_quantity(content)
 
 
 def _count_words(contents: Contents, name: str, rows: Rows, numbers: NDArray[np.float64]) -> Counter[str]:
-    """Count the values of these rows, each under one of its spellings."""
+    """Count the values of these rows. Cells with equal `numbers` are one value, spelt as in its first row."""
     cells = contents.table.cells(name)
     values, first_indices, counts = np.unique(numbers, return_index=True, return_counts=True)
     is_filled = ~np.isnan(values)
@@ -262,7 +281,7 @@ def _sums(numbers: NDArray[np.float64], min_count: int, *, are_listed: bool) -> 
     """
     values, counts = np.unique(numbers[~np.isnan(numbers)], return_counts=True)
     # The coordinator knows the listed values, and can guess the most frequent one of a column that lists none.
-    fewest_known = min_count if are_listed else counts.max(initial=2)
+    fewest_known = min_count if are_listed else counts.max(initial=_FEWEST_TO_GUESS)
     is_known = counts >= fewest_known
     rare = int(counts[~is_known].sum())
     if rare < min_count:

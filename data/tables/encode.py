@@ -2,6 +2,10 @@
 
 Numbers stay as they are, yes and no become 1 and 0, and a date becomes the days since its column's `first` day.
 Categories are one-hot encoded, with one more position for all words that the schema does not list.
+
+A `Column` is the schema's description of a column, and a `Content` is the table's parsed column. The latter contains
+`numbers` for each row, with dates as days since 1970, or else `cells` with the distinct words in `values`. It also
+counts its `filled` and its `unreadable` cells, and keeps the row and the cell of one of these as an `example`.
 """
 
 from __future__ import annotations
@@ -96,13 +100,13 @@ def _encode_words(column: CategoryColumn, content: Content, target: NDArray[np.f
     words = [as_text(value) or "" for value in cells.values]
     # Look up each distinct word as it is, and then regardless of case. Unknown words share the last position.
     unknown_position = len(index)
-    numbers = [index.get(word, folded.get(category_key(word), unknown_position)) for word in words]
+    word_positions = [index.get(word, folded.get(category_key(word), unknown_position)) for word in words]
     # `codes` has each row's index among the distinct words. That of an empty cell is -1, which selects the appended -1.
-    positions = np.array([*numbers, -1])[cells.codes]
+    positions = np.array([*word_positions, -1])[cells.codes]
     target[:] = 0
     filled = np.flatnonzero(positions >= 0)
     target[filled, positions[filled]] = 1
-    unknown = [word for word, number in zip(words, numbers, strict=True) if number == unknown_position]
+    unknown = [word for word, number in zip(words, word_positions, strict=True) if number == unknown_position]
     if known or not unknown:
         return []
     count = int(np.count_nonzero(positions == unknown_position))

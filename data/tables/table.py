@@ -1,4 +1,4 @@
-"""Hold a table as a reader or a data frame gives it: named columns, before their meaning is known.
+"""Hold a table as a reader gives it: named columns, before their meaning is known.
 
 A *gap* is a missing value: an empty cell, or a mark such as NA. A row's *user* is the person to whom it belongs.
 """

@@ -4,6 +4,19 @@ The *sources* of a run say where its data and its model come from. Every kind en
 model's files (its artifacts), its first weights, and a ``RunDataset``. That document lists the users, each with a
 reference to a *shard* with their examples. Only simulated users have shards. *Real users* keep their examples: they are
 sites, such as hospitals, or the visitors of a website.
+
+The kinds of sources are:
+
+- ``RunSources``: local folders with data and a model, for simulated users.
+- ``SiteSources``: a local model for real users. Its ``fields`` describe their data's format, as fields of
+  ``RunDataset``.
+- ``RunObjects``: the names of the three objects, which are in the store already.
+- ``DataForModel``: local data for a stored model.
+- ``StoredSources``: the result, with references to the three objects. It also names the ``partition``, the rule that
+  has divided the examples among the users, and carries the warnings of the data check (``findings``).
+
+A manifest lists the first weights as its file ``TRAINABLE``. ``check_protected_start`` concerns only runs with secure
+aggregation.
 """
 
 from __future__ import annotations
@@ -83,6 +96,7 @@ def _real_users(config: RunConfig) -> tuple[UserShard, ...]:
     """Return a user without examples for each site, or for each place: a slot in a round that any visitor can take."""
     if config.visitors:
         return tuple(UserShard(user=f"place-{number + 1}", shard=None) for number in range(config.users))
+    # The holder names the site's token, so that no other client gets the site's tasks.
     return tuple(UserShard(user=site, shard=None, holder=holder_of(site)) for site in config.sites)
 
 
@@ -132,7 +146,7 @@ async def _find_objects(bus: EventBus, config: RunConfig, sources: RunObjects) -
     if depends_on_model(config):
         check_methods(config, ArtifactManifest.model_validate_json(await bus.objects.get(artifacts)))
     if sources.forked_from is None:
-        dataset_ref, dataset = await put_with_states(bus.objects, dataset_ref, dataset, {})
+        dataset_ref, dataset = await put_with_states(bus.objects, dataset_ref, dataset, states={})
     dataset_ref = await without_backdoor(bus, dataset_ref, dataset)
     return StoredSources(dataset_ref, artifacts, base_model, dataset.partition, sources.forked_from, dataset.findings)
 
@@ -165,16 +179,16 @@ async def _put_data_for_model(bus: EventBus, config: RunConfig, sources: DataFor
     """Store new data for a stored model, after a check that they are like its training data."""
     try:
         manifest = ArtifactManifest.model_validate_json(await bus.objects.get(sources.artifacts))
-        before = RunDataset.model_validate_json(await bus.objects.get(sources.trained_on))
+        earlier_dataset = RunDataset.model_validate_json(await bus.objects.get(sources.trained_on))
     except ValidationError as error:
         raise DataMismatchError(
             f"the model's artifacts or dataset have an unsupported format: {describe_error(error)}"
         ) from None
     # The schema is checked first. ``read_sources`` would report other columns only as a wrong number of values.
     table = load_dataset(sources.data.users, verify=False).manifest.table
-    check_schema(sources.data.users, table, "the model's training data", before.table)
+    check_schema(sources.data.users, table, "the model's training data", earlier_dataset.table)
     read = read_sources(config, sources.data, manifest)
-    if read.users.manifest.scaling != before.scaling:
+    if read.users.manifest.scaling != earlier_dataset.scaling:
         raise DataMismatchError(
             f"{sources.data.users} was standardised differently than the model's training data",
             hint="start a run without --from, which trains a new model",
@@ -232,24 +246,24 @@ async def put_artifacts(bus: EventBus, manifest: AnyManifest, folder: Path) -> R
 
 async def _put_dataset(bus: EventBus, read: ReadData, partition: str) -> Ref:
     """Store the shards, the held-out examples, the true labels for the labeller, and the dataset that lists them."""
-    users = read.users
-    # For each simulated user, this has the indices of that user's examples in the dataset ``users``.
+    shared_data = read.users
+    # For each simulated user, this has the indices of that user's examples in ``shared_data``.
     owned = read.owned
     held_out = read.held_out
     names = [user_name(index, len(owned)) for index in range(len(owned))]
 
     async def put(group: Sequence[Sequence[int]]) -> list[Ref]:
-        shards = [encode_examples(users.examples[np.asarray(indices)]) for indices in group]
+        shards = [encode_examples(shared_data.examples[np.asarray(indices)]) for indices in group]
         if max(map(len, shards)) <= SHORT_BYTES:
             return await bus.objects.put_all(shards, media_type=MEDIA_TYPE)
         return [await bus.objects.put(shard, media_type=MEDIA_TYPE) for shard in shards]
 
     groups = [owned[start : start + _GROUP_SIZE] for start in range(0, len(owned), _GROUP_SIZE)]
     shards = [ref for refs in await in_parallel(put, groups) for ref in refs]
-    labels = users.labels
+    labels = shared_data.labels
     truth = {name: labels[np.asarray(indices)].tolist() for name, indices in zip(names, owned, strict=True)}
     dataset = RunDataset(
-        classes=tuple(users.classes),
+        classes=tuple(shared_data.classes),
         users=(
             *(UserShard(user=name, shard=shard) for name, shard in zip(names, shards, strict=True)),
             *read.at_edges,
@@ -257,8 +271,8 @@ async def _put_dataset(bus: EventBus, read: ReadData, partition: str) -> Ref:
         held_out=await _put_labelled(bus, held_out),
         truth=await bus.objects.put(json.dumps(truth).encode(), media_type=JSON_TYPE),
         partition=partition,
-        scaling=users.manifest.scaling,
-        table=users.manifest.table,
+        scaling=shared_data.manifest.scaling,
+        table=shared_data.manifest.table,
         findings=read.findings,
     )
     return await put_document(bus.objects, dataset)

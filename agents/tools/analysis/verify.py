@@ -8,6 +8,11 @@ that its sums and its ε keep to these settings.
 ``fedbus replay`` reports every difference from the rules. A sound run can have some, because an event may arrive while
 an agent decides. So ``verify`` compares only what timing cannot change (``_FACTS``). It reads models and updates one at
 a time, so that a run need not fit into memory.
+
+Each agent has a replay class. Its ``check`` takes the recorded events in order, and returns the event that the agent's
+rules give in place of each, or a text on why they give none. A ``DryRun`` aggregates a round without publishing
+anything. Its ``last_event`` returns the resulting event, or a text with the error that prevents one. The *server state*
+is what an aggregation strategy keeps between rounds, such as a momentum.
 """
 
 from __future__ import annotations
@@ -189,6 +194,7 @@ async def verify_runs(bus: Bus, runs: Sequence[str]) -> dict[str, Verification]:
 
 async def verify_recording(recording: RecordingContent) -> Verification:
     """Verify a recorded run like ``verify_run``, except for gaps, which events of other runs leave in a recording."""
+    # A summary is a recording that omits the updates.
     result = Verification(has_updates=recording.include != "summary")
     return await _verify(DryRun(MemoryObjects(recording.objects)), recording.events, result)
 
@@ -201,6 +207,7 @@ def check_sequence(sequences: Sequence[int], first: int, last: int) -> list[Prob
 
 async def _verify(driver: DryRun, events: Sequence[Stored], result: Verification) -> Verification:
     """Replay the events of one run, and add what it finds to ``result``."""
+    # A site that withdraws has its data erased, so its runs cannot be verified any more.
     check_not_withdrawn(events)
     result.events = len(events)
     result.problems += _duplicates(events)
@@ -213,7 +220,7 @@ async def _verify(driver: DryRun, events: Sequence[Stored], result: Verification
     dispatcher = DispatcherReplay(started, {})
     checks = [aggregator.check]
     # The differences that the replays note can be due to timing. Only the events that they return are used.
-    unused = Replay(started.run)
+    ignored_outcome = Replay(started.run)
     if dataset := await _document(driver.objects, result, "the dataset", started.dataset, RunDataset):
         # Read the users without validating the run's settings, because this machine may lack its strategy, for example.
         dispatcher.state.read_users(dataset)
@@ -229,20 +236,20 @@ async def _verify(driver: DryRun, events: Sequence[Stored], result: Verification
         found = list[Problem]()
         has_updates = result.has_updates and getattr(data, "round", 0) >= result.first_round
         if has_updates and isinstance(data, ModelPublished):
-            made = await _recompute(driver, aggregator.run.round(data.round), result)
-            if made is not None:
+            recomputed_event = await _recompute(driver, aggregator.run.round(data.round), result)
+            if recomputed_event is not None:
                 recomputed.add(data.round)
                 # The result of a statistical fit can have equal numbers but other bytes, which is no difference.
-                if await driver.agrees_with(data.fit, made.fit):
-                    made = made.model_copy(update={"fit": data.fit})
-                found += _contradictions(stored, made)
+                if await driver.agrees_with(data.fit, recomputed_event.fit):
+                    recomputed_event = recomputed_event.model_copy(update={"fit": data.fit})
+                found += _contradictions(stored, recomputed_event)
         elif has_updates and isinstance(data, RoundFailed) and data.code == "unusable_sum":
             # The aggregator claims that the round's sum gave no model. Aggregate it again to check that claim.
             decided = await driver.last_event(aggregator.run.round(data.round))
             if isinstance(decided, ModelPublished):
                 found += _contradictions(stored, "it failed with unusable_sum, but its uploads and sums give a model")
         for check in checks:
-            replayed = check(stored, unused)
+            replayed = check(stored, ignored_outcome)
             # A check returns the recorded event itself if it cannot judge it.
             if replayed is not data:
                 found += _contradictions(stored, replayed)
@@ -324,10 +331,10 @@ async def _recompute(driver: DryRun, aggregation: RoundAggregation, result: Veri
     if aggregation.state.closed is None or aggregation.is_over:
         return None
     result.models += 1
-    made = await driver.last_event(aggregation)
-    if isinstance(made, ModelPublished):
-        return made
-    reason = made.reason if isinstance(made, RoundFailed) else made
+    decision = await driver.last_event(aggregation)
+    if isinstance(decision, ModelPublished):
+        return decision
+    reason = decision.reason if isinstance(decision, RoundFailed) else decision
     text = f"round {aggregation.state.round}: its model cannot be recomputed: {reason}"
     result.problems.append(Problem("object", text))
     return None
@@ -365,6 +372,7 @@ async def _check_round(
     if not has_read_updates:
         for pending in accepted:
             needed.append((f"update of {pending.update.user}", pending.update.update, pending.sequence))
+        # Only a protected round has ``answers``: the events in which its helpers publish the sums of their masks.
         sums = state.answers.sums if state.answers else {}
         needed += [(f"sum of the helper {name}", answer.sum, None) for name, answer in sums.items()]
     if state.failed is not None and state.failed.code in LOST_OBJECT_CODES:

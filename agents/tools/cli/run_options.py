@@ -2,6 +2,13 @@
 
 The settings come from options, from the run file of ``--config``, or from the earlier run of ``--from``. A ``Draft``
 holds only those that the user gave. The preparation fills in the others, and this module prints its choices.
+
+So a run passes through three forms: ``options`` maps the command's parameters to their values, a ``RunRequest`` wraps
+the draft, and a ``PreparedRun`` contains the complete config with its data and model. A *successor* is a prepared run
+(its field ``file``) that starts from a model of an earlier one. The *labeller* supplies the labels of the users'
+examples.
+
+*Sites* are invited institutions that train on their own data. *Edge sites* are remote locations that add their users.
 """
 
 from __future__ import annotations
@@ -81,6 +88,7 @@ def request_of(
         return RunRequest.from_file(config_file)
     draft = Draft(given_settings(options))
     check_labeller(draft)
+    # The table of simulated stragglers can lack its fraction only if --drop-stragglers alone has created it.
     if fields.STRAGGLERS in draft and fields.STRAGGLER_FRACTION not in draft:
         raise typer.BadParameter("--drop-stragglers needs --stragglers")
     return RunRequest(draft, conventions)

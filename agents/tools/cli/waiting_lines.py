@@ -4,7 +4,10 @@
 site, such as a hospital. A *helper* is a party that must answer in each round of a run with masked updates.
 
 A round's phases are asked (requested, but not planned), open, closed, published and evaluated, or else failed. Its
-field ``counted`` is the number of updates that count towards its quorum.
+field ``counted`` is the number of updates that count towards its quorum, and ``users`` is the number of its tasks.
+
+A ``RunView`` is the state of a run after its events so far. ``view.has`` contains flags for what this kind of run
+offers, such as ``user_figures`` if updates report their counts and times.
 """
 
 from __future__ import annotations
@@ -28,7 +31,7 @@ def progress_line(view: RunView, now: datetime) -> str:
     # A round can be requested while the one before it is open, and has no tasks until it is planned.
     planned = [number for number, round_ in view.rounds.items() if round_.planned_at is not None]
     round_ = view.rounds[max(planned)] if planned else None
-    left = time_left(view, now)
+    left = time_left(view, now)  # The expected seconds to the end of the round and of the run, each None if unknown.
     # The speed of one site says nothing about that of another.
     if round_ is None or left.round is None or view.has.named_users:
         return waiting_line(view)

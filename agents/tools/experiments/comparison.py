@@ -8,6 +8,10 @@ The *metric* of the runs is their accuracy or R². A *measure* is the one number
 - ``FINAL`` and ``BEST`` are the metric of the last and of the best model. A measure can also use another criterion.
 - ``USERS`` is the users' mean accuracy on examples that each has held back from the training.
 - A cost counts rounds, megabytes or seconds, possibly until a *target* score. A run that misses it costs infinity.
+
+``RunScores`` contains the results of one finished run, and ``run.of(measure)`` returns that number, or None if the run
+lacks it. Its ``held_out`` counts the server's evaluation examples, which are not those that users hold back. Its
+``model`` and ``dataset`` are digests. Planned runs with the same ``digest`` are the same run, which is simulated once.
 """
 
 from __future__ import annotations
@@ -95,6 +99,7 @@ class MethodComparison:
             for seed, run in side.scores_by_seed(self.scores).items():
                 all_runs[index, seed] = run
         by_side: list[dict[int, RunScores]] = [{} for _ in self.sides]
+        # If one run can stop early, ``comparable`` has all of them scored on the examples that took no part in that.
         for (index, seed), run in comparable(all_runs).items():
             by_side[index][seed] = run
         return by_side
@@ -127,8 +132,9 @@ class MethodComparison:
         Raises:
             RunFileError: the runs have different metrics or numbers of held-out examples.
         """
-        a, b, *_ = self._by_seed
-        pairs = [Pair(seed, a[seed], b[seed]) for seed in sorted(a.keys() & b.keys())]
+        runs_of_a, runs_of_b, *_ = self._by_seed
+        common_seeds = sorted(runs_of_a.keys() & runs_of_b.keys())
+        pairs = [Pair(seed, runs_of_a[seed], runs_of_b[seed]) for seed in common_seeds]
         if any((one.task_type, one.held_out) != (other.task_type, other.held_out) for _, one, other in pairs):
             raise RunFileError(OTHER_EXAMPLES)
         return [pair for pair in pairs if None not in (pair.first.of(self.measure), pair.second.of(self.measure))]
@@ -228,6 +234,7 @@ class MethodComparison:
     def notes(self) -> list[str]:
         """Sentences that warn of ways to misread the result."""
         notes = []
+        # With personalisation, each user has a personal model besides the shared one.
         has_personal = any(scores.has_personal for scores in self.finished)
         digests_of_a = [run.digest for run in self.first.runs]
         digests_of_b = [run.digest for run in self.second.runs]
@@ -243,9 +250,12 @@ class MethodComparison:
             notes.append(MIXED_BEST)
         if self.measure != USERS and has_personal:
             notes.append("The results are those of the shared model, not of the users' personal models.")
-        rare = for_rare_class(self.finished) if self.measure == FINAL else []
-        if rare:
-            notes.append(f"A rare class hardly affects the accuracy. See the metric {rare[0].criterion}.")
+        rare_class_measures = for_rare_class(self.finished) if self.measure == FINAL else []
+        if rare_class_measures:
+            notes.append(
+                f"A rare class hardly affects the accuracy. See the metric {rare_class_measures[0].criterion}."
+            )
+        # A run has stalled if it stopped early, before any gain over its base model.
         stalled = stall_notes([("A", self._runs_of_a), ("B", self._runs_of_b)])
         return notes + [f"Note: {note}." for note in (*notes_on([self.measure], self.finished), *stalled)]
 
@@ -321,10 +331,10 @@ def plan_comparison(
     Raises:
         FedbusError: see ``both_sides``, ``check_sides`` and ``choose_measure``.
     """
-    chosen = None
+    chosen_seeds = None
     if seeds is not None or first_seed is not None:
-        chosen = seeds_of(DEFAULT_SEEDS if seeds is None else seeds, first_seed or 0)
-    sides = both_sides(methods, chosen, folder=Path(), options=options, preparer=RunPreparer(listener))
+        chosen_seeds = seeds_of(DEFAULT_SEEDS if seeds is None else seeds, first_seed or 0)
+    sides = both_sides(methods, chosen_seeds, folder=Path(), options=options, preparer=RunPreparer(listener))
     if differences := check_sides(*sides):
         listener.note(differences)
     measure = choose_measure(measures, [side.all_runs for side in sides], listener.note)

@@ -2,7 +2,7 @@
 
 A *panel* is a subplot, and a *method* is one of its curves. A sweep varies some settings, its *dimensions*, and has an
 *entry* for each combination of their values. An entry can have a *central* baseline: another entry, which trains on all
-examples in one place.
+examples in one place. Its ``baseline`` is the index of that entry, and its ``labels`` are its values in the dimensions.
 
 ``fedbus plot`` reads the runs of a finished experiment from its folder. A sweep's state file names the recordings
 there. A comparison or a cross-validation leaves a list of them for this purpose (``METHODS``).
@@ -88,15 +88,18 @@ def of_sweep(
         columns: the dimensions that choose the panel. The other ones name the curves in it.
         scores: the scores of each entry's finished runs, in the order of ``entries``.
     """
-    rows = [name for name in dimensions if name not in columns]
+    curve_dimensions = [name for name in dimensions if name not in columns]
     indices_by_title: dict[str, list[int]] = {}
     for index, entry in enumerate(entries):
         if not entry.is_central:
+            # ``column_name`` names an entry by its values in some of the dimensions.
             title = column_name(dimensions, columns, entry.labels)
             indices_by_title.setdefault(title, []).append(index)
     panels = {}
     for title, indices in indices_by_title.items():
-        names = {index: column_name(dimensions, rows, entries[index].labels) or "federated" for index in indices}
+        names = {
+            index: column_name(dimensions, curve_dimensions, entries[index].labels) or "federated" for index in indices
+        }
         names |= _baseline_names(entries, names)
         panels[title] = [Method(name, scores[index]) for index, name in names.items()]
     return Plotted(panels)

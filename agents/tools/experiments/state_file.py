@@ -2,6 +2,11 @@
 
 The dashboard shows this file live, and ``fedbus compare`` and ``fedbus plot`` find the finished runs in it. A sweep has
 an entry for each combination of the settings that it varies (its dimensions), and an entry has a run for each seed.
+
+A *measure* reduces a finished run to one number, such as its final accuracy (``FINAL``), which ``scores.of(measure)``
+returns. ``SweepResults`` ranks the entries by one measure, and lists those that the sweep's table shows in ``shown``.
+``ExperimentProgress`` holds the scores, the failures and the latest rounds of all runs, by each run's ``digest``.
+A *central baseline* trains on the examples of all users in one place.
 """
 
 from __future__ import annotations

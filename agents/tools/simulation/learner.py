@@ -2,6 +2,11 @@
 
 ``EngineLearner`` is the default: it computes as native clients and the evaluator of a live run do. Other modules have
 learners for many users in one call, for torch, for the user's training function or code, and for statistical fits.
+
+An *engine* is the library that runs the model. A *task* is one user's training in one round, and ``task.shard`` refers
+to that user's examples. ``RoundInputs`` contains what all tasks of a round share: the settings (``spec``), the
+parameters to start from (``base``), SCAFFOLD's ``control`` variate, and whether examples are predicted before training
+(``predicts``).
 """
 
 from __future__ import annotations
@@ -71,7 +76,7 @@ class RunData:
         return self.manifest
 
     def paths_of(self, engine: str) -> dict[str, Path]:
-        """Return the paths of the files that an engine opens, by role."""
+        """Return the paths of the files that an engine opens, by their role, which is their key in the manifest."""
         return {role: self.folder / file.path for role, file in self.graph.files_of(engine).items()}
 
 
@@ -152,15 +157,17 @@ class EngineLearner(SimulatedLearner):
     @cached_property
     def _model(self) -> RememberedFeatures:
         """The open engine, which caches the outputs of the model's frozen layers."""
-        files = self._data.paths_of(self._choice.maker.opens)
+        file_set = self._choice.maker.opens  # The manifest's name for the files that the chosen engine needs.
+        files = self._data.paths_of(file_set)
         return open_remembering(self._manifest, files, choice=self._choice, wrap=self.arithmetic.timed_engine)
 
     @cached_property
     def _scorer(self) -> HeldOutScorer:
-        examples, labels = self._task_type.decode(find(self._data.contents, on_server(self._data.dataset.held_out)))
+        encoded = find(self._data.contents, on_server(self._data.dataset.held_out))
+        examples, labels = self._task_type.decode(encoded)
         assert labels is not None, "the run's start has checked the labels"
         classes = self._manifest.model.classes
-        target = self._data.dataset.backdoor
+        target = self._data.dataset.backdoor  # The target class of a simulated backdoor attack, or None.
         return HeldOutScorer(
             self._model, self._task_type, examples, labels, classes=classes, backdoor=target, values=self.scored_values
         )
@@ -179,7 +186,8 @@ class EngineLearner(SimulatedLearner):
         return run_task(inputs, self._task_type, self._model, lambda progress: None, time.monotonic)
 
     def _examples(self, task: TaskAssigned) -> Tensor:
-        return self._task_type.decode(find(self._data.contents, on_server(task.shard))).examples
+        encoded = find(self._data.contents, on_server(task.shard))
+        return self._task_type.decode(encoded).examples
 
     def _inputs(self, task: TaskAssigned, shared: RoundInputs) -> TaskInputs:
         """Collect what a client would download for a task, and the time limit of the user's simulated device."""
@@ -194,7 +202,8 @@ class EngineLearner(SimulatedLearner):
         else:
             examples = pooled.examples
             task = task.model_copy(update={"labels": tuple(pooled.labels.tolist())})
-        return TaskInputs(task, shared.spec, examples, shared.base, shared.end_of(task.user), vectors, shared.predicts)
+        is_out_of_time = shared.end_of(task.user)
+        return TaskInputs(task, shared.spec, examples, shared.base, is_out_of_time, vectors, shared.predicts)
 
     def scores(self, model: Vector, end: RoundEnd = BEFORE_TRAINING) -> ModelScores:
         """Return the scores of the model with these trainable parameters."""

@@ -2,6 +2,10 @@
 
 ``TorchEngine`` executes the model's ONNX training step. *Features* are the outputs of the model's frozen layers (the
 file ``prefix``). They are the same in each round, so they are cached.
+
+``data.graph`` is the model's manifest. It lists a set of files for each engine that it has ``offered``, and ``STEP``
+names the set with the training step. The base class provides ``arithmetic``, a stopwatch for the time inside the
+engine.
 """
 
 from __future__ import annotations
@@ -75,7 +79,8 @@ class _OneUser:
         self.predict = engine.predict
 
     def begin(self, base: Vector, learning_rate: float | None, /) -> None:
-        self._engine.begin(base, learning_rate, 1)
+        user_count = 1
+        self._engine.begin(base, learning_rate, user_count)
 
     def train_step(self, features: Tensor, targets: Tensor, /) -> float:
         return float(self._engine.train_step([0], [features], [targets])[0])
@@ -91,10 +96,11 @@ class _Remembering(RememberedFeatures):
     """
 
     def __init__(self, engine: Any, data: RunData, label: str) -> None:
-        super().__init__(engine, None)
+        super().__init__(engine, frozen=None)  # This turns the base class's cache off.
         files = data.graph.files_of(STEP)
         assert data.graph.step is not None
         self._shape = data.graph.step.features
+        """The shape of one example's features."""
         self.has_frozen_layers = "prefix" in files
         # The cache is shared, so keys begin with a digest of what computes the features: device, graph and weights.
         layers = [label, *(files[role].sha256 for role in ("prefix", "weights") if role in files)]

@@ -3,6 +3,9 @@
 The *learner* is the object that does the computing. Most learners can be forked, which is cheap. Those that call the
 user's training function or code need fresh processes, which import their packages again. So their workers start only
 after more work. ``worker_pool.py`` has the processes.
+
+The simulation calls ``train`` for each round and ``evaluate`` for each model, and collects the ``scores`` later.
+``Stopwatch.timed(function)`` returns a wrapper that adds the function's CPU time to the stopwatch's ``seconds``.
 """
 
 from __future__ import annotations
@@ -58,6 +61,7 @@ class Elastic:
         self._wants_workers = False
         """Whether the last round in this process took so long that workers should train the next one."""
         self._forks = learner.forks
+        """Whether the learner still works after a fork. ``_can_fork`` also asks whether this system can fork."""
         self._total_s = 0.0
         """The seconds of all training in this process."""
         self._has_scored = False
@@ -89,24 +93,25 @@ class Elastic:
 
     def train(self, tasks: Sequence[TaskAssigned], shared: RoundInputs) -> Iterator[TrainedUpdate]:
         """Begin to train the tasks. The result yields their updates in the same order, and waits for them."""
-        # This is the number of users that one call of the engine trains.
-        at_once = self._jobs.timed(self._learner.at_once)(shared.spec)
+        users_per_call = self._jobs.timed(self._learner.at_once)(shared.spec)
         if self._forks and self._workers and self._workers.new_seconds() < ALONE_S / 2:
             # The workers have had little to do since the last call, so train here again. The round that started them
             # may have been long only because of a pause of the garbage collector.
             self._wants_workers = False
-        return self._train_anywhere(tasks, shared, at_once)
+        return self._train_anywhere(tasks, shared, users_per_call)
 
     def _train_anywhere(
-        self, tasks: Sequence[TaskAssigned], shared: RoundInputs, at_once: int
+        self, tasks: Sequence[TaskAssigned], shared: RoundInputs, users_per_call: int
     ) -> Iterator[TrainedUpdate]:
         """Train in workers if they are wanted and can start, and otherwise in this process."""
         workers = self._employ() if self._wants_workers else None
         if workers:
-            return self._with_fallback(workers.train(tasks, shared, at_once), tasks, shared)
-        return self._train_here(tasks, shared, at_once)
+            return self._with_fallback(workers.train(tasks, shared, users_per_call), tasks, shared)
+        return self._train_here(tasks, shared, users_per_call)
 
-    def _train_here(self, tasks: Sequence[TaskAssigned], shared: RoundInputs, at_once: int) -> Iterator[TrainedUpdate]:
+    def _train_here(
+        self, tasks: Sequence[TaskAssigned], shared: RoundInputs, users_per_call: int
+    ) -> Iterator[TrainedUpdate]:
         """Train in this process, and pass the rest of the round to workers once it has proved to be long."""
         updates = self._learner.train(tasks, shared)
         # Use the CPU time, because other programs can make a short round take long. But the user's function, which is
@@ -116,7 +121,7 @@ class Elastic:
         spent_s = 0.0
         while done < len(tasks):
             started = clock()
-            ready = self._jobs.timed(_next_updates)(updates, at_once)
+            ready = self._jobs.timed(_next_updates)(updates, users_per_call)
             took_s = clock() - started
             done += len(ready)
             spent_s += took_s
@@ -125,7 +130,7 @@ class Elastic:
                 self._wants_workers = True
             yield from ready
             if self._wants_workers and done < len(tasks):
-                yield from self._train_anywhere(tasks[done:], shared, at_once)
+                yield from self._train_anywhere(tasks[done:], shared, users_per_call)
                 return
 
     def _workers_pay(self, round_s: float) -> bool:
@@ -195,8 +200,8 @@ class Elastic:
         return self._workers
 
 
-def _next_updates(updates: Iterator[TrainedUpdate], at_once: int) -> list[TrainedUpdate]:
-    """Return the next updates: whole groups of ``at_once``, until a few milliseconds have passed.
+def _next_updates(updates: Iterator[TrainedUpdate], users_per_call: int) -> list[TrainedUpdate]:
+    """Return the next updates: whole groups of ``users_per_call``, until a few milliseconds have passed.
 
     Training and server then take turns less often, and the code of each stays in the CPU's cache.
     """
@@ -204,6 +209,6 @@ def _next_updates(updates: Iterator[TrainedUpdate], at_once: int) -> list[Traine
     end = time.monotonic() + ALONE_S * _TURN_SHARE
     for update in updates:
         ready.append(update)
-        if len(ready) % at_once == 0 and time.monotonic() >= end:
+        if len(ready) % users_per_call == 0 and time.monotonic() >= end:
             break
     return ready

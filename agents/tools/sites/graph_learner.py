@@ -2,6 +2,10 @@
 
 This is the learner of a site without own code. A class is *full* if it has ``--min-count`` examples. A site without a
 full class sends updates of zeros, because a real update could reveal its few examples.
+
+A *site* is an institution that keeps its examples. An *engine* is the library that runs the model, and the *task type*,
+such as image classification, converts examples to its inputs. A ``LocalTask`` contains the round's settings (``spec``),
+the ``state`` that the site's last training returned, and a function ``check`` that raises an error to cancel the work.
 """
 
 from __future__ import annotations
@@ -71,7 +75,7 @@ class GraphLearner:
             nothing = np.zeros(len(parameters), np.float32)
             # With SCAFFOLD, each update needs a control variate as its state.
             zero_control = encode_state(nothing) if task.spec.has_control else None
-            return Trained(nothing, len(self._labels), zero_control)
+            return Trained(delta=nothing, examples=len(self._labels), state=zero_control)
         spec = task.spec
         deadline = time.monotonic() + (spec.time_limit_s or math.inf)
         # ``run_task`` takes the labels and the seed from a task event, so build one with placeholders for the rest. It
@@ -86,15 +90,19 @@ class GraphLearner:
             seed=task.seed,
         )
         state = decode_state(task.state, len(parameters)) if task.state else None
+        # SCAFFOLD and personal layers need vectors besides the model. ``task.control`` is the server's control variate.
         vectors = UserVectors(state, task.control, personal_parameters(self._tensors, spec.personal))
         examples = self._training_examples
         base = np.array(parameters)
-        inputs = TaskInputs(
-            assigned, spec, examples, base, lambda _: time.monotonic() >= deadline, vectors, predicts=False
-        )
-        result = run_task(inputs, self._type, self._engine, lambda _: task.check(), time.monotonic)
+
+        def is_out_of_time(trained: int) -> bool:
+            return time.monotonic() >= deadline
+
+        inputs = TaskInputs(assigned, spec, examples, base, is_out_of_time, vectors, predicts=False)
+        # Each report of progress is a chance to cancel the training.
+        result = run_task(inputs, self._type, self._engine, lambda progress: task.check(), time.monotonic)
         new_state = None if result.state is None else encode_state(result.state)
-        return Trained(result.delta, len(examples), new_state)
+        return Trained(delta=result.delta, examples=len(examples), state=new_state)
 
     def evaluate(self, parameters: Vector, task: LocalTask) -> UserSums | Problem:
         """Return the sums from which the server computes scores, or the code of the reason why there are none.

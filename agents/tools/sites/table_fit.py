@@ -7,6 +7,9 @@ each refusal, so none of them may depend on a value that only a few rows have.
 
 A column's *name* is its spelling in the schema, and its *header* that in the site's table. They match if they are equal
 when ``folded``, which ignores case and blanks. ``Contents`` has the parsed cells of each column, by header.
+Each is a ``Content`` with the cells as ``numbers``, the counts of ``filled`` and ``unreadable`` cells, and an
+``example`` of the latter. *Prepared* data (``Examples``) are already encoded as ``values`` [rows, positions], and
+``table`` is their schema.
 """
 
 from __future__ import annotations
@@ -120,7 +123,9 @@ def _restored_numbers(examples: Examples, position: int) -> Content:
 
 def _headers(table: Table, names: Sequence[str], setup: SiteSetup) -> dict[str, str]:
     """Return the headers of the columns to check, by name. Those that ``--allow`` names are exempt."""
-    headers = dict(zip(with_columns(table, names, setup).columns, table.columns, strict=False))
+    renamed = with_columns(table, names, setup)
+    # Renaming keeps the order of the columns, so this pairs each name with its header.
+    headers = dict(zip(renamed.columns, table.columns, strict=False))
     allowed = {*map(folded, setup.allowed)}
     checked = [name for name in names if folded(name) not in allowed]
     # A sparse table has no header for a column of zeros.

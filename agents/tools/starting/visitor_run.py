@@ -7,6 +7,10 @@ which measure the model.
 The strategy of *class sums* takes no gradient steps. It solves a linear head from the sums of each class's features.
 With it, the operator can also add *trusted* examples. The head starts from these, and a filter called the gate leaves
 out answers that contradict them. In messages, ``OPTION`` is the setting that chooses this strategy.
+
+A request's ``draft`` contains only the settings that were chosen. The constants in ``fields`` are its keys, and
+``key.to(value)`` is a draft with one setting. ``request.source(key)`` returns the path in a setting, or None.
+*Artifacts* are a model that has been exported for training, and their *manifest* describes it.
 """
 
 from __future__ import annotations
@@ -53,7 +57,10 @@ _OTHER_SOURCES = (fields.CODE, fields.DATA, fields.INITIAL, fields.PARTITION, fi
 
 
 class RunWithVisitors(RunKind):
-    """Prepares runs that learn from visitors."""
+    """Prepares runs that learn from visitors.
+
+    The base class provides ``_workspace`` for new folders, and ``_listener``, which shows notes to the operator.
+    """
 
     def prepare(self, request: RunRequest) -> PreparedRun:
         """Return the run, after building its model and converting the operator's examples."""
@@ -196,7 +203,11 @@ def _labelled(path: Path, sources: SiteSources, folder: Path, listener: Preparat
 
 
 def _artifacts(request: RunRequest, listener: PreparationListener) -> Path:
-    """Return the folder of the model, after building it if necessary."""
+    """Return the folder of the model's artifacts, after building them if necessary.
+
+    With a schema, the model has to fit that schema. Otherwise, a named pretrained model is built, with a new head if
+    the request lists classes. Without either, the artifacts are those that the request names, or the bundled ones.
+    """
     draft = request.draft
     schema = request.source(fields.SCHEMA)
     model = request.pretrained_model

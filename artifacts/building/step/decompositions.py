@@ -6,6 +6,10 @@ faster way for the most common convolutions.
 torch's tracer calls each function in place of the operator that the table at the end names, with the same arguments. A
 function returns `NotImplemented` to leave the operator as it is. An "extent" is the size of a tensor along one axis.
 In the `_backward` functions, `gradient` is that of the operator's result, and `positions` counts its windows per axis.
+
+`images` and `gradient` are [batch, channels, *spatial axes], and a convolution's `weight` is [output channels, input
+channels / groups, *spatial axes]. So the spatial axes begin at index 2. After the dilation, `aten.convolution` takes
+whether it is transposed, the output padding and the groups.
 """
 
 from __future__ import annotations
@@ -82,6 +86,7 @@ def _weight_gradient(
     is the other way round.
     """
     # With the batch as last axis, extracting windows copies longer contiguous blocks, which is faster.
+    # The result is [input channels, values of a window, windows, batch].
     patches = extract_windows(inputs.movedim(0, -1), shape[2:], stride, padding, dilation, results.shape[2:])
     patches = patches.reshape(groups, prod(shape[1:]), -1)
     rows = results.movedim(0, -1).reshape(groups, shape[0] // groups, -1)
@@ -132,8 +137,8 @@ def max_pool_backward(
     indices: Tensor,
 ) -> Tensor:
     """Replace ``aten.max_pool2d_with_indices_backward``. The first of several equal maxima gets the gradient."""
-    kernel, padding, dilation = (_per_axis(values, 2) for values in (kernel, padding, dilation))
-    stride = _per_axis(stride or kernel, 2)
+    kernel, padding, dilation = (_per_axis(values, rank=2) for values in (kernel, padding, dilation))
+    stride = _per_axis(stride or kernel, rank=2)
     size = math.prod(kernel)
     positions = gradient.shape[-2:]
     windows_touch = stride == kernel and padding == [0, 0] and dilation == [1, 1]
@@ -197,9 +202,9 @@ def average_pool_backward(
     divisor_override: int | None,
 ) -> Tensor:
     """Replace ``aten.avg_pool2d_backward``. All values of a window get the same gradient."""
-    kernel = _per_axis(kernel, 2)
-    padding = _per_axis(padding, 2)
-    stride = _per_axis(stride or kernel, 2)
+    kernel = _per_axis(kernel, rank=2)
+    padding = _per_axis(padding, rank=2)
+    stride = _per_axis(stride or kernel, rank=2)
     positions = gradient.shape[-2:]
     if divisor_override:
         gradient = gradient / divisor_override
@@ -213,8 +218,9 @@ def average_pool_backward(
             shape = (-1, 1) if axis == 0 else (-1,)
             gradient = gradient / sizes.reshape(shape)
     planes = gradient.reshape(-1, 1, *positions)
+    # A kernel of ones spreads each window's gradient over its pixels.
     repeat = torch.ones(1, 1, *kernel)
-    return _input_gradient(planes, repeat, images.shape[-2:], stride, padding, (1, 1)).reshape(images.shape)
+    return _input_gradient(planes, repeat, images.shape[-2:], stride, padding, dilation=(1, 1)).reshape(images.shape)
 
 
 def _tiled_extents(positions: _Extents, kernel: _Extents) -> tuple[int, ...]:

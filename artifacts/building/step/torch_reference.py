@@ -2,6 +2,10 @@
 
 Like the exported step, the reference keeps all trained parameters in one flat vector, and leaves the model unchanged.
 It uses neither the tracer nor the rewritten gradients, so it shows their mistakes. `parity_check.py` compares the two.
+
+A `TrainableModel` wraps the model that is being built, which lengthens the names of its tensors. Their *plain* names
+lack these additions. `FlatLayout.tensors` divides the flat vector into tensors by plain name. `apply_update` is the
+optimizer step. `find_origin` repeats a computation, and returns the cause of a value that is not finite, or None.
 """
 
 from __future__ import annotations

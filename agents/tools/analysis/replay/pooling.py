@@ -3,6 +3,10 @@
 Each site measures a model on its own held-out examples, and sends *sums*, such as counts of correct predictions. Its
 score follows from its sums, and the evaluator *pools* those of all sites into the round's score. Repeating both steps
 needs no examples, but cannot show that a sum is true.
+
+A site's *answer* is its event ``UserEvaluated``, in which ``user`` names the site and ``sums`` refers to a stored
+object. The pooled event, ``ModelEvaluated``, contains the scores of the base model (``base``) and of the round's
+(``updated``). ``outcome.expect`` records a difference unless the recorded event equals the replayed one.
 """
 
 from __future__ import annotations
@@ -39,6 +43,7 @@ class PoolingReplay:
         self._classes = classes
         self._objects = objects
         self._models = {0: started.base_model.sha256}
+        """The digest of each round's model."""
         self._answers = defaultdict[int, dict[str, UserEvaluated]](dict)
         """Each site's first evaluation of a model, by round and site. Round 0 is the base model."""
 
@@ -115,5 +120,6 @@ def _agree(replayed: Score, recorded: Score) -> bool:
     if new.keys() != old.keys():
         return False
     pairs = [(new[measure], old[measure]) for measure in new]
+    # ``of_class`` is set if the run selects its best round by a measure of one class, and is that measure's value.
     pairs.append((replayed.of_class or 0, recorded.of_class or 0))
     return all(math.isclose(first, second, abs_tol=1e-12) for first, second in pairs)

@@ -6,6 +6,10 @@ examples of any type. *Real users* are sites, which keep their examples and scor
 on a web page. Each round has a fixed number of *places*, which any visitor may take. With *class sums*,
 they send the sums of each class's features instead of trained weights. A *quantity* is the label of a regression.
 
+*Held-out* examples serve only for evaluation, and a user's *own* examples are those that it trains on. *Own code* is
+training code that replaces that of fedbus. A *stop rule* ends a run early, depending on its scores. ``ModelFigures``
+and ``Score`` contain a model's measures, such as accuracy and loss, and ``measures()`` returns those that are known.
+
 A field that is declared with ``optional`` is left out of the JSON while it has its default.
 """
 
@@ -44,9 +48,9 @@ class RealUserReport(Frozen):
     """A user that keeps its examples, such as a site. It measures its scores on its own held-out examples."""
 
     user: str
-    examples: int | None
-    held_out: int | None
-    base: Score | None
+    examples: int | None  # The number of its training examples.
+    held_out: int | None  # The number of its held-out examples.
+    base: Score | None  # The score of the base model, from which the run starts.
     round: int | None = Field(description="the newest round that it has scored")
     together: Score | None = Field(description="score of that round's model")
     alone_round: int | None = Field(description="its best round alone; the newest if there are only named means")
@@ -62,7 +66,9 @@ class VisitorsReport(Frozen):
     count: int = Field(description="browsers that have sent an update")
     new_examples: int | None = Field(description="null in a protected run")
     corrections: int | None = Field(description="new examples that the model got wrong; also null for a quantity")
+    # A pool adds up the visitors' right predictions over several consecutive rounds.
     pools: list[Pool] = Field(description="scores on examples that the model had not seen")
+    # Web pages predict with one of the run's models. The run withholds a newer one from them if it scores much worse.
     shared_round: int = Field(description="the round whose model pages get; 0 is the base model")
     held_back: int | None = Field(default=None, description="the newest round, if it is too much worse for pages")
     head: HeadCounts | None = Field(default=None, description="with class sums, what the model of the pages rests on")
@@ -217,8 +223,8 @@ class RunReport(Frozen):
     seed: int
     users: int
     images_per_user: int | None = Field(description="null for real users")
-    kind: str = DEFAULT_TASK_TYPE
-    select: Select | None = "mismatched"
+    kind: str = DEFAULT_TASK_TYPE  # The task type, such as image-classification.
+    select: Select | None = "mismatched"  # Whether users train on all examples, or only on wrongly predicted ones.
     batch_size: int | None = Field(default=None, description="null: a step is one image with its augmented copies")
     augmentations: int | None = Field(description="null if own code trains, like select and batch_size")
     held_out_images: int | None = None

@@ -1,4 +1,8 @@
-"""Write a report as report.json and report.html. The HTML file is the dashboard with the run's events embedded."""
+"""Write a report as report.json and report.html. The HTML file is the dashboard with the run's events embedded.
+
+The events are embedded as a *recording*. That is a JSON Lines file with a header, the events of one run, and the stored
+objects to which they refer. A recording of the kind "view" has only the objects that are needed to display the run.
+"""
 
 from __future__ import annotations
 
@@ -55,6 +59,7 @@ async def recorded_to_view(bus: EventBus, events: Sequence[Stored]) -> bytes:
 
 def check_report_outputs(out_dir: Path) -> None:
     """Raise OutputTakenError if ``out_dir`` has a report.json or a report.html that fedbus did not write."""
+    # An existing file counts as a report of fedbus if it matches the pattern.
     check_output(out_dir / "report.json", r'\{\s*"run": "[^"]*",\s*"status":')
     check_output(out_dir / "report.html", r".*<title>[^<]*fedbus</title>")
 

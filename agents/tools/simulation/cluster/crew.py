@@ -2,6 +2,9 @@
 
 Each job trains some users of a round, or evaluates one model. The learner, which holds data and model, travels to each
 worker once, as a file. A *place* is a worker's capacity for one job at a time.
+
+``RoundInputs`` contains what all tasks of a round share, such as its settings (``spec``) and the parameters to start
+from (``base``). ``CpuSeconds`` is a process's CPU time, of which ``jobs`` is the part spent on training and evaluation.
 """
 
 from __future__ import annotations
@@ -58,7 +61,8 @@ class ClusterCrew:
         self._cluster = cluster
         self._parcels = parcels
         self._device = device
-        self._learner = parcels.add({"learner": pickled(opened, "the training function")}) / "learner"
+        folder_on_workers = parcels.add({"learner": pickled(opened, "the training function")})
+        self._learner = folder_on_workers / "learner"
         """The path of the pickled function ``opened`` on a worker."""
         self.engine = ""
         self._users_per_call = 0
@@ -74,9 +78,8 @@ class ClusterCrew:
     def train(self, tasks: Sequence[TaskAssigned], shared: RoundInputs) -> Iterator[TrainedUpdate]:
         """Yield the updates of the tasks in their order."""
         if not self._users_per_call:
-            self.engine, self._users_per_call = self._result(
-                self._submit(partial(_engine_and_users_per_call, spec=shared.spec))
-            )
+            question = self._submit(partial(_engine_and_users_per_call, spec=shared.spec))
+            self.engine, self._users_per_call = self._result(question)
         jobs = (_training_job(part, shared) for part in self._parts(tasks, shared))
         begun = deque[Future[Any]]()
         while True:
@@ -109,7 +112,7 @@ class ClusterCrew:
             yield tasks[per_call * calls.start : per_call * calls.stop]
 
     def evaluate(self, model: Vector, end: RoundEnd) -> None:
-        """Begin to evaluate a model."""
+        """Begin to evaluate a model. ``end`` contains the users' states and metrics after its round."""
         self._evaluations.append(self._submit(methodcaller("scores", model, end)))
 
     def scores(self) -> Scores:

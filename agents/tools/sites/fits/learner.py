@@ -6,6 +6,10 @@ answers with the gradient and the Hessian over its rows. The *study* describes t
 
 The linear model *is for estimates*, such as odds ratios, so its sums include the held-out rows. The additive model is
 for predictions, and uses only the training rows.
+
+A *site* is an institution that keeps its rows. Its ``--min-count`` is the fewest rows on which anything that it sends
+may rest. ``FitLearner`` computes the sums and scores. ``FitParticipant`` wraps them in the site's messages, and the
+site calls its ``evaluate`` for each published model.
 """
 
 from __future__ import annotations
@@ -63,6 +67,7 @@ class FitLearner:
 
     Attributes:
         rows: the site's rows, after ``--min-count`` has merged rare values and removed rare classes.
+            They are divided into ``training`` and ``held_out``, and ``used`` are those that go into the sums.
         owner: computes the sums of each step, unless they would single out a few rows.
     """
 
@@ -100,10 +105,13 @@ class FitLearner:
         # This refuses a model of another study.
         self.model_in(parameters)
         try:
-            sums = as_integers(self._fit.sums(self.owner, parameters.tobytes()), self._run.started.config.users)
+            float_sums = self._fit.sums(self.owner, parameters.tobytes())
+            # Sums travel in fixed point, and must be small enough that those of all sites can be added.
+            sums = as_integers(float_sums, self._run.started.config.users)
         except SumsTooLargeError as error:
             raise SiteProblemError("too_large", error.message, hint=error.hint) from None
-        return Trained(NO_DELTA, max(1, len(self.rows.used)), sums=sums)
+        # A fit changes no parameters here, so its delta is empty. The gateway demands at least one example.
+        return Trained(NO_DELTA, examples=max(1, len(self.rows.used)), sums=sums)
 
     def evaluate(self, parameters: Vector, task: LocalTask) -> UserSums | Problem:
         """Score a model on the held-out rows, or return the code of the reason why there is no score.
@@ -133,7 +141,7 @@ class FitLearner:
         """Return the results of a model on held-out rows, or None if these allow no score."""
         if len(rows) < 2 or not len(self.rows.training):
             return None
-        predictors = model.predictors(rows)
+        predictors = model.predictors(rows)  # The linear predictors [outputs, rows].
         if self._study.event is None:
             return score_sums(self._manifest, rows, predictors)
         # A survival model has one predictor, the log-hazard, and its score is the concordance index.
@@ -146,7 +154,9 @@ class FitLearner:
         predictors = model.predictors(rows.held_out)
         if self._study.event is None:
             return calibration_of(rows.held_out, predictors, self._min_count)
-        risks = predicted_risks(predictors[0], rows.training, model.predictors(rows.training)[0])
+        log_hazards = predictors[0]
+        training_log_hazards = model.predictors(rows.training)[0]
+        risks = predicted_risks(log_hazards, rows.training, training_log_hazards)
         return calibration_of_risks(rows.held_out, risks, self._min_count)
 
     def save(self, parameters: Vector, folder: Path) -> None:
@@ -163,7 +173,7 @@ class FitParticipant(Participant):
 
     @property
     def joined(self) -> UserJoined:
-        """The event with which the site accepts the run. It says if the site sends no sums."""
+        """The event with which the site accepts the run. If it sends no sums, its warnings (``doubts``) say why."""
         joined = super().joined
         shortage = self.learner.rows.shortage
         return joined.model_copy(update={"doubts": (*joined.doubts, shortage.code)}) if shortage else joined
@@ -186,6 +196,7 @@ class FitParticipant(Participant):
                 "%s: the report gets no column for this site, because the schema is too large", self.run.started.run
             )
             return measured
+        # The result contains the message to the coordinator, which contains the event. All three are immutable.
         event = measured.message.event.model_copy(update={"description": description})
         return measured._replace(message=measured.message.model_copy(update={"event": event}))
 

@@ -6,7 +6,8 @@ bounded sums over its rows, and ``Releases`` adds the noise and pays for it from
 secure aggregation, ``fit.sharing`` sites add the noise together, so that each adds only a part.
 
 ``NoisyParticipant`` builds the site's messages. It calls ``NoisyLearner.train`` for each task, and ``evaluate`` for
-each published model.
+each published model. A model arrives as JSON in the bytes of ``parameters``. ``state_of(model)`` contains the number of
+finished stages, and the coefficients so far (``predictor``). ``rows.version`` is a digest of the site's files.
 """
 
 from __future__ import annotations
@@ -69,7 +70,7 @@ class NoisyLearner:
         budget = setup.budget or Budget(run.folder, fit.epsilon)
         self._releases = Releases(budget, run, fit.epsilon, fit.sharing)
         self.rows = self._all_usable_rows(run) if setup.budget else self._guarded_rows(run)
-        self._releases.reserve()
+        self._releases.reserve()  # Set the run's whole cost aside. ``close`` frees what is left of it.
 
     def _all_usable_rows(self, run: SiteRun) -> DividedRows:
         """Return all rows that the fit can use, without merging rare values.
@@ -102,6 +103,7 @@ class NoisyLearner:
         sums = self._fit.sums(self.rows.training, parameters.tobytes())
         share = self._fit.stages[stage].share
         answer = self._releases.of_training(self._question(task.spec), share, self.rows.version, sums)
+        # The update consists only of sums. The constant 1 stands in for the number of rows, which must stay secret.
         return Trained(NO_DELTA, examples=1, sums=answer)
 
     def _question(self, spec: TaskSpec) -> str:
@@ -148,7 +150,7 @@ class NoisyLearner:
         """Add nothing, because the exported model is complete."""
 
     def close(self) -> None:
-        """Free the part of the budget that the study has not spent."""
+        """Free the part of the budget that the run has not spent."""
         self._releases.close()
 
 
