@@ -55,12 +55,12 @@ class TrainableModel(torch.nn.Module):
         model = copy.deepcopy(model)
         self.wrapped = model
         _make_exportable(model)
-        used = []
+        names_in_order_of_use = []
         if example is not None and mode.kind in _LAST_LAYER_MODES:
-            used = self._order_of_use(example)
-        trained = trained_names(model, mode, used)
+            names_in_order_of_use = self._order_of_use(example)
+        trained = trained_names(model, mode, names_in_order_of_use)
         if mode.kind == "lora":
-            self.wrapped = add_lora(model, mode, seed, unshared_head(model, used))
+            self.wrapped = add_lora(model, mode, seed, unshared_head(model, names_in_order_of_use))
         for name, parameter in self.plain_parameters():
             parameter.requires_grad_(name in trained or ".lora_" in name)
 
@@ -68,6 +68,7 @@ class TrainableModel(torch.nn.Module):
         """Return the outputs, such as logits float32 [n, classes]."""
         if self._tokens:
             inputs = inputs.long()
+        # The form turns probabilities or a single output into logits: see `read_form`.
         logits = self.form.logits(lambda: _logits_of(self.wrapped(inputs)))
         if hasattr(self, _LEVELS_BUFFER):
             levels: torch.Tensor = getattr(self, _LEVELS_BUFFER)

@@ -3,6 +3,9 @@
 The graph is a pure function from parameters and a batch to new parameters. The engine only keeps its results, and feeds
 them to the next step. For each task, which is one user's work in one round, a client calls `begin`, then `features`
 once for its examples, `train_step` for each batch, and `parameters` at the end.
+
+The *manifest* describes the exported files. Its `StepSpec` has the shapes of one example's `features` and `outputs`.
+Features are the results of the frozen layers. *Feeds* are a graph's inputs, whose names are constants such as `RATE`.
 """
 
 from __future__ import annotations
@@ -126,6 +129,7 @@ class StepEngine(SessionEngine):
         if STEP in feeds:
             feeds[STEP] = np.array(feeds[STEP] + 1, np.float32)
         inputs = {FEATURES: np.ascontiguousarray(features), TARGETS: targets, **feeds}
+        # The step has a fourth result only if the optimizer keeps a state.
         loss, _outputs, feeds[PARAMETERS], *state = self._step.run(None, inputs)
         if state:
             (feeds[STATE],) = state

@@ -1,6 +1,10 @@
 """Suggest a model for a dataset: a small neural network with random weights, which fedbus trains from scratch.
 
 The mode "full" in the build options means that all parameters are trained. A "quantity" is the label of a regression.
+
+The dataset's manifest shows the kind of its examples: it has an `image` format, a number of `tokens` for texts, or a
+number of `values` for vectors. Vectors from a table also have its schema in `table`. A `Model` pairs a torch module
+with the matching description of its inputs: `Images`, `Text` or `Vectors`.
 """
 
 from __future__ import annotations
@@ -32,6 +36,8 @@ MANY_NUMBERS = 100
 first steps. For correlated inputs, such as those of a time series, these moves add up, and the loss diverges. A table
 with so many numbers also gets no bins, which are extra features that mark the interval in which each number lies."""
 RATE_FOR_MANY_NUMBERS = 0.005
+_RATE_FOR_FEW_NUMBERS = 0.05
+"""Learning rate of a plain perceptron with up to `MANY_NUMBERS` numeric inputs."""
 TABLE_RATE = 0.015
 """Learning rate for a table. Users with 20 rows learn too slowly with less, and sites with thousands are unstable with
 much more."""
@@ -45,6 +51,9 @@ _HASH_FACTOR = 40503
 """Factor of Fibonacci hashing for 16 bits, which puts adjacent numbers into distant buckets."""
 _POOLED_SIDE = 8
 """Most positions along an axis that the second convolution gets. Pooling halves a longer axis."""
+_FIRST_CHANNELS = 32
+_SECOND_CHANNELS = 64
+_NORM_GROUPS = 4
 
 
 @dataclass(frozen=True)
@@ -85,7 +94,11 @@ class ConvolutionalNetwork(nn.Sequential):
         strides = _stride(height), _stride(width)
         kernel = _kernel(strides[0]), _kernel(strides[1])
         padding = kernel[0] // 2, kernel[1] // 2
-        first = [nn.Conv2d(channels, 32, kernel, strides, padding), nn.GroupNorm(4, 32), nn.ReLU()]
+        first = [
+            nn.Conv2d(channels, _FIRST_CHANNELS, kernel, strides, padding),
+            nn.GroupNorm(_NORM_GROUPS, _FIRST_CHANNELS),
+            nn.ReLU(),
+        ]
         height = math.ceil(height / strides[0])
         width = math.ceil(width / strides[1])
         if max(height, width) > _POOLED_SIDE:
@@ -93,8 +106,12 @@ class ConvolutionalNetwork(nn.Sequential):
             first.append(nn.MaxPool2d(factors))
             height = height // factors[0]
             width = width // factors[1]
-        second = [nn.Conv2d(32, 64, 3, padding=1), nn.GroupNorm(4, 64), nn.ReLU()]
-        super().__init__(*first, *second, nn.Flatten(), nn.Linear(64 * height * width, classes))
+        second = [
+            nn.Conv2d(_FIRST_CHANNELS, _SECOND_CHANNELS, kernel_size=3, padding=1),
+            nn.GroupNorm(_NORM_GROUPS, _SECOND_CHANNELS),
+            nn.ReLU(),
+        ]
+        super().__init__(*first, *second, nn.Flatten(), nn.Linear(_SECOND_CHANNELS * height * width, classes))
 
 
 def _pooling(side: int) -> int:
@@ -198,7 +215,7 @@ def _rate_for_vectors(dataset: DatasetManifest) -> float:
     columns = dataset.table.columns if dataset.table else ()
     categories = [column for column in columns if isinstance(column, CategoryColumn)]
     numbers = (dataset.values or 0) - width_of(categories)
-    return 0.05 if numbers <= MANY_NUMBERS else RATE_FOR_MANY_NUMBERS
+    return _RATE_FOR_FEW_NUMBERS if numbers <= MANY_NUMBERS else RATE_FOR_MANY_NUMBERS
 
 
 def _text_model(dataset: DatasetManifest, tokens: int) -> Suggestion:

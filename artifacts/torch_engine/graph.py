@@ -5,6 +5,8 @@ first call with inputs of some shapes computes everything that follows from shap
 remaining operators as the *plan* for those shapes. Later calls only run the plan, whose constants are on the device.
 
 Throughout, `fixed` contains the tensors that do not depend on the examples, and `values` those that do, by name.
+To *fold* an operator is to compute it in advance, because all its inputs are fixed. `OPERATORS` has a torch function
+for each ONNX operator, and `PLAIN_INPUTS` the positions of the arguments that it takes as Python lists.
 """
 
 from __future__ import annotations
@@ -56,7 +58,7 @@ class DeviceWeights:
         return self._loaded[key]
 
     def moved(self, tensor: Tensor) -> Tensor:
-        """Return a tensor on the device."""
+        """Return a tensor on the device, in a type that the device supports."""
         return tensor.to(type_on(self.device, tensor.dtype)).to(self.device)
 
 
@@ -173,7 +175,7 @@ class Graph:
                 constants[position] = value.tolist()
             elif value is not None and on_device:
                 constants[position] = self._weights.moved(value)
-        return _BoundOperator(node, constants, variables, [])
+        return _BoundOperator(node, constants, variables, finished=[])
 
 
 def _expands_floats(node: _Operator, fixed: Mapping[str, Tensor]) -> bool:

@@ -1,4 +1,11 @@
-"""Read stored messages in batches, without a consumer (batched direct get, nats-server 2.11 and later)."""
+"""Read what a JetStream stream contains, without a consumer: its messages, its subjects and its missing sequences.
+
+Messages come in batches by *direct get* (nats-server 2.11 and later). Any replica of the stream may answer that, even
+one that is behind, so only the stream's *leader* can confirm that a message does not exist.
+
+Replies arrive in an *inbox*. Its ``new_request`` returns a reply subject. Its ``next`` returns a reply, or None if the
+connection has changed, and raises TimeoutError at the given time of the monotonic clock.
+"""
 
 from __future__ import annotations
 

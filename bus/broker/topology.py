@@ -83,6 +83,7 @@ STREAMS: tuple[StreamConfig, ...] = (
     StreamConfig(
         name=OBJECT_STREAM,
         description="immutable objects named by their SHA-256",
+        # As in NATS's own object store, C has the chunks of the objects, and M their metadata.
         subjects=[f"$O.{BUCKET}.C.>", f"$O.{BUCKET}.M.>"],
         storage=StorageType.FILE,
         discard=DiscardPolicy.NEW,

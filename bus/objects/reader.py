@@ -2,6 +2,11 @@
 
 An object is stored in a JetStream stream, as chunk messages and a metadata message (``Meta``), and is named by its
 SHA-256. A ``Ref`` refers to a whole object. A ``RefWithin`` refers to a range of bytes in one, and has its own digest.
+
+``Meta`` states the object's ``size``, its number of ``chunks``, and the stream sequence of the first one, or 0 if that
+is unknown. All chunks but the last have ``max_chunk_size`` bytes. An object can have been uploaded several times. The
+``Bucket`` reads the messages: ``find`` returns the newest metadata with its sequence, and ``candidates`` that of all
+uploads. ``confirmed_candidates`` also makes sure that an empty result does not come from an outdated leader.
 """
 
 from __future__ import annotations
@@ -165,13 +170,13 @@ class ObjectReader:
         async with self._checking_claim(meta):
             async with contextlib.aclosing(self._chunks(meta, ref, start, hashed=digest is not None)) as chunks:
                 async for offset, chunk in chunks:
-                    last = offset + len(chunk) >= stop
+                    is_last = offset + len(chunk) >= stop
                     if digest is not None:
                         digest.update(chunk)
-                        if last and digest.hexdigest() != ref.sha256:
+                        if is_last and digest.hexdigest() != ref.sha256:
                             raise _corrupt_error(ref)
                     yield chunk[max(0, start - offset) : stop - offset]
-                    if last:
+                    if is_last:
                         return
             raise _corrupt_error(ref)
 
@@ -211,8 +216,8 @@ class ObjectReader:
         Raises:
             ObjectTimeoutError: its chunks stopped arriving.
         """
-        _, last = await self.bucket.find(name)
-        metas = await self.bucket.confirmed_candidates(name, last)
+        _, last_sequence = await self.bucket.find(name)
+        metas = await self.bucket.confirmed_candidates(name, last_sequence)
         # The candidates come newest first, so this keeps the newest metadata of each claim.
         by_claim = {meta.claim: meta for meta in reversed(metas)}
         if len(by_claim) == 1:
@@ -245,7 +250,7 @@ class ObjectReader:
 
         async with self._checking_claim(meta):
             if ref.size:
-                async with contextlib.aclosing(self._chunks(meta, ref, 0, hashed=True)) as chunks:
+                async with contextlib.aclosing(self._chunks(meta, ref, start=0, hashed=True)) as chunks:
                     async for offset, chunk in chunks:
                         waiting.append(chunk)
                         end = offset + len(chunk)
@@ -302,10 +307,10 @@ class ObjectReader:
         def may_be_true(meta: Meta) -> bool:
             return meta.claim not in self._refuted and (isinstance(ref, str) or meta.size == ref.size)
 
-        entry, last = await self.bucket.find(name)
+        entry, last_sequence = await self.bucket.find(name)
         if entry is not None and may_be_true(entry.meta):
             return entry.meta
-        metas = await self.bucket.confirmed_candidates(name, last)
+        metas = await self.bucket.confirmed_candidates(name, last_sequence)
         return next(filter(may_be_true, metas), metas[0] if metas else None)
 
     async def _chunks(
@@ -315,8 +320,8 @@ class ObjectReader:
 
         ``hashed`` states whether the caller verifies the digest. If not, missing chunks are detected here.
         """
-        size = meta.options.max_chunk_size
-        skipped = start // size
+        chunk_size = meta.options.max_chunk_size
+        skipped = start // chunk_size
         index, sequence, is_contiguous = await self._first_chunk(meta, ref, skipped, hashed=hashed)
         has_chunks = False
         # If other messages are between the chunks, only the digest or the leader can show that none is missing.
@@ -327,11 +332,12 @@ class ObjectReader:
             try:
                 async for message in messages:
                     # Count the chunks. A replica that is behind reports a wrong number of remaining ones.
-                    if index * size + len(message.data) > ref.size or (is_contiguous and message.sequence != sequence):
+                    is_too_long = index * chunk_size + len(message.data) > ref.size
+                    if is_too_long or (is_contiguous and message.sequence != sequence):
                         raise _corrupt_error(ref)
                     has_chunks = True
                     if index >= skipped:
-                        yield index * size, message.data
+                        yield index * chunk_size, message.data
                     index += 1
                     sequence += 1
                     if index == meta.chunks:
@@ -351,17 +357,19 @@ class ObjectReader:
             The index of the first chunk to read, the sequence from which to look for it, and whether the chunks from
             there on are contiguous in the stream.
         """
-        first = meta.first_sequence
+        first_sequence = meta.first_sequence
+        # If the metadata lacks the sequence, the search begins at the stream's first message.
+        from_beginning = 0, first_sequence or 1, False
         if hashed:
-            return 0, first or 1, False
+            return from_beginning
         # A range is not hashed, so the leader has to confirm that no chunk is missing before it.
-        count, last = await self.bucket.extent(meta)
-        if count != meta.chunks:
+        stored_chunks, last_sequence = await self.bucket.extent(meta)
+        if stored_chunks != meta.chunks:
             raise _corrupt_error(ref)
         # If no other message lies between the chunks, the sequence of each is known, and the reader can jump to it.
-        if first and last - first + 1 == count:
-            return skipped, first + skipped, True
-        return 0, first or 1, False
+        if first_sequence and last_sequence - first_sequence + 1 == stored_chunks:
+            return skipped, first_sequence + skipped, True
+        return from_beginning
 
 
 def _name_of(ref: Ref | str) -> str:

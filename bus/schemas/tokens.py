@@ -1,7 +1,8 @@
 """Join tokens, which clients present to the gateway, and the records that the broker stores of them.
 
 The gateway is the server to which browsers and other clients connect. A token has the form ``fb_ID_SECRET``. The ID
-finds its record, which contains only a hash of the token.
+finds its record, which contains only a hash of the token. Two tokens of the server's operator have neither this form
+nor a record, because they are derived from the broker's passwords.
 """
 
 from __future__ import annotations
@@ -126,11 +127,11 @@ def new_token(
     Returns:
         The token, which is not stored and cannot be shown again, and the record to store.
     """
-    name = secrets.token_hex(_ID_BYTES)
+    token_id = secrets.token_hex(_ID_BYTES)
     mark = _RESEARCH_MARK if researcher else ""
-    token = f"{_PREFIX}_{name}_{mark}{secrets.token_urlsafe(_SECRET_BYTES)}"
+    token = f"{_PREFIX}_{token_id}_{mark}{secrets.token_urlsafe(_SECRET_BYTES)}"
     record = TokenRecord(
-        id=name,
+        id=token_id,
         role=role,
         helper=helper,
         site=site,

@@ -113,7 +113,7 @@ class Publisher:
         # There are too few events for a batch, or it was not acknowledged. The broker refuses a batch if one of its
         # events is in the stream already.
         return await self._acknowledgements(
-            [await self._pipeline.send(item.subject, item.body, _conditions(item.event, 0)) for item in window]
+            [await self._pipeline.send(item.subject, item.body, _conditions(item.event, expected=0)) for item in window]
         )
 
     async def _acknowledgements(self, futures: Sequence[asyncio.Future[PublishAck]]) -> list[PublishAck | None]:
@@ -141,6 +141,7 @@ class Publisher:
             except APIError as error:
                 if error.err_code != WRONG_LAST_SEQUENCE:
                     raise
+            # The subject has messages. Look for a valid event among them, and get the sequence of the last one.
             existing, expected = await find_event(self._connection, item.subject)
             # If no message on the subject is a valid event, write this one after them: the first valid event counts.
             if existing is not None:
@@ -174,6 +175,7 @@ class Publisher:
             return future.result()
 
         with self._connection.stalled_writes.writing() as count_as_failing:
+            # ``persist`` repeats the attempt after a timeout or a lost connection.
             return await self._connection.persist(partial(attempt, count_as_failing))
 
 

@@ -4,8 +4,12 @@ A quantity is a number to estimate by regression. Each rule returns a `Finding`,
 None. The rules read a `Survey` of the prepared examples:
 
 - `label` is the name of the label column, `classes` has its distinct values, and `options` are those of the command.
+- `labels` has each example's index in `classes`, unless the label `is_quantity`.
 - `origin` is the table that the examples came from, if any. That table may also list texts or images.
+  `origin.contents` has its parsed columns by name, and `columns` has those that the checks examine.
 - `schema` is set only if the table's columns are the model's inputs.
+
+`finding` takes the name of the check, the evidence, the advice, and any command-line arguments that end the advice.
 """
 
 from __future__ import annotations
@@ -159,6 +163,7 @@ def _one_column_for_each_class(survey: Survey) -> Finding | None:
     names = [name for name in survey.origin.contents if name in candidates]
     if label not in names:
         return None
+    # These are the adjacent columns around the label of which each row marks exactly one.
     columns = class_columns(survey.origin.contents, names, label)
     # If `--without` excludes one of the columns, the remaining ones no longer determine the label.
     if len(columns) <= 2 or not set(columns).isdisjoint(survey.options.without):

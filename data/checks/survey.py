@@ -4,6 +4,11 @@ Most checks choose pairs of examples, such as neighbours in time, and ask how al
 compares their labels, and `Survey.distances` their inputs. This needs no model, and works for classes and quantities
 alike. A quantity is a numeric label, such as a price. Pairs are arrays [n, 2] of the examples' indices. The *source* is
 the file or folder that the examples were read from, and a *gap* is a missing cell in it.
+
+A part of `Examples` has the model's inputs in `values`, and their names in `columns`. If it was made from a table,
+`origin.rows` has each example's row, `origin.contents.table` the raw table, and `origin.contents[name]` a parsed column
+(`Content`). That has a `kind`, and either `numbers` for all rows or, for words, `Cells`. The `values` of `Cells` are
+the distinct words, `filled` counts the rows with one, and `spread` turns one number per word into one per row.
 """
 
 from __future__ import annotations
@@ -143,7 +148,8 @@ class Column:
         values = self.values[order]
         same = values[1:] == values[:-1]
         equal = pairs.compress(same, axis=0)
-        return Neighbours(equal if self.content.kind == "words" else pairs, equal, pairs.compress(~same, axis=0))
+        unequal = pairs.compress(~same, axis=0)
+        return Neighbours(all=equal if self.content.kind == "words" else pairs, equal=equal, unequal=unequal)
 
     @cached_property
     def tally(self) -> Tally:
@@ -303,7 +309,8 @@ class Survey:
     def _mean_differences(self, pairs: Indices, columns: Sequence[Column]) -> Numbers:
         """Return the mean absolute difference within pairs for each column, or without columns, for some pixels."""
         # After `ravel`, the two examples of each pair are at an even index and the odd one after it.
-        chosen = pairs[:: len(pairs) // _PROBES + 1].ravel()
+        stride = len(pairs) // _PROBES + 1
+        chosen = pairs[::stride].ravel()
         if columns:
             values = np.array([column.values[chosen] for column in columns]).T
         else:
@@ -313,25 +320,26 @@ class Survey:
 
     @cached_property
     def positions(self) -> Indices:
-        """The place of each example in its source: its row, or the rank of its file's name."""
+        """The position of each example in its source: its row, or the rank of its file's name."""
         origins = [part.origin for part in self.parts if part.origin]
         if len(origins) < len(self.parts):
             # Without a table, sort the examples by their files. `argsort` turns that order into ranks.
             sources = [entry.source for entry in self.entries]
             return np.argsort(sorted(range(len(sources)), key=sources.__getitem__))
         first = origins[0].contents.table
-        places = []
+        rows_by_part = []
         for origin in origins:
             table = origin.contents.table
             if table.source == first.source and not table.files:
                 # The part comes from the same single file as the first one. It may still have its own table, as at a
                 # site, which splits its file first. So use the row numbers of the file.
-                places.append(table.row_numbers[origin.rows])
+                rows_by_part.append(table.row_numbers[origin.rows])
             elif table is first:
-                places.append(origin.rows)
+                # The table was stacked from several files, whose own row numbers repeat.
+                rows_by_part.append(origin.rows)
             else:
-                places.append(origin.rows + _SECOND_SOURCE)
-        return np.concatenate(places)
+                rows_by_part.append(origin.rows + _SECOND_SOURCE)
+        return np.concatenate(rows_by_part)
 
     @cached_property
     def inputs(self) -> list[Column]:
@@ -431,7 +439,8 @@ def _word_indices(cells: Cells, earlier_words: Sequence[Any]) -> Numbers:
 
 def _is_worth_reading(table: Table, name: str) -> bool:
     """Return whether a left-out column may show something. Ids that never recur do not, and are slow to read."""
-    if table.columns[name].shape != (len(table),):
+    has_array_cells = table.columns[name].shape != (len(table),)
+    if has_array_cells:
         return False
     if not words_of(name).endswith("id"):
         return True

@@ -4,6 +4,8 @@ A reader first passes its top rows to `find_layout`, which finds the header. It 
 and passes the columns to `tidy_table`, which drops the remaining rows without data.
 
 A "value" is a cell that looks like a number or a date. A "gap" is an empty cell, or a mark such as NA.
+Indices of rows count from 0, and the row numbers in notes from 1. A `Table` is immutable: `at` returns it with fewer
+rows, and `noting` with further notes for the user. Its columns of text have the dtype `object`.
 """
 
 from __future__ import annotations
@@ -64,29 +66,30 @@ def find_layout(rows: Sequence[Sequence[str]]) -> TableLayout | None:
     others, the table has no header.
     """
     cells = [[cell.strip() for cell in row] for row in rows]
-    filled = [index for index, row in enumerate(cells) if any(row)]
-    if not filled:
+    filled_rows = [index for index, row in enumerate(cells) if any(row)]
+    if not filled_rows:
         return None
     notes = []
-    while _is_title([cells[index] for index in filled]):
-        index = filled.pop(0)
+    while _is_title([cells[index] for index in filled_rows]):
+        index = filled_rows.pop(0)
         title = " ".join(filter(None, cells[index]))
         notes.append(f"row {index + 1} is a title and was skipped: {quoted(title)}")
-    header = cells[filled[0]]
-    below = [cells[index] for index in filled[1:]]
+    header = cells[filled_rows[0]]
+    below = [cells[index] for index in filled_rows[1:]]
     widths = Counter(map(len, below or [header]))
     width, _ = widths.most_common(1)[0]
     if not _is_header(header, below):
         names = tuple(f"column {number}" for number in range(1, max(width, len(header)) + 1))
         notes.append(f"the table has no header, so its columns are called {names[0]} to {names[-1]}")
-        return TableLayout(filled[0], names, notes=tuple(notes))
-    first = filled[0] + 1
+        return TableLayout(filled_rows[0], names, notes=tuple(notes))
+    # The index of the first row with data is also the number of the row above it, which the notes name.
+    first = filled_rows[0] + 1
     if all(map(is_value, filter(None, header))):
         notes.append(
             f"row {first} has only numbers, which look like column names; if it is data, add a row of names above it"
         )
     if _is_unit_row(below):
-        first = filled[1] + 1
+        first = filled_rows[1] + 1
         units = " ".join(filter(None, below[0]))
         notes.append(f"row {first} has the units of the columns and was skipped: {quoted(units)}")
     names, nameless = _names(header, below, width)
@@ -167,8 +170,9 @@ def _are_numbered(columns: Sequence[tuple[str, Sequence[str]]]) -> bool:
 
     They are if they follow a pattern that the next row lacks. Each column is its top cell and the cells below that.
     """
-    names = numbers_in([name for name, _ in columns], ".")
-    below = numbers_in([cells[0] for _, cells in columns], ".")
+    decimal_sign = "."
+    names = numbers_in([name for name, _ in columns], decimal_sign)
+    below = numbers_in([cells[0] for _, cells in columns], decimal_sign)
     steps = np.diff(names)
     next_steps = np.diff(below)
     if _are_years(names):
@@ -279,6 +283,7 @@ def tidy_table(source: str, columns: Sequence[NDArray[Any]], layout: TableLayout
         notes.append(f"skipped {count_of(len(repeated), 'repeated header')}")
     if not kept.any():
         raise incomplete_table_error(source, "rows below its header")
+    # `numbers` are the rows' numbers in the file, and `numbered` means that the columns have no header.
     table = Table(
         source,
         dict(zip(layout.names, columns, strict=True)),

@@ -43,6 +43,7 @@ def judge(text: str) -> Verdict:
     The rows of a table have the same number of cells, except for the first one and a few mistakes. Commas and blanks
     are common in prose, so the cells between them must also look like columns.
     """
+    # The dialect has the most likely separator. The width is the most frequent number of cells in a row.
     dialect = find_dialect(text)
     rows = filled_rows(text, dialect)
     width, regular_count = usual_width(rows)

@@ -1,7 +1,10 @@
 """List the images below a folder, with the classes that their folders name, such as ``cat/`` and ``dog/``.
 
 `folder_layout.py` decides which folders are classes, users (the owners of images) or parts such as ``train``. No image
-is decoded here: an `ImageSource` has a function that opens its file later.
+is decoded here: an `ImageSource` has a function that opens its file later. Its `name` is its relative path.
+
+If the folders give no classes, the labels may be elsewhere. This module then points to a table that lists the images,
+or lets `check_boxes` refuse a dataset with bounding boxes, because fedbus does not train object detection.
 """
 
 from __future__ import annotations
@@ -141,6 +144,7 @@ def _prepare_command(labels: Path, out: Path | None) -> str:
     """Return the command that prepares the table at `labels`, with a guess of its label column, into `out`."""
     table = read_table(labels)
     columns = [name for name in table.columns if name != file_column(table, labels.parent)]
+    # Take the label that the command would find itself, or else the first candidate besides the images' file names.
     label = find_use(table, SourceOptions(), labels.parent, note=lambda sentence: None).label
     if not label:
         candidates = possible_labels(Contents(table, Notation()), columns)

@@ -5,6 +5,11 @@ as train and test, are stacked too if they are to be split again. `row_files.py`
 
 `part_name` splits a name into the `part` that it mentions and the `rest`: ``train/anna`` gives `TRAIN` and "anna". The
 part is `WHOLE` if the name mentions none.
+
+A `Table` has `columns` by name, of which `label` and `user` name two. For messages, it keeps each row's file (`files`)
+and its number there (`numbers`), and `notes` for the user, to which `noting` adds one. The other fields describe the
+file: the names of class ids (`classes`), columns without a header (`nameless`), a missing header (`numbered`), declared
+categories (`nominal`), and whether `commas` separate its cells.
 """
 
 from __future__ import annotations
@@ -50,12 +55,12 @@ def read_tables(folder: Path, files: Sequence[Path], options: SourceOptions, *, 
     table = join_tables(str(folder), tables, options)
     if len(tables) == 1 or table.user is not None or all(map(_SHARD.search, tables)):
         return table
-    user = FILE_COLUMN if FILE_COLUMN not in table.columns else f"{FILE_COLUMN} name"
+    user_column = FILE_COLUMN if FILE_COLUMN not in table.columns else f"{FILE_COLUMN} name"
     names = [name.rpartition(".")[0] or name for name in tables]
     if is_part:
         names = [part_name(name).rest or name for name in names]
     users = np.repeat(np.array(names, object), [len(table) for table in tables.values()])
-    return replace(table.with_columns({**table.columns, user: users}), user=user).noting(
+    return replace(table.with_columns({**table.columns, user_column: users}), user=user_column).noting(
         f"{folder} has {len(tables)} tables with the same columns, and each file has the rows of one user"
     )
 

@@ -11,6 +11,9 @@ Only examples and labels are required. The files may be tables, arrays or lines 
 
 A *part* is a split such as train or test. `part_name` divides a name like X_train into its `part`, "train", and the
 `rest`, "x". A name that mentions no part belongs to `WHOLE`. A *list* is a file with the names of columns or classes.
+
+A `Table` has its `columns` as arrays by name. `label` and `user` name two of them, and `classes` has the class names of
+a column of ids. `noting` returns the table with a further sentence for the user.
 """
 
 from __future__ import annotations
@@ -235,6 +238,7 @@ def _could_label(table: Table, rows: int) -> bool:
     if len(table) != rows:
         return False
     last_column = list(table.columns)[-1]
+    # `texts` returns the cells as strings. It needs the option's name only for an error message.
     return rows >= 2 * len(set(table.texts(last_column, "--label")))
 
 
@@ -299,6 +303,7 @@ def _is_named_text(path: Path) -> bool:
 def _read_lines(path: Path, column: str, options: SourceOptions) -> Table:
     """Return the lines of a file as a column. Empty lines are rows too, except at the end."""
     notes: list[str] = []
+    # Without a pattern for speakers, the file is read as a single text.
     (text,) = read_texts(path, speaker="", encoding=options.encoding, note=notes.append).values()
     lines = [line.strip() for line in text.rstrip("\n").split("\n")]
     return Table(str(path), {column: as_column(lines)}, notes=tuple(notes))

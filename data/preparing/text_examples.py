@@ -1,6 +1,8 @@
-"""Convert separate texts, such as messages, into examples to classify.
+"""Prepare separate texts, such as messages: take them from a table's column, and tokenise them for a classifier.
 
+If a language model is wanted instead, `without_labels` joins them. A text's *user* is the person to whom it belongs.
 Each example gets an `ImageEntry` in the dataset's manifest. Despite its name, this class describes any kind of example.
+An `Origin` links examples to the rows of their table, and its `at` keeps the links of only some examples.
 """
 
 from __future__ import annotations
@@ -62,6 +64,7 @@ def texts_to_classify(source: LabelledTexts, tokenizer: Tokenizer, *, tokens: in
         entries.append(ImageEntry(id=rows[index], source=rows[index], label=source.labels[index], user=owner))
     skipped = tuple(SkippedEntry(source=rows[index], reason="the text is empty") for index in empty)
     origin = source.origin and source.origin.at(kept)
+    # The classes of a tokenizer are its tokens.
     return Examples(values, entries, source.classes, skipped=skipped, vocabulary=len(tokenizer.classes), origin=origin)
 
 
@@ -75,7 +78,7 @@ def texts_of(
     note: Note,
     origin: Origin | None = None,
 ) -> LabelledTexts:
-    """Return the texts of a column that have a label. Raise TableError if no text has one."""
+    """Return the texts that have a label, from the column named `text`. Raise TableError if no text has one."""
     texts = table.texts(text, "--text")
     labelled = [row for row, label in enumerate(labels) if label is not None]
     rows = [row for row in labelled if texts[row] is not None]
@@ -106,6 +109,7 @@ def classified_parts(sources: Sequence[LabelledTexts], options: SourceOptions, n
     tokenizer = open_tokenizer(options.tokenizer)
     tokens = options.tokens or usual_length(sources[0].texts, tokenizer)
     parts = [texts_to_classify(source, tokenizer, tokens=tokens) for source in sources]
+    # A text that fills its last position may have been longer.
     unpadded = sum(int((part.values[:, -1] != PADDING).sum()) for part in parts)
     if unpadded:
         remedy = f"to keep more, add --tokens with a number above {tokens}"

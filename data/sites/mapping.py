@@ -6,6 +6,10 @@ The rule ``Alter=age`` renames a column, and ``disease:1=yes`` replaces a value.
 
 A `SiteSource` has the site's training data, and may have held-out data. Each is a `SitePart`, of which only a `Table`
 or a list of photos can be mapped. After mapping, the source keeps its original as `unmapped`.
+
+A site is an institution that keeps its data. Besides its `columns`, a `Table` has metadata that name columns:
+`classes`, `nameless`, `nominal` and `label`. Its `texts` returns a column as strings, and names the given option in an
+error if the column is missing.
 """
 
 from __future__ import annotations
@@ -41,6 +45,7 @@ class _Map:
     def apply(self, part: SitePart) -> SitePart:
         """Return a copy of a table or of photos with the new names and values."""
         if isinstance(part, Table):
+            # `naming` first respells the headers that differ from those of the rules only in case or blanks.
             return self._table(part.naming([*self.names, *self.values]))
         if isinstance(part, list):
             return [self._photo(photo) for photo in part]

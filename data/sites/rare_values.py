@@ -11,6 +11,9 @@ refusal would tell the server that a guessed value exists.
 A value is rare if fewer than `min_count` training rows have it, and held-out rows are merged alike. The *core* of a
 column of numbers is the range that remains without its `min_count - 1` smallest and largest ones. Each column is judged
 alone, so a rare combination of frequent values stays as it is.
+
+Each column has a slice of *positions* in an encoded row, one-hot for categories. `ranked` always means a column's
+training numbers in ascending order.
 """
 
 from __future__ import annotations
@@ -52,7 +55,9 @@ def merge_rare_inputs(
         blocks = [part[:, positions] for part in parts]
         before = blocks[0].copy()
         if isinstance(column, CategoryColumn):
-            _merge_categories(blocks, _scaled(0, scaling, positions), _scaled(1, scaling, positions), min_count)
+            unset = _scaled(0, scaling, positions)
+            is_set = _scaled(1, scaling, positions)
+            _merge_categories(blocks, unset, is_set, min_count)
         else:
             gaps = _scaled(np.nan if column.gap is None else column.gap, scaling, positions)
             has_codes = isinstance(column, NumberColumn) and bool(column.gap_codes)
@@ -204,5 +209,6 @@ def grouped(numbers: Values, ranked: Values, min_count: int) -> Values:
     ends = np.array(bounds[1:])
     medians = ranked[(starts + ends) // 2]
     # The numbers above the last full group join that one.
-    groups = np.searchsorted(ranked[ends[:-1] - 1], numbers)
+    largest_of_groups = ranked[ends[:-1] - 1]
+    groups = np.searchsorted(largest_of_groups, numbers)
     return np.asarray(medians[groups])

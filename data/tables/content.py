@@ -5,6 +5,7 @@ on it. A gap is a cell that is empty or has a mark such as NA.
 
 A column of text is held as `Cells`, so that each distinct cell is parsed only once. Its `values` are the distinct
 cells, its `codes` give each row's index among them, and `spread` turns one number per value into one per row.
+`counts` has the rows of each value, and `filled` their total. A `Notation` is a table's decimal sign and date order.
 """
 
 from __future__ import annotations
@@ -110,9 +111,10 @@ def read_as(kind: CellKind, column: NDArray[Any] | Cells, notation: Notation, *,
     unreadable = np.flatnonzero(np.isnan(numbers))
     if not len(unreadable):
         return Content(kind, cells.spread(numbers), cells)
-    first = int(unreadable[0])
-    example = cells.first_row(first), cells.values[first]
-    return Content(kind, cells.spread(numbers), cells, int(cells.counts[unreadable].sum()), example)
+    first_unreadable = int(unreadable[0])
+    example = cells.first_row(first_unreadable), cells.values[first_unreadable]
+    unreadable_rows = int(cells.counts[unreadable].sum())
+    return Content(kind, cells.spread(numbers), cells, unreadable_rows, example)
 
 
 def _read_array(kind: CellKind, column: NDArray[Any]) -> Content:
@@ -148,6 +150,7 @@ def _content_of(column: NDArray[Any] | Cells, notation: Notation) -> Content:
         column = distinct_cells(column)
     values = column.values
     first_words = {str(value).lower() for value in values[:_PEEKED_CELLS]}
+    # The column must have exactly one word for yes, and one for no.
     if first_words <= YES | NO and len(first_words & YES) == len(first_words & NO) == 1:
         return read_as("yes-no", column, notation)
     words = read_as("words", column, notation)
@@ -160,6 +163,7 @@ def _content_of(column: NDArray[Any] | Cells, notation: Notation) -> Content:
 
 def _as_numbers_or_dates(column: Cells, words: Content, notation: Notation) -> Content | None:
     """Read a column of text as numbers or dates, if enough cells allow it. `words` is the same column read as words."""
+    # The unit is removed once here, so `read_as` gets the empty unit below.
     amounts = without_unit(column)
     first_values = amounts.values[:_PEEKED_CELLS]
     peeked = Cells(first_values, np.arange(len(first_values)))

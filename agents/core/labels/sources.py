@@ -1,7 +1,7 @@
 """Provide labels without an API: the ground truth with simulated errors, or answers recorded in a file.
 
 An *answer* is the text that a model or a person gave for an image. ``settle`` turns it into a *label*, the index of a
-class, if it matches exactly one class name.
+class, if it matches exactly one class name. A file of answers identifies each image by its ``image_digest``.
 """
 
 from __future__ import annotations

@@ -1,4 +1,8 @@
-"""Prepare your own nats-server: ``fedbus nats-config`` writes its logins, and ``fedbus streams`` creates streams."""
+"""Prepare your own nats-server: ``fedbus nats-config`` writes its logins, and ``fedbus streams`` creates streams.
+
+A *role* is a kind of fedbus process, such as the gateway, and has one login with its own permissions. ``check_output``
+refuses to replace a file unless its content matches the pattern of a file that fedbus has written.
+"""
 
 from __future__ import annotations
 

@@ -3,6 +3,9 @@
 `TorchSteps` takes three steps with torch. `check_parity` repeats them with a `StepEngine`, which runs the ONNX files,
 and compares the results. The engine takes features, which are the results of the model's frozen layers. Further checks
 cover what this comparison misses: the model's initial weights, unusual batches, and frozen layers in float16 or int8.
+
+The engine's `begin` loads parameters and a learning rate. `predict` and `train_step` take features, and the latter
+returns the loss before its step. On both sides, the trained parameters are one flat float32 vector.
 """
 
 from __future__ import annotations
@@ -119,8 +122,8 @@ class TorchSteps:
         self._new_reference = partial(TorchReference, model, order, loss, options)
         examples = torch.from_numpy(inputs)
         # Use the largest noise that keeps the outputs small, absolutely or compared with those of the unchanged model.
-        for size in _PERTURBATIONS:
-            self.start = self.initial + size * torch.from_numpy(noise)
+        for deviation in _PERTURBATIONS:
+            self.start = self.initial + deviation * torch.from_numpy(noise)
             self.reference = self._new_reference(self.start)
             self.outputs = self.reference.outputs(examples).numpy()
             scaled_peak = np.abs(self.outputs).max() / _MOST_GROWTH
@@ -135,6 +138,7 @@ class TorchSteps:
         self.path: list[torch.Tensor] = []
         self._steps: list[tuple[torch.Tensor, torch.Tensor]] = []
         for batch in _BATCH_SIZES:
+            # A classifier has one label for each example, and a language model one for each position of a text.
             labels = self._generator.integers(0, classes, (batch, *self.outputs.shape[1:-1]))
             onehot = torch.nn.functional.one_hot(torch.from_numpy(labels), classes).float()
             targets = (1 - smoothing) * onehot + smoothing / classes
@@ -185,7 +189,7 @@ class TorchSteps:
         for labels in self.labels:
             steps.path.append(torch.from_numpy(trainer.parameters()))
             trainer.train_step(features[: len(labels)], labels)
-        steps.reference, steps.losses = steps._repeat(0.0)
+        steps.reference, steps.losses = steps._repeat(change=0.0)
         return steps
 
     def _repeat(self, change: float) -> tuple[TorchReference, list[float]]:

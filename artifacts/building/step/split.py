@@ -160,6 +160,8 @@ def _pack_token_ids(whole: GraphModule, source: Node, frozen: set[Node], trained
         return passed_on
     width = hidden.meta["val"].shape[2]
     with graph.inserting_before(hidden.next):
+        # In plain torch: packed = cat([hidden, source[..., None]], -1). The copies are packed[..., :width] and
+        # packed[..., width].
         column = _add_call(graph, aten.unsqueeze.default, source, -1)
         packed = _add_call(graph, aten.cat.default, [hidden, column], -1)
         copies = {
@@ -199,6 +201,7 @@ def _add_call(graph: Graph, target: Any, *arguments: Any) -> Node:
 
 
 def _dependent_on_weights(whole: GraphModule) -> set[Node]:
+    """Return the nodes that are parameters or follow from one, whether it is trained or frozen."""
     parameters = {name for name, _ in whole.named_parameters()}
     weighted: set[Node] = set()
     for node in whole.graph.nodes:
