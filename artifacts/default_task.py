@@ -21,8 +21,8 @@ from transformers import ViTConfig, ViTForImageClassification
 from transformers.utils.logging import disable_progress_bar
 
 from fedbus.artifacts.building.build import build_artifacts
+from fedbus.artifacts.class_settings import class_settings
 from fedbus.artifacts.manifest import artifact_paths, load_manifest
-from fedbus.artifacts.model_input import class_settings
 from fedbus.artifacts.options import BuildOptions
 from fedbus.artifacts.ort_training.engine import NativeTrainer
 from fedbus.artifacts.pixels import pixel_table, to_pixel_values

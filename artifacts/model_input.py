@@ -8,7 +8,7 @@ Models of the library timm have both in `config.json`, under "pretrained_cfg".
 from __future__ import annotations
 
 import json
-from collections.abc import Mapping, Sequence
+from collections.abc import Mapping
 from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
@@ -155,11 +155,6 @@ def form_of(model: ModelFacts) -> ExampleFormat:
             return ExampleFormat("tokens", (model.tokens,))
         case TextClassifierSpec():
             return ExampleFormat("tokens", (model.tokens,), model.vocabulary)
-
-
-def class_settings(classes: Sequence[str]) -> dict[str, Any]:
-    """Return the entries of a Hugging Face configuration that name its classes."""
-    return {"id2label": dict(enumerate(classes)), "label2id": {name: index for index, name in enumerate(classes)}}
 
 
 def _classes(config: Mapping[str, Any], directory: Path) -> tuple[str, ...]:

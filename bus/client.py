@@ -35,7 +35,8 @@ from fedbus.bus.stream.dead_letter_index import list_dead_letters, read_dead_let
 from fedbus.bus.stream.dead_letters import DeadLetter, send_to_dlq
 from fedbus.bus.stream.event_reader import EventReader
 from fedbus.bus.stream.live_reader import LiveReader
-from fedbus.bus.stream.publisher import Publisher, event_in, find_event
+from fedbus.bus.stream.publisher import Publisher
+from fedbus.bus.stream.valid_events import event_in, find_event
 from fedbus.bus.workers.consumer import PullConsumer
 from fedbus.bus.workers.measuring import Measured, measure, measure_all
 from fedbus.bus.workers.retry_requests import Retry, retry, settle

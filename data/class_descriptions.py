@@ -14,7 +14,8 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 from fedbus.bus.schemas.values import MAX_CLASSES
-from fedbus.data.class_names import check_name_lengths, read_class_names
+from fedbus.data.class_name_files import read_class_names
+from fedbus.data.class_names import check_name_lengths
 from fedbus.data.encodings import read_limited_text
 from fedbus.data.errors import ClassNamesError
 from fedbus.data.wording import quoted

@@ -5,21 +5,16 @@ A class's *id* is its position in the list of classes. A *label* is the text by 
 
 from __future__ import annotations
 
-import json
 from collections import Counter, defaultdict
-from collections.abc import Iterable, Mapping, Sequence
-from pathlib import Path
+from collections.abc import Iterable, Sequence
 from typing import Annotated, Protocol
 
 from pydantic import AfterValidator
 
-from fedbus.bus.schemas.values import MAX_CLASS_NAME, MAX_CLASSES, ClassName
-from fedbus.data.encodings import read_limited_text
+from fedbus.bus.schemas.values import MAX_CLASS_NAME, ClassName
 from fedbus.data.errors import ClassNamesError, PreparationError
 from fedbus.data.tables.spellings import folded, plain_label, without_stop
 from fedbus.data.wording import listed
-
-_HINT = "write one class name per line, or a JSON list, or a JSON object from index to name"
 
 
 def make_unique(names: Iterable[str]) -> tuple[str, ...]:
@@ -136,49 +131,3 @@ def unknown_classes_error(
         f"{source} has {listed(unknown)}, which no user has; the users have {listed(classes)}",
         hint=f"write the classes alike in both, or leave these examples out{how}",
     )
-
-
-def _is_table(lines: Sequence[str]) -> bool:
-    """Return whether a delimiter splits all lines into the same number of fields, which is at least two."""
-    for delimiter in ",;\t":
-        counts = {line.count(delimiter) for line in lines}
-        if len(counts) == 1 and counts != {0}:
-            return True
-    return False
-
-
-def read_class_names(path: Path) -> tuple[str, ...]:
-    """Read class names from a file and make them unique.
-
-    The file has one name per line, a JSON list, or a JSON object from index to name (Hugging Face's ``id2label``).
-
-    Raises ClassNamesError if the file cannot be read, looks like a table, has fewer than two names or more than
-    `MAX_CLASSES`, or has an empty or too long one.
-    """
-    try:
-        text = read_limited_text(path)
-    except (OSError, ValueError) as error:
-        raise ClassNamesError(f"cannot read class names from {path}: {error}", hint=_HINT) from None
-    try:
-        content = json.loads(text)
-    except (ValueError, RecursionError):
-        content = None
-    if isinstance(content, Mapping):
-        content = [content.get(str(index)) for index in range(len(content))]
-    if not isinstance(content, list):
-        if path.suffix == ".json":
-            raise ClassNamesError(f"{path} has no list of class names", hint=_HINT)
-        content = [line.strip() for line in text.splitlines() if line.strip()]
-        if _is_table(content):
-            raise ClassNamesError(
-                f"{path} looks like a table, not like class names; its first line is {content[0][:80]!r}",
-                hint="use the dataset prepared from it (--labels DATASET_FOLDER), or write such names as a JSON list; "
-                "classes with descriptions need the header name,description",
-            )
-    are_names = all(isinstance(name, str) and name.strip() for name in content)
-    if len(content) < 2 or not are_names:
-        raise ClassNamesError(f"{path} must list at least two class names, none of them empty", hint=_HINT)
-    if len(content) > MAX_CLASSES:
-        message = f"{path} lists {len(content):,} classes; the maximum is {MAX_CLASSES:,}"
-        raise ClassNamesError(message, hint="merge or remove the rarest classes")
-    return check_name_lengths(make_unique(content))

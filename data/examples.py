@@ -21,10 +21,10 @@ from fedbus.data.dataset import DatasetManifest, ExampleFormat, ImageEntry, Skip
 from fedbus.data.errors import PreparationError
 from fedbus.data.findings import Finding
 from fedbus.data.image_format import ImageFormat, as_size
-from fedbus.data.tables.content import series_of
 from fedbus.data.tables.encode import positions_of
 from fedbus.data.tables.origin import Origin
 from fedbus.data.tables.schema import CategoryColumn, Scaling, TableSchema, YesNoColumn
+from fedbus.data.tables.series import series_of
 from fedbus.data.user_dataset import form_name
 from fedbus.data.wording import listed
 

@@ -33,7 +33,7 @@ from fedbus.data.owner_groups import (
 )
 from fedbus.data.tables.origin import Origin
 from fedbus.data.tables.spellings import folded
-from fedbus.data.wording import Note, count_of, some_of
+from fedbus.data.wording import Note, some_of
 
 MIN_USERS = 5
 """Fewest users of whom some are held out by default. With fewer, the choice of one user would decide the result."""
@@ -201,28 +201,6 @@ def _relative_positions(users: Sequence[str | None], labels: Sequence[str | None
     for rows in series.values():
         positions[rows] = (np.arange(len(rows)) + 0.5) / len(rows)
     return positions
-
-
-def distinct_indices(keys: Sequence[Iterable[Hashable]], seed: int, note: Note) -> list[list[int]]:
-    """Remove repeated examples, for `--distinct`. Return the indices that each part keeps.
-
-    `keys` has a key for each example of each part, which is equal for copies. A random copy remains, so that the parts
-    keep their shares. Raises PreparationError if a part becomes empty.
-    """
-    places = [(key, part, index) for part, part_keys in enumerate(keys) for index, key in enumerate(part_keys)]
-    kept = {}
-    for drawn in np.random.default_rng([seed, 1]).permutation(len(places)):
-        key, part, index = places[drawn]
-        kept[key] = part, index
-    indices: list[list[int]] = [[] for _ in keys]
-    for part, index in kept.values():
-        indices[part].append(index)
-    for part_indices in indices:
-        part_indices.sort()
-    if not all(indices):
-        raise PreparationError(f"only {len(kept)} examples are distinct, too few to split", hint="add more examples")
-    note(f"left out {count_of(len(places) - len(kept), 'repeated example')}")
-    return indices
 
 
 def note_common_users(training: Iterable[str | None], held_out: Iterable[str | None], note: Note) -> None:

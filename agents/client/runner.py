@@ -54,8 +54,9 @@ from fedbus.agents.core.schemas.events import HARMLESS_REJECTIONS, TaskAssigned
 from fedbus.agents.runtime.address import TRYING_AGAIN, Address, why_unreachable
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.process.crash_points import crash_point
-from fedbus.bus.process.logs import ThrottledLog, without_login
+from fedbus.bus.process.logs import without_login
 from fedbus.bus.process.tasks import background, raise_first
+from fedbus.bus.process.throttled_log import ThrottledLog
 from fedbus.bus.schemas.values import MAX_SHORT_TEXT, Frozen
 
 SLOTS = 2

@@ -29,7 +29,7 @@ from fedbus.agents.core.client_protocol.vocabulary import REVISION, name_of, own
 from fedbus.agents.runtime.address import Address, GatewayUnreachableError, process_headers, why_unreachable
 from fedbus.agents.runtime.network import uses_proxy
 from fedbus.bus.errors import FedbusError, MalformedEventError
-from fedbus.bus.process.logs import ThrottledLog
+from fedbus.bus.process.throttled_log import ThrottledLog
 from fedbus.bus.schemas.envelope import MAX_EVENT_BYTES, Event, Stored, parse_event
 
 T = TypeVar("T")

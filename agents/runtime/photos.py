@@ -44,7 +44,7 @@ from fedbus.artifacts.manifest import ArtifactManifest
 from fedbus.artifacts.model_specs import ImageSpec
 from fedbus.bus.errors import ObjectMissingError
 from fedbus.bus.interface import EventBus, stored_events
-from fedbus.bus.recording.files import read_document
+from fedbus.bus.recording.documents import read_document
 from fedbus.bus.schemas.payload import Payload
 from fedbus.bus.schemas.subjects import filter_of
 from fedbus.bus.schemas.values import Frozen

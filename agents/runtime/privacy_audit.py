@@ -57,7 +57,7 @@ from fedbus.artifacts.manifest import ArtifactManifest
 from fedbus.artifacts.model_specs import ImageSpec
 from fedbus.bus.errors import FedbusError, ObjectMissingError
 from fedbus.bus.interface import EventBus
-from fedbus.bus.recording.files import read_document
+from fedbus.bus.recording.documents import read_document
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.subjects import events_of, filter_of
 from fedbus.bus.schemas.values import Ref

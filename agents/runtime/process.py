@@ -29,9 +29,10 @@ from fedbus.agents.runtime.storage import storage_problem
 from fedbus.bus.broker.settings import BusSettings
 from fedbus.bus.client import Bus
 from fedbus.bus.errors import BrokerUnavailableError, FedbusError
-from fedbus.bus.process.logs import ThrottledLog, configure
+from fedbus.bus.process.logs import configure
 from fedbus.bus.process.tasks import EXIT_TIMEOUT_S, background, set_by_signals
 from fedbus.bus.process.temporary_folders import remove_left_behind
+from fedbus.bus.process.throttled_log import ThrottledLog
 from fedbus.bus.schemas.payload import EDGE
 
 Body = Callable[[Bus, asyncio.Event], Awaitable[None]]

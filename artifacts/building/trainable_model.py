@@ -135,24 +135,6 @@ def _logits_of(outputs: Any) -> torch.Tensor:
     return logits
 
 
-def count_fixed_norms(model: torch.nn.Module) -> int:
-    """Return the number of batch norms with running statistics. The caller subtracts those that are trained."""
-    norms = [module for module in model.modules() if isinstance(module, torch.nn.modules.batchnorm._BatchNorm)]
-    return sum(norm.running_mean is not None for norm in norms)
-
-
-def count_dropouts(model: torch.nn.Module) -> int:
-    """Return the number of dropout layers with a probability above zero. The build turns them off."""
-    count = 0
-    for module in model.modules():
-        if isinstance(module, torch.nn.modules.dropout._DropoutNd) and module.p > 0:
-            count += 1
-        elif isinstance(module, torch.nn.RNNBase) and module.dropout > 0:
-            # It has a dropout between every two of its layers.
-            count += module.num_layers - 1
-    return count
-
-
 def _make_exportable(model: torch.nn.Module) -> None:
     """Turn dropout off, and replace fused attention, whose gradient cannot be exported."""
     config = getattr(model, "config", None)

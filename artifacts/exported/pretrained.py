@@ -22,11 +22,11 @@ import numpy as np
 from safetensors import SafetensorError
 from safetensors.numpy import load_file, save
 
+from fedbus.artifacts.class_settings import class_settings
 from fedbus.artifacts.errors import ModelExportError
 from fedbus.artifacts.exported.image_processor import processor_settings
 from fedbus.artifacts.lora_weights import OTHER_FORMATS_HINT, complete_weights, is_model_parameter, merge_lora
 from fedbus.artifacts.manifest import POOLING_KEY, TOKENIZER, ArtifactManifest
-from fedbus.artifacts.model_input import class_settings
 from fedbus.artifacts.model_specs import TextClassifierSpec
 from fedbus.artifacts.options import LORA_SCALE, parse_mode
 from fedbus.artifacts.weights import Weights

@@ -20,8 +20,9 @@ from transformers.core_model_loading import revert_weight_conversion
 from transformers.models.auto.modeling_auto import MODEL_FOR_IMAGE_CLASSIFICATION_MAPPING
 
 from fedbus.artifacts.building.trained_parameters import head_parameters
+from fedbus.artifacts.class_settings import class_settings
 from fedbus.artifacts.errors import ExportError
-from fedbus.artifacts.model_input import RESIZING_KEY, SIZE_HINT, class_settings, describe_resizing, image_steps
+from fedbus.artifacts.model_input import RESIZING_KEY, SIZE_HINT, describe_resizing, image_steps
 from fedbus.artifacts.model_specs import ImageSpec
 from fedbus.artifacts.progress import Stage
 from fedbus.artifacts.sources.hub import fetch_json, fetch_licence, loading

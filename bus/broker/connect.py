@@ -22,11 +22,12 @@ from nats.aio.client import Client
 from nats.js.api import StreamInfo
 from nats.js.errors import APIError
 
-from fedbus.bus.broker.nats_client import NatsClient, TlsMissingError, error_text, refusal_hint
-from fedbus.bus.broker.permissions import unknown_role_hint
+from fedbus.bus.broker.login_checks import unknown_role_hint
+from fedbus.bus.broker.nats_client import NatsClient
+from fedbus.bus.broker.nats_errors import TlsMissingError, error_text, refusal_hint
 from fedbus.bus.broker.settings import BusSettings
 from fedbus.bus.errors import BrokerUnavailableError, PermissionDeniedError
-from fedbus.bus.process.logs import REMIND_S, ThrottledLog
+from fedbus.bus.process.throttled_log import REMIND_S, ThrottledLog
 
 CANCEL_AGAIN_S = 0.1
 """Seconds between two cancellations of an attempt to connect, because nats-py 2.16 can swallow one."""

@@ -24,19 +24,9 @@ from nats.js.api import PubAck, RawStreamMsg, StreamInfo
 
 from fedbus.bus.broker.connect import BrokerLocator, Connector, is_same_stream
 from fedbus.bus.broker.inboxes import Inboxes
-from fedbus.bus.broker.nats_client import (
-    OUTAGES,
-    WRONG_LAST_SEQUENCE,
-    Attempt,
-    NatsClient,
-    best_effort,
-    cancellable,
-    current_attempt,
-    error_text,
-    is_outage,
-    refusal_hint,
-)
-from fedbus.bus.broker.permissions import is_own_inbox, outdated_error, should_allow
+from fedbus.bus.broker.login_checks import is_own_inbox, outdated_error, should_allow
+from fedbus.bus.broker.nats_client import Attempt, NatsClient, best_effort, cancellable, current_attempt
+from fedbus.bus.broker.nats_errors import OUTAGES, WRONG_LAST_SEQUENCE, error_text, is_outage, refusal_hint
 from fedbus.bus.broker.server_version import UPGRADE_HINT, check_server_version
 from fedbus.bus.broker.settings import BusSettings
 from fedbus.bus.broker.stalled_writes import StalledWrites

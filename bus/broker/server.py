@@ -15,7 +15,6 @@ import re
 import secrets
 import shutil
 import signal
-import socket
 import sys
 from collections.abc import AsyncIterator, Callable, Mapping, Sequence
 from dataclasses import dataclass
@@ -24,12 +23,13 @@ from typing import BinaryIO
 
 from pydantic import SecretStr
 
+from fedbus.bus.broker.free_port import check_port_free
 from fedbus.bus.broker.full_disk import storage_limit, until_restart_helps
 from fedbus.bus.broker.leaf import DOMAIN, edge_config, hub_config
 from fedbus.bus.broker.permissions import authorization
 from fedbus.bus.broker.settings import BusSettings
 from fedbus.bus.broker.store_upgrade import allow_deletions
-from fedbus.bus.errors import ServerStartError, StoreLockedError, listen_error
+from fedbus.bus.errors import ServerStartError, StoreLockedError
 from fedbus.bus.process.children import die_with_parent
 from fedbus.bus.process.disks import is_full, until_room
 from fedbus.bus.process.file_locks import try_lock
@@ -295,21 +295,6 @@ async def _locked(store: Path) -> AsyncIterator[int]:
         yield lock
     finally:
         os.close(lock)
-
-
-def check_port_free(host: str, port: int, *, hint: str) -> None:
-    """Check that a server could listen on ``port`` now.
-
-    Raises:
-        PortTakenError: the port is in use, or this process may not use it. ``hint`` explains how to choose another.
-        HostUnusableError: ``host`` is not an address of this machine.
-    """
-    with socket.socket(socket.AF_INET6 if ":" in host else socket.AF_INET) as probe:
-        probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-        try:
-            probe.bind((host, port))
-        except OSError as error:
-            raise listen_error(host, port, error, hint=hint) from None
 
 
 def _load_or_create(path: Path, create: Callable[[], str]) -> str:

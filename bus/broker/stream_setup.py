@@ -17,12 +17,12 @@ from functools import partial
 from nats.js.errors import ServiceUnavailableError
 
 from fedbus.bus.broker.connection import BrokerConnection, open_connection
-from fedbus.bus.broker.nats_client import NO_JETSTREAM_CODES, error_text
-from fedbus.bus.broker.permissions import is_agent
+from fedbus.bus.broker.login_checks import is_agent
+from fedbus.bus.broker.nats_errors import NO_JETSTREAM_CODES, error_text
 from fedbus.bus.broker.settings import BusSettings
 from fedbus.bus.broker.topology import check_topology, ensure_topology
 from fedbus.bus.errors import BrokerUnavailableError, JetStreamMissingError, PermissionDeniedError
-from fedbus.bus.process.logs import ThrottledLog
+from fedbus.bus.process.throttled_log import ThrottledLog
 from fedbus.bus.schemas.payload import EDGE
 from fedbus.bus.schemas.subjects import EVENT_STREAM
 

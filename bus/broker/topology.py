@@ -19,7 +19,7 @@ from nats.js import JetStreamContext
 from nats.js.api import DiscardPolicy, StorageType, StoreCompression, StreamConfig
 from nats.js.errors import APIError, NotFoundError
 
-from fedbus.bus.broker.nats_client import is_outage
+from fedbus.bus.broker.nats_errors import is_outage
 from fedbus.bus.errors import NoStreamsError, StreamRefusedError, StreamTakenError
 from fedbus.bus.schemas.audit import ALL_AUDIT_ENTRIES, AUDIT_STREAM, KEPT_ENTRIES
 from fedbus.bus.schemas.envelope import MAX_EVENT_BYTES

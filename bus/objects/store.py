@@ -26,7 +26,7 @@ from nats.nuid import NUID
 
 from fedbus.bus.broker.connection import BrokerConnection
 from fedbus.bus.broker.direct_get import STALL_S
-from fedbus.bus.broker.nats_client import is_outage
+from fedbus.bus.broker.nats_errors import is_outage
 from fedbus.bus.broker.pipelining import MAX_BATCH, Pipeline
 from fedbus.bus.broker.topology import BUCKET
 from fedbus.bus.errors import FedbusError, ObjectCorruptError, ObjectMissingError, ObjectTimeoutError

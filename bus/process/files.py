@@ -75,12 +75,6 @@ def write_private(path: Path, text: str) -> None:
         stream.write(text.encode())
 
 
-def files_below(folder: Path) -> dict[str, Path]:
-    """Return all files below a folder by their sorted relative names, also those behind links."""
-    paths = (Path(parent, name) for parent, _, names in os.walk(folder, followlinks=True) for name in names)
-    return {path.relative_to(folder).as_posix(): path for path in sorted(paths) if path.is_file()}
-
-
 def remove_half_written(folder: Path) -> None:
     """Delete temporary files that killed processes left in ``folder`` while writing."""
     for path in folder.glob(".*.tmp"):

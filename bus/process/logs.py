@@ -7,7 +7,6 @@ import logging
 import re
 import sys
 import time
-from collections.abc import Callable
 from datetime import UTC, datetime
 from typing import TextIO
 
@@ -20,9 +19,6 @@ _ESCAPES = {code: f"\\x{code:02x}" for code in [*range(0x20), *range(0x7F, 0xA0)
 _ESCAPES |= {ord("\n"): "\\n", ord("\r"): "\\r", ord("\t"): "\\t"}
 # Line separators, and characters that change the direction of the text after them.
 _ESCAPES |= {code: f"\\u{code:04x}" for code in (0x200E, 0x200F, *range(0x2028, 0x202F), *range(0x2066, 0x206A))}
-
-REMIND_S = 10.0
-"""Seconds between repeated lines: often enough to show that the process still waits."""
 
 
 def configure(role: str, json: bool = False, level: int = logging.INFO) -> None:
@@ -99,28 +95,3 @@ class JsonFormatter(logging.Formatter):
 def _context(record: logging.LogRecord) -> dict[str, object]:
     values = {key: getattr(record, key, None) for key in CONTEXT}
     return {key: value for key, value in values.items() if value is not None}
-
-
-class ThrottledLog:
-    """Pass a line to ``write`` if it is new, or if no line was written for ``REMIND_S`` seconds.
-
-    A process calls ``waits`` with its reason on each retry, and ``over`` when the wait has ended. Reasons may
-    alternate, such as those of several brokers. So a line is new only if it was not written since the last ``over``.
-    """
-
-    def __init__(self, write: Callable[[str], object], clock: Callable[[], float] = time.monotonic) -> None:
-        self._write = write
-        self._clock = clock
-        self._written_lines: set[str] = set()
-        self._written_at = 0.0
-
-    def waits(self, line: str) -> None:
-        """Report why the process is still waiting."""
-        if line not in self._written_lines or self._clock() - self._written_at >= REMIND_S:
-            self._written_lines.add(line)
-            self._written_at = self._clock()
-            self._write(line)
-
-    def over(self) -> None:
-        """Forget all lines, because the wait has ended. The next wait is reported immediately."""
-        self._written_lines.clear()

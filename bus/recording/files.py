@@ -12,7 +12,7 @@ from collections import deque
 from collections.abc import AsyncIterator, Awaitable, Callable, Container, Iterable, Sequence
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Any, Literal, TypeVar
+from typing import Any, Literal
 
 from pydantic import AwareDatetime, BaseModel, Field, ValidationError
 from pydantic_core import from_json
@@ -23,6 +23,7 @@ from fedbus.bus.memory.bus import MemoryBus
 from fedbus.bus.memory.log import EventLog
 from fedbus.bus.memory.objects import MemoryObjects
 from fedbus.bus.process.files import check_output
+from fedbus.bus.recording.documents import read_document
 from fedbus.bus.recording.lines import (
     FORMAT,
     Header,
@@ -43,7 +44,6 @@ from fedbus.bus.schemas.problems import describe_error
 from fedbus.bus.schemas.subjects import event_subject, events_of
 from fedbus.bus.schemas.values import Ref
 
-M = TypeVar("M", bound=BaseModel)
 Select = Callable[[Sequence[Stored]], Awaitable[Sequence[Ref]]]
 """Returns the objects that a recording of these events contains."""
 
@@ -227,18 +227,6 @@ async def read_needed_objects(
             if reference.document is not None and ref.sha256 not in followed:
                 followed.add(ref.sha256)
                 waiting += references(await read_document(bus, ref, reference.document))
-
-
-async def read_document(bus: EventBus, ref: Ref, model: type[M]) -> M:
-    """Return the JSON document in an object.
-
-    Raises:
-        FedbusError: the object is missing, damaged or not valid.
-    """
-    try:
-        return model.model_validate_json(await bus.objects.get(ref))
-    except ValidationError as error:
-        raise FedbusError(f"object {ref.sha256} is not a valid {model.__name__}: {describe_error(error)}") from None
 
 
 def _parsed(line: bytes) -> Any:

@@ -32,8 +32,8 @@ from fedbus.bus.interface import CaughtUp
 from fedbus.bus.schemas.envelope import Stored, parse_event
 from fedbus.bus.schemas.subjects import EVENT_STREAM, EVENTS, event_subject, matches
 from fedbus.bus.stream.dead_letters import send_to_dlq
-from fedbus.bus.stream.publisher import event_in
 from fedbus.bus.stream.pull_reader import ConsumerGone, MessageMetadata, PullReader, metadata_of
+from fedbus.bus.stream.valid_events import event_in
 
 BATCH_EVENTS = 512
 """Events that are requested at a time."""

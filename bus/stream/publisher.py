@@ -7,24 +7,22 @@ a publication after a crash, and if two agents decide differently, the first one
 from __future__ import annotations
 
 import asyncio
-import contextlib
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from functools import partial
 
 import nats.errors
-from nats.js.api import RawStreamMsg
 from nats.js.errors import APIError
 
 from fedbus.bus.broker.connection import BrokerConnection, if_last_header
-from fedbus.bus.broker.direct_get import is_broker_reply, is_broker_reply_at, read_stored
-from fedbus.bus.broker.nats_client import WRONG_LAST_SEQUENCE
+from fedbus.bus.broker.nats_errors import WRONG_LAST_SEQUENCE
 from fedbus.bus.broker.pipelining import Pipeline, Publication, PublishAck
-from fedbus.bus.errors import ConflictingEventError, MalformedEventError
+from fedbus.bus.errors import ConflictingEventError
 from fedbus.bus.interface import Published, conflict_error
 from fedbus.bus.process.crash_points import crash_point
-from fedbus.bus.schemas.envelope import Event, Stored, message_body, parse_event
-from fedbus.bus.schemas.subjects import EVENT_STREAM, event_subject
+from fedbus.bus.schemas.envelope import Event, message_body
+from fedbus.bus.schemas.subjects import event_subject
+from fedbus.bus.stream.valid_events import find_event
 
 WINDOW = 256
 """Events that are in flight at a time."""
@@ -33,8 +31,6 @@ MIN_BATCH = 16
 single events."""
 ANSWER_S = 10.0
 """Seconds to wait for an acknowledgement before the event is sent again."""
-_MESSAGES_PER_READ = 16
-"""Messages on one subject that are read at a time. There is usually one."""
 
 
 @dataclass(frozen=True)
@@ -177,42 +173,6 @@ class Publisher:
         with self._connection.stalled_writes.writing() as count_as_failing:
             # ``persist`` repeats the attempt after a timeout or a lost connection.
             return await self._connection.persist(partial(attempt, count_as_failing))
-
-
-async def find_event(connection: BrokerConnection, subject: str) -> tuple[Stored | None, int]:
-    """Return the event that counts on ``subject``, and the sequence of the last message there, or 0.
-
-    The first valid event counts. Malformed messages and replies of the broker are skipped. Otherwise, a client that may
-    not publish an event could forge it, by using the event's subject as the reply subject of a request.
-    """
-    last = await connection.last_message(EVENT_STREAM, subject)
-    if last is None:
-        return None, 0
-    assert last.seq is not None
-    stored = read_stored(connection, EVENT_STREAM, subject, batch=_MESSAGES_PER_READ)
-    async with contextlib.aclosing(stored) as messages:
-        async for message in messages:
-            event = _parsed(message.data, subject)
-            if event is not None and not await is_broker_reply_at(connection, EVENT_STREAM, message.sequence):
-                return Stored(message.sequence, message.time, event), last.seq
-    return None, last.seq
-
-
-def event_in(message: RawStreamMsg | None) -> Stored | None:
-    """Return the event in a message from the stream's leader; ``None`` if it is invalid or a reply of the broker."""
-    if message is None or message.seq is None or message.time is None or is_broker_reply(message):
-        return None
-    event = _parsed(message.data or b"", message.subject or "")
-    return None if event is None else Stored(message.seq, message.time, event)
-
-
-def _parsed(body: bytes, subject: str) -> Event | None:
-    """Return the event in a stored message; ``None`` if it is malformed or on another event's subject."""
-    try:
-        event = parse_event(body)
-    except MalformedEventError:
-        return None
-    return event if event_subject(event.data) == subject else None
 
 
 def _outgoing(event: Event) -> _Outgoing:

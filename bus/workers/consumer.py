@@ -18,7 +18,8 @@ from nats.js.api import ConsumerConfig, ConsumerInfo
 from nats.js.errors import APIError, NotFoundError
 
 from fedbus.bus.broker.connection import BrokerConnection
-from fedbus.bus.broker.nats_client import DELETING_CODES, cancellable
+from fedbus.bus.broker.nats_client import cancellable
+from fedbus.bus.broker.nats_errors import DELETING_CODES
 from fedbus.bus.errors import MalformedEventError
 from fedbus.bus.process.crash_points import crash_point
 from fedbus.bus.schemas.envelope import Stored

@@ -29,8 +29,8 @@ from fedbus.bus.process.crash_points import crash_point
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.subjects import EVENT_STREAM, NO_CONSUMER, DlqSubject, dlq_filter, matches, parse_dlq_subject
 from fedbus.bus.stream.dead_letters import DeadLetter, newest_on_dlq, put_if_last, send_to_dlq
-from fedbus.bus.stream.publisher import event_in
 from fedbus.bus.stream.pull_reader import metadata_of
+from fedbus.bus.stream.valid_events import event_in
 from fedbus.bus.workers.consumer import EventDelivery, PullConsumer, list_consumers
 
 MAX_RETRIES_PENDING = 16

@@ -25,8 +25,9 @@ from numpy.typing import NDArray
 from fedbus.data.checks.amounts import are_amounts
 from fedbus.data.examples import Examples
 from fedbus.data.preparing.options import HELD_OUT_SHARE, Preparation, SourceOptions
-from fedbus.data.tables.content import Content, series_of
+from fedbus.data.tables.content import Content
 from fedbus.data.tables.origin import Origin
+from fedbus.data.tables.series import series_of
 from fedbus.data.tables.table import Cells, Table
 from fedbus.data.tables.useless_columns import may_be_time
 

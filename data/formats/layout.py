@@ -170,9 +170,8 @@ def _are_numbered(columns: Sequence[tuple[str, Sequence[str]]]) -> bool:
 
     They are if they follow a pattern that the next row lacks. Each column is its top cell and the cells below that.
     """
-    decimal_sign = "."
-    names = numbers_in([name for name, _ in columns], decimal_sign)
-    below = numbers_in([cells[0] for _, cells in columns], decimal_sign)
+    names = numbers_in([name for name, _ in columns], decimal=".")
+    below = numbers_in([cells[0] for _, cells in columns], decimal=".")
     steps = np.diff(names)
     next_steps = np.diff(below)
     if _are_years(names):

@@ -44,9 +44,9 @@ from fedbus.data.preparing.named_users import with_users_of_cells, with_users_of
 from fedbus.data.preparing.options import TEXT_OPTIONS, SourceOptions
 from fedbus.data.preparing.parts import Part, choose_parts, merge_parts
 from fedbus.data.preparing.row_files import read_beside
+from fedbus.data.preparing.row_labels import labels_of, users_of
 from fedbus.data.preparing.table_images import image_sources, images_of, named_images
 from fedbus.data.preparing.table_or_text import is_read_as_table
-from fedbus.data.preparing.table_rows import labels_of, users_of
 from fedbus.data.preparing.table_use import TableUse, find_use, likely_notation
 from fedbus.data.preparing.text_examples import texts_of
 from fedbus.data.preparing.unlearned import is_sound, sound_error

@@ -26,16 +26,17 @@ import numpy as np
 from numpy.typing import NDArray
 
 from fedbus.data.class_names import as_classes, check_name_lengths, sorted_names, unknown_classes_error
-from fedbus.data.dataset import MAX_ID, ImageEntry, SkippedEntry
+from fedbus.data.dataset import SkippedEntry
 from fedbus.data.errors import TableError
 from fedbus.data.examples import Examples
 from fedbus.data.preparing.options import SourceOptions
+from fedbus.data.preparing.row_labels import labels_of, row_entries, users_of
 from fedbus.data.splits import Splitter
-from fedbus.data.tables.columns import NOT_CHOSEN, NOT_WANTED, Selection, column_of_counts, select_columns
+from fedbus.data.tables.columns import NOT_CHOSEN, NOT_WANTED, Selection, select_columns
 from fedbus.data.tables.content import Content, Contents, read_as
 from fedbus.data.tables.encode import encode, positions_of
+from fedbus.data.tables.frequency_tables import column_of_counts
 from fedbus.data.tables.label import check_recurring, find_label
-from fedbus.data.tables.label_spellings import merged_labels
 from fedbus.data.tables.levels import is_quantity, level_name, levels_of, nearest_levels
 from fedbus.data.tables.notation import Notation, find_notation, units_in
 from fedbus.data.tables.one_hot_labels import with_joined_label
@@ -397,22 +398,6 @@ def _input_columns(rows: _Rows, names: Sequence[str], label: str, values: int | 
     return selection
 
 
-def users_of(table: Table, user: str | None) -> list[str | None]:
-    """Return the user of each row, if they are known."""
-    user = user or table.user
-    if user is None:
-        return [None] * len(table)
-    return [None if name is None else name[:MAX_ID] for name in table.texts(user, "--user")]
-
-
-def row_entries(
-    table: Table, rows: Sequence[int], labels: Sequence[str | None], users: Sequence[str | None]
-) -> list[ImageEntry]:
-    """Return the manifest entries of some rows. `labels` and `users` have one item for each row of the table."""
-    names = zip(rows, map(table.row, rows), strict=True)
-    return [ImageEntry(id=name, source=name, label=labels[row], user=users[row]) for row, name in names]
-
-
 def _note_columns(schema: TableSchema, note: Note) -> None:
     """Note which column is the label, and which columns are left out."""
     label = schema.label
@@ -427,28 +412,6 @@ def _note_columns(schema: TableSchema, note: Note) -> None:
     if unexpected:
         left_out = [f"{column.name} ({column.reason})" for column in unexpected]
         note(f"left out: {some_of(left_out, 20)}; --column chooses other columns, once for each")
-
-
-def labels_of(
-    table: Table, label: str | None, options: SourceOptions, *, classes: Sequence[str] = (), note: Note
-) -> list[str | None]:
-    """Return the class of each row in a single spelling, or None for rows without one.
-
-    Labels that are one of `classes` stay as they are. Raises QuestionError if a mark such as NA may be a class.
-    """
-    if label is None:
-        return [None] * len(table)
-    if label in table.classes:
-        return table.texts(label, "--label")
-    # `marks` says whether a label such as NA is a class or a gap. A file that declares the column's categories
-    # (`nominal`) has its own mark for gaps, so NA is a class there.
-    marks = options.label_marks
-    if not marks and label in table.nominal:
-        marks = "class"
-    labels, notes = merged_labels(table.texts(label, "--label"), label, classes=classes, marks=marks)
-    for sentence in notes:
-        note(sentence)
-    return labels
 
 
 def _note_units(contents: Mapping[str, Content], note: Note) -> None:

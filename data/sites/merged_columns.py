@@ -27,7 +27,6 @@ from fedbus.data.sites.places import names_places
 from fedbus.data.sites.summary import ColumnSummary, Sums
 from fedbus.data.sites.sums import BySite, difference, moments, sites_by_value
 from fedbus.data.sites.units import in_usual_unit
-from fedbus.data.tables.content import series_of
 from fedbus.data.tables.schema import (
     MAX_CATEGORIES,
     SPREAD,
@@ -40,6 +39,7 @@ from fedbus.data.tables.schema import (
     YesNoColumn,
     names_of,
 )
+from fedbus.data.tables.series import series_of
 from fedbus.data.tables.spellings import category_key
 from fedbus.data.tables.useless_columns import CONSTANT, ID
 from fedbus.data.wording import Note, listed, quoted

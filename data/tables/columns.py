@@ -17,7 +17,7 @@ from typing import NamedTuple
 
 import numpy as np
 
-from fedbus.data.tables.content import Content, series_of
+from fedbus.data.tables.content import Content
 from fedbus.data.tables.schema import (
     MAX_CATEGORIES,
     CategoryColumn,
@@ -28,6 +28,7 @@ from fedbus.data.tables.schema import (
     YesNoColumn,
     names_of,
 )
+from fedbus.data.tables.series import series_of
 from fedbus.data.tables.spellings import category_key
 from fedbus.data.tables.table import as_text
 from fedbus.data.tables.useless_columns import CONSTANT, ID, ROW_NUMBER, why_useless
@@ -35,8 +36,6 @@ from fedbus.data.tables.useless_columns import CONSTANT, ID, ROW_NUMBER, why_use
 NOT_CHOSEN = "not chosen"
 NOT_WANTED = "not wanted"
 """Reasons to leave out a column because of `--column` or `--without`."""
-_COUNT_NAMES = ("freq", "frequency", "count", "n")
-"""Usual names, in lower case, of columns that count the rows that a summary of a table has merged."""
 
 
 class Selection(NamedTuple):
@@ -93,16 +92,6 @@ def _selection_of_width(contents: Mapping[str, Content], reasons: Mapping[str, s
         if width_of(more.columns) == values:
             return more
     return selection
-
-
-def column_of_counts(columns: Sequence[Column]) -> str | None:
-    """Return the column of counts if the table looks like a frequency table, in which a row stands for many cases.
-
-    That column has a name such as "freq", and all other columns are categories.
-    """
-    numbers = [column for column in columns if not isinstance(column, CategoryColumn | YesNoColumn)]
-    is_count = len(numbers) == 1 < len(columns) and numbers[0].name.lower() in _COUNT_NAMES
-    return numbers[0].name if is_count else None
 
 
 def width_of(columns: Sequence[Column]) -> int:

@@ -10,7 +10,6 @@ cells, its `codes` give each row's index among them, and `spread` turns one numb
 
 from __future__ import annotations
 
-import re
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from functools import cached_property
@@ -33,8 +32,6 @@ _MAX_MISTAKES = 10
 """Most distinct words that count as typos in a column below `READABLE_SHARE`. More suggest ids, such as `PC 17599`."""
 MANY_CLASSES = 20
 """Number of distinct values above which a column seldom has classes."""
-MIN_SERIES = 32
-"""Minimum number of columns that are numbered alike, such as pixel0, pixel1 and so on, to be parts of one thing."""
 
 
 @dataclass(frozen=True)
@@ -216,12 +213,3 @@ def _yes_or_no(value: Any) -> float:
     if word in YES_CELLS:
         return 1
     return 0 if word in NO_CELLS else np.nan
-
-
-def series_of(names: Iterable[str]) -> dict[str, list[str]]:
-    """Return groups of at least `MIN_SERIES` columns whose names differ only in numbers, such as those of pixels."""
-    groups: dict[str, list[str]] = {}
-    for name in names:
-        if (pattern := re.sub(r"\d+", "#", name)) != name:
-            groups.setdefault(pattern, []).append(name)
-    return {pattern: group for pattern, group in groups.items() if len(group) >= MIN_SERIES}

@@ -301,26 +301,3 @@ def as_text(value: Any) -> str | None:
     if isinstance(value, float) and value.is_integer():
         value = int(value)
     return value.decode("utf-8", "backslashreplace") if isinstance(value, bytes) else str(value)
-
-
-def table_of_frame(frame: Any) -> Table:
-    """Return the columns of a data frame. Raise TableError if two have the same name."""
-    names = [str(column) for column in frame.columns]
-    repeated = sorted({column for column in names if names.count(column) > 1})
-    if repeated:
-        raise TableError(f"the data frame has several columns named {some_of(repeated)}", hint="rename them")
-    return Table("the data frame", {str(column): _frame_column(frame[column]) for column in frame.columns})
-
-
-def _frame_column(series: Any) -> NDArray[Any]:
-    """Convert a series of pandas or polars to an array of numbers, dates or objects."""
-    # Dates with a time zone would be Python objects.
-    has_zone = getattr(series.dtype, "tz", None) is not None
-    values: NDArray[Any] = series.to_numpy("datetime64[us]") if has_zone else series.to_numpy()
-    if values.dtype.kind in "iufb":
-        return values
-    if values.dtype.kind == "M":
-        return values.astype("datetime64[us]")
-    # A column of pandas may have several kinds of gaps. Those of polars are None already.
-    missing = series.isna() if hasattr(series, "isna") else series.is_null()
-    return as_column([None if gap else cell for cell, gap in zip(series.to_list(), missing, strict=True)])

@@ -41,7 +41,7 @@ from fedbus.bus.process.logs import escaped
 from fedbus.bus.recording.files import load_recording
 from fedbus.bus.schemas.envelope import new_event, parse_event
 from fedbus.bus.schemas.subjects import event_subject, valid_token
-from fedbus.data.class_names import read_class_names
+from fedbus.data.class_name_files import read_class_names
 from fedbus.data.dataset import load_dataset
 from fedbus.data.formats.mnist import read_idx
 from fedbus.data.formats.table_files import read_table

@@ -20,14 +20,8 @@ from datetime import datetime
 from fedbus.agents.core.client_protocol.grants import JOIN, OPEN, OPERATOR, AccessRefusedError, Grant, Required
 from fedbus.agents.core.client_protocol.rate_limits import TokenBucket
 from fedbus.agents.core.schemas.protection import OWN_HELPER
-from fedbus.bus.schemas.tokens import (
-    TokenRecord,
-    digest_of,
-    expired_sites,
-    holder_of,
-    id_of,
-    invited_sites,
-)
+from fedbus.bus.schemas.invitations import expired_sites, holder_of, invited_sites
+from fedbus.bus.schemas.tokens import TokenRecord, digest_of, id_of
 
 UNGUESSABLE_LENGTH = 22
 """Minimum characters of a join token that counts as impossible to guess. Random base64 of this length has 132 bits."""

@@ -43,7 +43,8 @@ from fedbus.data.preparing.earlier import EarlierDataset, read_earlier
 from fedbus.data.preparing.options import Preparation
 from fedbus.data.preparing.sources import read_sources
 from fedbus.data.preparing.text_examples import LabelledTexts
-from fedbus.data.splits import distinct_indices, note_common_users
+from fedbus.data.repeated_examples import distinct_indices
+from fedbus.data.splits import note_common_users
 from fedbus.data.tables.table import Table
 from fedbus.data.wording import Note, Progress, some_of
 

@@ -41,7 +41,7 @@ from fedbus.agents.runtime.run_control.run_models import RoundChoice
 from fedbus.agents.runtime.run_control.run_sources import RunObjects
 from fedbus.agents.runtime.run_control.stored_sources import put_with_states
 from fedbus.bus.interface import EventBus, Objects
-from fedbus.bus.recording.files import read_document
+from fedbus.bus.recording.documents import read_document
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.subjects import events_of_type
 from fedbus.bus.schemas.values import Ref

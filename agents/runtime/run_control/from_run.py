@@ -41,7 +41,7 @@ from fedbus.agents.runtime.run_control.site_restart import what_begins_anew, wit
 from fedbus.artifacts.manifest import TRAINABLE, ArtifactManifest
 from fedbus.bus.client import Bus
 from fedbus.bus.interface import EventBus
-from fedbus.bus.recording.files import read_document
+from fedbus.bus.recording.documents import read_document
 from fedbus.bus.schemas.values import Ref
 
 

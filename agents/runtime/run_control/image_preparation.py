@@ -34,7 +34,8 @@ from fedbus.data.images.image_sources import ImageSource, labelled_as, origin_of
 from fedbus.data.images.writing import Target, check_readable, prepare
 from fedbus.data.preparing.earlier import EarlierDataset
 from fedbus.data.preparing.options import Preparation
-from fedbus.data.splits import Splitter, distinct_indices
+from fedbus.data.repeated_examples import distinct_indices
+from fedbus.data.splits import Splitter
 from fedbus.data.wording import Note, Progress, some_of
 
 _CHECKED_SIDE = 32

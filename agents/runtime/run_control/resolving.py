@@ -22,8 +22,8 @@ from fedbus.agents.core.rounds.settings import SettingsConflictError, check_sett
 from fedbus.agents.core.schemas import fields
 from fedbus.agents.core.schemas.draft import Draft, SettingField
 from fedbus.agents.core.schemas.run_config import LabellingSpec, RunConfig
-from fedbus.agents.core.schemas.setting_list import describe_settings_error
 from fedbus.agents.core.schemas.sources_spec import SourcesSpec
+from fedbus.agents.core.schemas.written_settings import describe_settings_error
 from fedbus.agents.core.strategies.registry import create_strategy
 from fedbus.agents.runtime.bundled_files import artifacts_folder, is_sample
 from fedbus.agents.runtime.run_control.inheritance import merge_settings

@@ -12,8 +12,8 @@ from collections.abc import Iterator, Mapping
 
 from fedbus.agents.core.schemas.events import RunStarted
 from fedbus.agents.core.schemas.run_config import RunConfig
-from fedbus.agents.core.schemas.setting_list import file_names
 from fedbus.agents.core.schemas.setting_tables import Settings
+from fedbus.agents.core.schemas.written_settings import file_names
 from fedbus.agents.runtime.run_control.run_sources import RunObjects, RunSources, objects_of
 
 _HEAD = """# Settings of the fedbus run {run}. fedbus run start --config FILE starts the same run again.

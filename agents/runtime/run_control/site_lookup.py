@@ -18,7 +18,7 @@ from fedbus.agents.core.schemas.events import SITES_EVERY_S, SitesSeen
 from fedbus.agents.core.schemas.real_users import SiteState
 from fedbus.agents.runtime.errors import WrongUsageError
 from fedbus.bus.client import Bus
-from fedbus.bus.schemas.tokens import expired_sites, invited_sites
+from fedbus.bus.schemas.invitations import expired_sites, invited_sites
 
 LISTEN_S = 4 * SITES_EVERY_S
 """Seconds after which a site that no gateway reports counts as away."""

@@ -57,8 +57,8 @@ from fedbus.bus.errors import ObjectMissingError
 from fedbus.bus.interface import JSON_TYPE, EventBus, Objects, put_document
 from fedbus.bus.objects.store import SHORT_BYTES
 from fedbus.bus.process.temporary_folders import temporary_folder
+from fedbus.bus.schemas.invitations import holder_of
 from fedbus.bus.schemas.problems import describe_error
-from fedbus.bus.schemas.tokens import holder_of
 from fedbus.bus.schemas.values import Ref
 from fedbus.data.dataset import Dataset, load_dataset
 from fedbus.data.user_dataset import MEDIA_TYPE, encode_examples

@@ -9,17 +9,13 @@ ratio", and is empty if the model predicts a number.
 from __future__ import annotations
 
 import math
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterator
 from pathlib import Path
 
-from fedbus.agents.core.schemas.events import ModelPublished
 from fedbus.agents.core.schemas.fits import Effect, FitResult
 from fedbus.agents.tools.analysis.result_table import ResultTable, as_csv
 from fedbus.agents.tools.analysis.text_tables import TextTable
-from fedbus.bus.interface import Objects
 from fedbus.bus.process.files import check_output, write_atomically
-from fedbus.bus.schemas.envelope import Stored
-from fedbus.bus.schemas.values import Ref
 from fedbus.data.wording import count_of, one_line
 
 COEFFICIENTS = "coefficients.csv"
@@ -31,21 +27,6 @@ _LARGEST_EXPONENT = 700
 can have such a slope."""
 _SMALLEST_P = 0.001
 """Journals write a smaller p-value as "<0.001"."""
-
-
-def result_in(events: Iterable[Stored]) -> Ref | None:
-    """Return the reference to a fit's result, which the event of its last model has. Return None without one."""
-    for stored in events:
-        data = stored.event.data
-        if isinstance(data, ModelPublished) and data.fit and data.fit.result:
-            return data.fit.result
-    return None
-
-
-async def read_result(objects: Objects, events: Iterable[Stored]) -> FitResult | None:
-    """Return the result of a fit that has converged, and None for any other run."""
-    ref = result_in(events)
-    return None if ref is None else FitResult.model_validate_json(await objects.get(ref))
 
 
 def coefficients_table(result: FitResult) -> ResultTable:

@@ -27,8 +27,6 @@ from fedbus.agents.core.learning.task_types import open_task_type
 from fedbus.agents.core.schemas.results import Score
 from fedbus.agents.evaluator.scoring import HeldOutScorer
 from fedbus.agents.runtime.engines import open_engine
-from fedbus.agents.tools.analysis.confusion_plot import confusion_matrices
-from fedbus.agents.tools.analysis.report.content import Confusion
 from fedbus.artifacts.exported.code_model import USAGE
 from fedbus.artifacts.exported.inference import InferenceModel, inference_model
 from fedbus.artifacts.exported.pretrained import CARD, is_pretrained, read_pretrained
@@ -36,7 +34,6 @@ from fedbus.artifacts.manifest import MANIFEST_NAME, TRAINABLE, ArtifactManifest
 from fedbus.artifacts.model_specs import ImageSpec, ModelFacts
 from fedbus.artifacts.weights import read_weights, whole_model_roles
 from fedbus.bus.errors import FedbusError
-from fedbus.bus.process.files import NO_CONTENT, check_output
 from fedbus.bus.schemas.values import Frozen
 from fedbus.data.dataset import UNLABELLED, load_dataset
 from fedbus.data.user_dataset import TENSOR_ERRORS
@@ -254,25 +251,3 @@ def _labelled(data: Path, classes: tuple[str, ...], task_type: TaskType) -> tupl
     if not has_label.any() or labels.max() >= len(classes):
         raise ComparisonError(f"{data} has no examples labelled with the models' classes")
     return examples[has_label], labels[has_label]
-
-
-def check_comparison_outputs(out: Path) -> None:
-    """Raise OutputTakenError if ``out`` has a comparison.json or a comparison.svg that fedbus did not write."""
-    # The pattern matches the beginning of the file as fedbus writes it.
-    check_output(out / "comparison.json", r'\{\s*"classes": \[')
-    if not (out / "comparison.json").exists():
-        # The content of an SVG does not show which program wrote it. Without a comparison.json beside it, reject any.
-        check_output(out / "comparison.svg", NO_CONTENT)
-
-
-def write_comparison(result: ModelComparison, out: Path) -> None:
-    """Write ``comparison.json`` and ``comparison.svg`` (both confusion matrices) into ``out``."""
-    out.mkdir(parents=True, exist_ok=True)
-    confusion = Confusion(base=result.a.by_class.confusion, final=result.b.by_class.confusion)
-    names = Path(result.a.name).name, Path(result.b.name).name
-    # The classes of a model that estimates a quantity are ranges of it.
-    is_classifier = bool(result.a.measures)
-    labels = ("true class", "predicted class") if is_classifier else ("true value", "estimate")
-    svg = confusion_matrices(confusion, result.classes, names, labels)
-    (out / "comparison.json").write_text(result.model_dump_json(indent=2) + "\n", encoding="utf-8")
-    (out / "comparison.svg").write_text(svg, encoding="utf-8")

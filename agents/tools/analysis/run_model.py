@@ -28,7 +28,7 @@ from fedbus.agents.core.views.wording import wording_of
 from fedbus.agents.runtime.run_control.run_lookup import events_so_far
 from fedbus.agents.runtime.run_control.run_models import RoundChoice, find_models
 from fedbus.agents.runtime.run_control.stored_doubts import find_doubts
-from fedbus.agents.tools.analysis.fit_tables import read_result
+from fedbus.agents.tools.analysis.fit_result import read_result
 from fedbus.artifacts.code_manifest import AnyManifest, CodeManifest, parse_manifest
 from fedbus.artifacts.errors import ManifestError
 from fedbus.artifacts.manifest import ArtifactManifest, load_manifest

@@ -16,13 +16,14 @@ from fedbus.agents.core.schemas.run_dataset import RunDataset
 from fedbus.agents.runtime.retention import expired_in
 from fedbus.agents.runtime.run_control.run_lookup import events_so_far
 from fedbus.agents.runtime.run_control.run_models import find_models
-from fedbus.agents.tools.analysis.fit_tables import result_in
+from fedbus.agents.tools.analysis.fit_result import result_in
 from fedbus.agents.tools.analysis.replay.recorded import first_start
 from fedbus.artifacts.errors import ModelExportError
 from fedbus.artifacts.manifest import ArtifactManifest
 from fedbus.artifacts.weights import whole_model_roles
 from fedbus.bus.interface import EventBus
-from fedbus.bus.recording.files import RecordingCounts, read_document, record
+from fedbus.bus.recording.documents import read_document
+from fedbus.bus.recording.files import RecordingCounts, record
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.values import Ref
 

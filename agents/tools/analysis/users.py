@@ -55,7 +55,7 @@ from fedbus.artifacts.manifest import ArtifactManifest
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.interface import EventBus
 from fedbus.bus.process.temporary_folders import temporary_folder
-from fedbus.bus.recording.files import read_document
+from fedbus.bus.recording.documents import read_document
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.payload import Payload
 

@@ -7,12 +7,9 @@ Once connected, ``warn_of_restore`` tells the operator if the broker has gone ba
 
 from __future__ import annotations
 
-import asyncio
-import functools
 import os
-from collections.abc import Callable, Coroutine
 from contextlib import AbstractAsyncContextManager
-from typing import TYPE_CHECKING, Any, ParamSpec
+from typing import TYPE_CHECKING
 from urllib.parse import urlsplit
 
 from fedbus.agents.client.settings import ClientSettings
@@ -32,19 +29,8 @@ from fedbus.bus.schemas.tokens import is_of_researcher
 if TYPE_CHECKING:
     from fedbus.agents.runtime.run_control.gateway_bus import GatewayBus
 
-P = ParamSpec("P")
 _URL = variable(ClientSettings, "url")
 _TOKEN = variable(ClientSettings, "join_token")
-
-
-def asynchronous(command: Callable[P, Coroutine[Any, Any, None]]) -> Callable[P, None]:
-    """Turn a coroutine function into a command, which typer can call."""
-
-    @functools.wraps(command)
-    def run(*arguments: P.args, **options: P.kwargs) -> None:
-        asyncio.run(command(*arguments, **options))
-
-    return run
 
 
 def connected(command: str, *, writes: bool = False, role: str = OPERATOR) -> AbstractAsyncContextManager[Bus]:

@@ -29,7 +29,8 @@ from fedbus.agents.runtime.connection import (
 )
 from fedbus.agents.runtime.settings import variable
 from fedbus.agents.tools.analysis.text_tables import NONE, plain_table
-from fedbus.agents.tools.cli.bus_commands import asynchronous, connected
+from fedbus.agents.tools.cli.async_commands import asynchronous
+from fedbus.agents.tools.cli.bus_commands import connected
 from fedbus.agents.tools.cli.console import console
 from fedbus.agents.tools.cli.gateway_address import RETRY_S, Gateway, address_of, find_gateway, http_client
 from fedbus.bus.schemas.tokens import COMMAND_NOTE, new_token

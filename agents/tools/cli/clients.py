@@ -42,9 +42,10 @@ from fedbus.agents.tools.system.chromium import find_chromium
 from fedbus.agents.tools.system.client_mix import MAX_CLIENTS, ClientMix
 from fedbus.agents.tools.system.local_clients import client_commands
 from fedbus.agents.tools.system.processes import supervisor
-from fedbus.bus.process.logs import ThrottledLog, configure
+from fedbus.bus.process.logs import configure
 from fedbus.bus.process.tasks import background
 from fedbus.bus.process.temporary_folders import temporary_folder
+from fedbus.bus.process.throttled_log import ThrottledLog
 
 CHECK_S = 2.0
 """Seconds between two checks of the gateway, and of the clients' logs."""

@@ -9,8 +9,7 @@ request, and ``PreparedData`` its result: the users' dataset and, if some exampl
 from __future__ import annotations
 
 import shlex
-from collections.abc import Callable, Iterator, Sequence
-from contextlib import ExitStack, contextmanager
+from collections.abc import Sequence
 from dataclasses import replace
 from pathlib import Path
 
@@ -18,12 +17,11 @@ from fedbus.agents.core.schemas.counting import number_of
 from fedbus.agents.runtime.run_control.prepared_data import PreparedData
 from fedbus.agents.runtime.run_control.pretrained_artifacts import DEFAULT_MODEL
 from fedbus.agents.tools.cli.console import console, print_warnings
-from fedbus.agents.tools.cli.progress_bar import busy_with, progress_bar
 from fedbus.data.class_names import labels_in
 from fedbus.data.dataset import USERS, DatasetManifest
 from fedbus.data.image_format import ImageFormat
 from fedbus.data.preparing.options import HELD_OUT_SHARE, Preparation, options_of
-from fedbus.data.wording import OTHER_DATA, Progress, printable, some_of
+from fedbus.data.wording import OTHER_DATA, printable, some_of
 
 SHOWN_NAMES = 10
 """Maximum number of names or skipped files that a message lists."""
@@ -152,21 +150,3 @@ def prepare_command(request: Preparation) -> str:
         else:
             command += [option.flag, str(value)]
     return shlex.join(command)
-
-
-@contextmanager
-def progress_of_steps(*, at_first: str = "") -> Iterator[Progress]:
-    """Show a progress bar for each step of a preparation, one after the other, and ``at_first`` before them."""
-    with ExitStack() as stack:
-        if at_first:
-            stack.enter_context(busy_with(at_first))
-        bars: dict[str, Callable[[int, int | None], None]] = {}
-
-        def show(label: str, done: int, total: int | None) -> None:
-            if label not in bars:
-                stack.close()
-                bars.clear()
-                bars[label] = stack.enter_context(progress_bar(label))
-            bars[label](done, total)
-
-        yield show

@@ -32,7 +32,7 @@ from fedbus.agents.runtime.run_control.lineage import RunHistory, read_lineage
 from fedbus.agents.tools.cli.bus_commands import connected
 from fedbus.agents.tools.cli.progress_bar import progress_bar
 from fedbus.agents.tools.cli.shared_options import RunArgument
-from fedbus.bus.schemas.tokens import invited_sites
+from fedbus.bus.schemas.invitations import invited_sites
 
 Yes = Annotated[bool, typer.Option("--yes", help="Do not ask before deleting.")]
 STAYS_OF_A_SITE = """

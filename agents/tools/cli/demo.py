@@ -34,6 +34,7 @@ from fedbus.agents.tools.analysis.model_export import (
     check_model_outputs,
 )
 from fedbus.agents.tools.analysis.report import check_report_outputs
+from fedbus.agents.tools.cli.clients_option import given_clients
 from fedbus.agents.tools.cli.console import console, errors, print_notice, print_warnings
 from fedbus.agents.tools.cli.demo_folder import DATA_FOLDER, STATE_FOLDER, demo_folder
 from fedbus.agents.tools.cli.demo_outputs import export_round, record_demo, write_all
@@ -45,7 +46,6 @@ from fedbus.agents.tools.cli.progress_bar import busy_with
 from fedbus.agents.tools.cli.run_options import check_labeller, print_defaults, print_notices, request_of
 from fedbus.agents.tools.cli.run_source import RECORDING
 from fedbus.agents.tools.cli.saved_report import save_report
-from fedbus.agents.tools.cli.serve import given_clients
 from fedbus.agents.tools.cli.shared_options import Threads
 from fedbus.agents.tools.cli.started_clients import StartedClients
 from fedbus.agents.tools.cli.terminal_listener import TerminalListener

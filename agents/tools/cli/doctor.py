@@ -26,7 +26,8 @@ from fedbus.agents.tools.system.settings import SystemSettings
 from fedbus.artifacts.engines import installed_builds, repair_command
 from fedbus.artifacts.manifest import load_manifest
 from fedbus.bus.broker.connection import open_connection
-from fedbus.bus.broker.server import check_port_free, find_nats_server
+from fedbus.bus.broker.free_port import check_port_free
+from fedbus.bus.broker.server import find_nats_server
 from fedbus.bus.broker.server_version import UPGRADE_HINT, check_server_version
 from fedbus.bus.errors import FedbusError, ServerTooOldError
 from fedbus.bus.process.installation import install_command

@@ -24,11 +24,12 @@ from fedbus.agents.runtime.run_control.edge_setup import make_edge
 from fedbus.agents.runtime.run_control.run_sources import RunSources
 from fedbus.agents.runtime.run_control.unused_examples import describe_unused
 from fedbus.agents.runtime.settings import SiteSettings, variable
+from fedbus.agents.tools.cli.clients_option import given_clients
 from fedbus.agents.tools.cli.command_groups import spelled
 from fedbus.agents.tools.cli.console import console, print_notice
 from fedbus.agents.tools.cli.interruption import until_interrupted
 from fedbus.agents.tools.cli.options import option_of
-from fedbus.agents.tools.cli.serve import DashboardPort, given_clients
+from fedbus.agents.tools.cli.serve import DashboardPort
 from fedbus.agents.tools.cli.shared_options import Clients, DashboardHost, Threads
 from fedbus.agents.tools.cli.started_clients import StartedClients
 from fedbus.agents.tools.system.chromium import check_clients

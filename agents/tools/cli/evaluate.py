@@ -52,7 +52,8 @@ def evaluate(
     if len(model) != 2:
         raise typer.BadParameter(f"give --model twice, not {len(model)} times")
     # Import it here, because the engine takes seconds to import, and fedbus --help imports this module.
-    from fedbus.agents.tools.analysis.model_comparison import check_comparison_outputs, compare_models, write_comparison
+    from fedbus.agents.tools.analysis.comparison_files import check_comparison_outputs, write_comparison
+    from fedbus.agents.tools.analysis.model_comparison import compare_models
 
     if out is not None:
         check_comparison_outputs(out)

@@ -22,7 +22,8 @@ from fedbus.agents.tools.exports.exporter import EXPORT_TARGETS, Exporter, expor
 from fedbus.bus.broker.settings import BusSettings
 from fedbus.bus.client import Bus
 from fedbus.bus.errors import NoStreamsError
-from fedbus.bus.process.logs import ThrottledLog, configure
+from fedbus.bus.process.logs import configure
+from fedbus.bus.process.throttled_log import ThrottledLog
 from fedbus.bus.recording.files import bus_of, load_recording
 from fedbus.bus.schemas.subjects import valid_token
 

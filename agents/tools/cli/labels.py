@@ -37,7 +37,7 @@ from fedbus.agents.tools.cli.console import console
 from fedbus.agents.tools.cli.data_messages import print_names
 from fedbus.agents.tools.cli.progress_bar import progress_bar
 from fedbus.bus.process.logs import escaped
-from fedbus.data.class_names import read_class_names
+from fedbus.data.class_name_files import read_class_names
 from fedbus.data.dataset import Dataset, load_dataset, write_labels
 
 app = typer.Typer(help="Label images with a model, and review its answers.", no_args_is_help=True)

@@ -18,7 +18,7 @@ from fedbus.agents.tools.cli.console import console, print_notice
 from fedbus.agents.tools.cli.interruption import until_interrupted
 from fedbus.agents.tools.lesson import model_folder
 from fedbus.agents.tools.lesson.messages import Deleted
-from fedbus.bus.broker.server import check_port_free
+from fedbus.bus.broker.free_port import check_port_free
 from fedbus.bus.errors import PortTakenError
 from fedbus.bus.process.logs import configure
 

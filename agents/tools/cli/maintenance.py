@@ -8,7 +8,8 @@ from typing import Annotated
 import typer
 
 from fedbus.agents.runtime.retention import Retention
-from fedbus.agents.tools.cli.bus_commands import asynchronous, connected
+from fedbus.agents.tools.cli.async_commands import asynchronous
+from fedbus.agents.tools.cli.bus_commands import connected
 from fedbus.agents.tools.cli.console import console
 from fedbus.bus.objects.store import FRESH_S
 from fedbus.bus.schemas.payload import GC

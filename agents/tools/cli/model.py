@@ -15,7 +15,7 @@ from fedbus.agents.runtime.run_control.run_models import BEST
 from fedbus.agents.tools.analysis.model_description import describe_best
 from fedbus.agents.tools.analysis.model_export import check_folder, possible_formats, write_model
 from fedbus.agents.tools.analysis.run_model import ExportFormat, fetched_model
-from fedbus.agents.tools.cli.bus_commands import asynchronous
+from fedbus.agents.tools.cli.async_commands import asynchronous
 from fedbus.agents.tools.cli.console import console, errors
 from fedbus.agents.tools.cli.run_source import ModelRound, RunOrRecording, opened_run, round_choice
 from fedbus.agents.tools.cli.token_options import for_researchers

@@ -15,7 +15,7 @@ from fedbus.agents.core.views.round import RoundView, seconds_between
 from fedbus.agents.core.views.round_profile import Profile, newest_complete, profile_of
 from fedbus.agents.core.views.run import RunView
 from fedbus.agents.runtime.run_control.run_lookup import events_so_far
-from fedbus.agents.tools.cli.bus_commands import asynchronous
+from fedbus.agents.tools.cli.async_commands import asynchronous
 from fedbus.agents.tools.cli.console import console
 from fedbus.agents.tools.cli.run_source import RunOrRecording, opened_run
 from fedbus.bus.errors import FedbusError

@@ -14,7 +14,8 @@ import typer
 from fedbus.agents.core.schemas.events import SiteWithdrawn
 from fedbus.agents.runtime.run_control.run_lookup import events_so_far, find_run
 from fedbus.agents.tools.analysis.summary_recording import RecordedObjects, record_run
-from fedbus.agents.tools.cli.bus_commands import asynchronous, connected
+from fedbus.agents.tools.cli.async_commands import asynchronous
+from fedbus.agents.tools.cli.bus_commands import connected
 from fedbus.agents.tools.cli.console import console
 from fedbus.agents.tools.cli.progress_bar import progress_bar
 from fedbus.agents.tools.cli.shared_options import RunArgument

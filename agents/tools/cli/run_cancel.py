@@ -6,7 +6,8 @@ from typing import Annotated
 
 import typer
 
-from fedbus.agents.tools.cli.bus_commands import asynchronous, reached
+from fedbus.agents.tools.cli.async_commands import asynchronous
+from fedbus.agents.tools.cli.bus_commands import reached
 from fedbus.agents.tools.cli.console import console
 from fedbus.agents.tools.cli.shared_options import RunArgument
 from fedbus.agents.tools.cli.token_options import for_researchers

@@ -24,8 +24,8 @@ from fedbus.agents.core.schemas.events import (
 from fedbus.agents.core.schemas.measures import MEAN_ERROR
 from fedbus.agents.core.schemas.results import Score
 from fedbus.agents.core.schemas.run_config import RunConfig, noun_for_examples
-from fedbus.agents.core.schemas.setting_list import file_names
 from fedbus.agents.core.schemas.setting_tables import flat
+from fedbus.agents.core.schemas.written_settings import file_names
 from fedbus.agents.core.views.best import REPORT_HALF, name_of
 from fedbus.agents.core.views.metric import (
     criterion_text,

@@ -33,7 +33,8 @@ from fedbus.agents.runtime.run_control.run_models import RoundChoice
 from fedbus.agents.runtime.run_control.site_noise import with_needed_noise
 from fedbus.agents.runtime.run_control.start_notices import start_notices
 from fedbus.agents.runtime.run_control.undo import go_back, take_out
-from fedbus.agents.tools.cli.bus_commands import asynchronous, reached, researchers_address, warn_of_restore
+from fedbus.agents.tools.cli.async_commands import asynchronous
+from fedbus.agents.tools.cli.bus_commands import reached, researchers_address, warn_of_restore
 from fedbus.agents.tools.cli.console import console, errors
 from fedbus.agents.tools.cli.options import option_of, with_settings
 from fedbus.agents.tools.cli.run_options import (

@@ -17,7 +17,8 @@ from fedbus.agents.core.views.user_results import NoUserResultsError, user_resul
 from fedbus.agents.core.views.user_statistics import UserResults
 from fedbus.agents.runtime.photos import Photos, read_photos
 from fedbus.agents.runtime.run_control.run_lookup import events_so_far
-from fedbus.agents.tools.analysis.fit_tables import read_result, write_coefficients
+from fedbus.agents.tools.analysis.fit_result import read_result
+from fedbus.agents.tools.analysis.fit_tables import write_coefficients
 from fedbus.agents.tools.analysis.report import (
     RunReport,
     build_report,

@@ -30,6 +30,7 @@ from fedbus.agents.runtime.location import SEEN_BY_EDGES
 from fedbus.agents.runtime.network import is_loopback
 from fedbus.agents.runtime.settings import MetricsSettings, variable
 from fedbus.agents.tools.cli.bus_commands import warn_of_restore
+from fedbus.agents.tools.cli.clients_option import given_clients
 from fedbus.agents.tools.cli.console import console, print_notice
 from fedbus.agents.tools.cli.interruption import until_interrupted
 from fedbus.agents.tools.cli.shared_options import Clients, DashboardHost, Store, Threads
@@ -37,7 +38,7 @@ from fedbus.agents.tools.cli.stall_monitor import report_stalled_runs
 from fedbus.agents.tools.cli.started_clients import StartedClients
 from fedbus.agents.tools.system import AGENTS
 from fedbus.agents.tools.system.chromium import check_clients
-from fedbus.agents.tools.system.client_mix import ClientMix, ClientMixError, parse_clients
+from fedbus.agents.tools.system.client_mix import ClientMix
 from fedbus.agents.tools.system.local_system import System, make_streams, metrics_host, running_system
 from fedbus.agents.tools.system.pruning import keep_pruning
 from fedbus.agents.tools.system.settings import SystemSettings
@@ -96,18 +97,6 @@ Cluster = Annotated[
     ),
 ]
 log = logging.getLogger(__name__)
-
-
-def given_clients(text: str) -> ClientMix:
-    """Parse the value of ``--clients``.
-
-    Raises:
-        typer.BadParameter: the value is invalid.
-    """
-    try:
-        return parse_clients(text)
-    except ClientMixError as error:
-        raise typer.BadParameter(str(error)) from None
 
 
 def up(

@@ -17,7 +17,8 @@ from fedbus.agents.runtime.run_control.accountability import revoke_token, store
 from fedbus.agents.runtime.run_control.site_lookup import site_states
 from fedbus.agents.tools.analysis.text_tables import plain_table
 from fedbus.agents.tools.cli import edge_site
-from fedbus.agents.tools.cli.bus_commands import asynchronous, connected, reached, warn_of_restore
+from fedbus.agents.tools.cli.async_commands import asynchronous
+from fedbus.agents.tools.cli.bus_commands import connected, reached, warn_of_restore
 from fedbus.agents.tools.cli.console import console, errors
 from fedbus.agents.tools.cli.deletion import withdraw
 from fedbus.agents.tools.cli.site_audit import audit
@@ -27,7 +28,8 @@ from fedbus.agents.tools.cli.site_studies import approve, refuse, studies
 from fedbus.agents.tools.cli.token import Expires, end_after, public_url
 from fedbus.agents.tools.cli.token_options import for_researchers
 from fedbus.bus.client import Bus
-from fedbus.bus.schemas.tokens import TokenRecord, invited_sites, new_token
+from fedbus.bus.schemas.invitations import invited_sites
+from fedbus.bus.schemas.tokens import TokenRecord, new_token
 
 app = typer.Typer(help="Train at sites, such as hospitals, which keep their data.", no_args_is_help=True)
 

@@ -18,7 +18,8 @@ import typer
 from fedbus.agents.core.schemas.class_sums import CLASS_SUMS
 from fedbus.agents.core.schemas.real_users import WITHHELD, SiteState
 from fedbus.agents.runtime.run_control.site_lookup import invited_names, site_states
-from fedbus.agents.tools.cli.bus_commands import asynchronous, reached
+from fedbus.agents.tools.cli.async_commands import asynchronous
+from fedbus.agents.tools.cli.bus_commands import reached
 from fedbus.agents.tools.cli.token_options import for_researchers
 from fedbus.artifacts.options import FEW_PHOTOS_MODEL, TEXT_MODEL
 from fedbus.bus.process.files import check_output, write_atomically

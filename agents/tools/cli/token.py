@@ -25,7 +25,8 @@ from fedbus.agents.runtime.connection import DEFAULT_GATEWAY_URL, read_connectio
 from fedbus.agents.runtime.run_control.accountability import revoke_token, store_token
 from fedbus.agents.runtime.run_control.run_lookup import first_event
 from fedbus.agents.tools.analysis.text_tables import plain_table
-from fedbus.agents.tools.cli.bus_commands import asynchronous, connected, warn_of_restore
+from fedbus.agents.tools.cli.async_commands import asynchronous
+from fedbus.agents.tools.cli.bus_commands import connected, warn_of_restore
 from fedbus.agents.tools.cli.console import console, errors
 from fedbus.bus.schemas.subjects import valid_token
 from fedbus.bus.schemas.tokens import MAX_ORIGINS, ROLES_FOR_ONE_RUN, TokenLimits, TokenRecord, TokenRole, new_token

@@ -27,7 +27,8 @@ from fedbus.agents.runtime.address import GatewayUnreachableError
 from fedbus.agents.runtime.run_control.run_lookup import find_run
 from fedbus.agents.tools.analysis.report import read_details
 from fedbus.agents.tools.cli.absent_sites import absent_users
-from fedbus.agents.tools.cli.bus_commands import asynchronous, reached
+from fedbus.agents.tools.cli.async_commands import asynchronous
+from fedbus.agents.tools.cli.bus_commands import reached
 from fedbus.agents.tools.cli.console import console, print_notice, print_warnings
 from fedbus.agents.tools.cli.event_lines import detailed_line, log_line
 from fedbus.agents.tools.cli.report import print_rare_classes

@@ -22,8 +22,9 @@ from fedbus.agents.tools.experiments.captions import notes_on, stall_notes
 from fedbus.agents.tools.experiments.measures import FINAL, LOSS, RunMeasure
 from fedbus.agents.tools.experiments.plotted import Method
 from fedbus.agents.tools.experiments.results_text import spread_text
-from fedbus.agents.tools.experiments.run_scores import RunScores, Spread, common_metric, spread_of, values_of
+from fedbus.agents.tools.experiments.run_scores import RunScores, common_metric, values_of
 from fedbus.agents.tools.experiments.shown import further_measures
+from fedbus.agents.tools.experiments.spread import Spread, spread_of
 from fedbus.data.wording import some_of
 
 if TYPE_CHECKING:

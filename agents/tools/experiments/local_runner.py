@@ -6,9 +6,7 @@ recording. If there are more cores than runs, a run gets several workers.
 
 from __future__ import annotations
 
-import contextlib
 import multiprocessing
-import re
 import resource
 import signal
 import sys
@@ -18,6 +16,7 @@ from multiprocessing.connection import Connection, wait
 from multiprocessing.process import BaseProcess
 from pathlib import Path
 
+from fedbus.agents.tools.experiments.free_memory import available_memory
 from fedbus.agents.tools.experiments.planned_run import PlannedRun
 from fedbus.agents.tools.experiments.runner import STOP_CHECK_S, Step, record
 from fedbus.agents.tools.experiments.subprocesses import END_S, end_child, start_child
@@ -26,8 +25,6 @@ from fedbus.agents.tools.simulation.worker_pool import use_one_thread
 
 MEMORY_MARGIN = 1.25
 """Factor for the measured memory of a run, because its log grows with each round."""
-_AVAILABLE = re.compile(r"^MemAvailable:\s+(\d+) kB$", re.MULTILINE)
-_FILE_CACHE = re.compile(r"^(?:in)?active_file (\d+)$", re.MULTILINE)
 
 
 @dataclass
@@ -136,27 +133,6 @@ def _memory(workers: int) -> int:
     # A single worker is this process itself.
     processes = 1 + workers if workers > 1 else 1
     return used * processes
-
-
-def available_memory(proc: Path = Path("/proc/meminfo"), group: Path = Path("/sys/fs/cgroup")) -> int | None:
-    """Return the bytes that this process and its children may still use, or None if the system does not tell.
-
-    Args:
-        proc: Linux's file with the machine's memory.
-        group: folder with the limit of this container, if it has one.
-    """
-    found = []
-    with contextlib.suppress(OSError):
-        if match := _AVAILABLE.search(proc.read_text()):
-            found.append(int(match[1]) * 1024)
-    # Without a limit, memory.max has the text "max", which raises the ValueError. Cached files count as available,
-    # because the system frees them when needed.
-    with contextlib.suppress(OSError, ValueError):
-        limit = int((group / "memory.max").read_text())
-        used = int((group / "memory.current").read_text())
-        cached = sum(map(int, _FILE_CACHE.findall((group / "memory.stat").read_text())))
-        found.append(limit - used + cached)
-    return min(found, default=None)
 
 
 def runs_that_fit(available: int | None, largest: int) -> int | None:

@@ -33,7 +33,7 @@ from fedbus.agents.tools.starting.request import (
     RunRequest,
 )
 from fedbus.bus.process.digests import cached_sha256_of, sha256_of
-from fedbus.bus.process.files import files_below
+from fedbus.bus.process.folder_listing import files_below
 from fedbus.data.dataset import MANIFEST_NAME
 
 DEVICES = "devices"

@@ -38,8 +38,9 @@ from fedbus.agents.tools.experiments.measures import (
     USERS,
     RunMeasure,
 )
-from fedbus.agents.tools.experiments.run_scores import RunScores, common_metric, comparable, spread_of, values_of
+from fedbus.agents.tools.experiments.run_scores import RunScores, common_metric, comparable, values_of
 from fedbus.agents.tools.experiments.shown import deciding_measure, for_rare_class, further_measures
+from fedbus.agents.tools.experiments.spread import spread_of
 from fedbus.agents.tools.experiments.sweep_plan import SweepEntry, SweepPlan
 from fedbus.data.plots import MAX_COLUMNS
 

@@ -21,7 +21,8 @@ from fedbus.agents.tools.experiments.measures import (
     USERS,
     RunMeasure,
 )
-from fedbus.agents.tools.experiments.run_scores import RunScores, spread_of, values_of
+from fedbus.agents.tools.experiments.run_scores import RunScores, values_of
+from fedbus.agents.tools.experiments.spread import spread_of
 from fedbus.agents.tools.experiments.sweep_plan import SweepEntry, SweepPlan, as_central, shared_labels
 
 if TYPE_CHECKING:

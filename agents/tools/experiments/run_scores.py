@@ -11,10 +11,10 @@ from __future__ import annotations
 
 import math
 import statistics
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field, replace
 from pathlib import Path
-from typing import NamedTuple, TypeVar
+from typing import TypeVar
 
 import numpy as np
 from numpy.typing import NDArray
@@ -172,25 +172,6 @@ def size_of(config: RunConfig) -> tuple[int, int, int]:
     """Return the numbers of users, of examples of each, and of rounds. The examples are 0 for sites and visitors."""
     examples = 0 if config.has_real_users else config.images_per_user
     return config.users, examples, config.rounds
-
-
-class Spread(NamedTuple):
-    """Mean and sample standard deviation of some values. A single value has no standard deviation.
-
-    If a run never reached its target, the mean is infinite. A mean of only the others would flatter the method.
-    """
-
-    mean: float
-    deviation: float | None
-    seeds: int
-
-
-def spread_of(values: Sequence[float]) -> Spread | None:
-    """Return mean and standard deviation, or None without any value."""
-    if not values:
-        return None
-    has_deviation = len(values) > 1 and math.inf not in values
-    return Spread(statistics.fmean(values), statistics.stdev(values) if has_deviation else None, len(values))
 
 
 def values_of(runs: Iterable[RunScores], measure: RunMeasure) -> list[float]:

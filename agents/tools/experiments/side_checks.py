@@ -8,8 +8,8 @@ place. It is meant to differ from a federated run in many settings, so it gets n
 from __future__ import annotations
 
 from fedbus.agents.core.schemas.counting import number_of
-from fedbus.agents.core.schemas.setting_list import file_names
 from fedbus.agents.core.schemas.setting_tables import flat
+from fedbus.agents.core.schemas.written_settings import file_names
 from fedbus.agents.runtime.run_control.manifest_cache import manifest_in
 from fedbus.agents.runtime.run_control.parsing import RunFileError
 from fedbus.agents.tools.experiments.dimensions import label_of

@@ -20,8 +20,8 @@ from fedbus.agents.core.schemas.events import ModelEvaluated, RunFinished, RunSt
 from fedbus.agents.core.views.run import RunView
 from fedbus.agents.runtime.run_control.run_lookup import end_of, find_run
 from fedbus.agents.runtime.start_position import find_start_position, run_boundaries
-from fedbus.agents.tools.analysis.report.build import note_details
 from fedbus.agents.tools.analysis.report.content import RoundReport
+from fedbus.agents.tools.analysis.report.details import note_details
 from fedbus.agents.tools.analysis.tables import round_rows
 from fedbus.agents.tools.exports.trackers import TrackerUnavailableError
 from fedbus.bus.client import Bus

@@ -18,7 +18,7 @@ from fedbus.artifacts.manifest import ArtifactManifest
 from fedbus.bus.errors import ObjectMissingError
 from fedbus.bus.interface import EventBus
 from fedbus.bus.memory.objects import MemoryObjects
-from fedbus.bus.recording.files import read_document
+from fedbus.bus.recording.documents import read_document
 from fedbus.bus.schemas.values import Ref
 
 

@@ -37,7 +37,8 @@ from fedbus.data.image_format import ImageFormat, Resizing
 from fedbus.data.images.image_sources import ImageSource, origin_of
 from fedbus.data.images.writing import Target, prepare
 from fedbus.data.preparing.options import SourceOptions
-from fedbus.data.preparing.table_rows import labels_of, vectors_like
+from fedbus.data.preparing.row_labels import labels_of
+from fedbus.data.preparing.table_rows import vectors_like
 from fedbus.data.preparing.text_examples import texts_of, texts_to_classify
 from fedbus.data.preparing.text_windows import windows
 from fedbus.data.sites.source import SitePart, SiteSource

@@ -10,8 +10,8 @@ from collections.abc import Callable, Iterator, Sequence
 
 from fedbus.agents.core.schemas.run_config import RunConfig
 from fedbus.agents.core.schemas.run_dataset import RunDataset
-from fedbus.agents.core.schemas.setting_list import file_names
 from fedbus.agents.core.schemas.setting_tables import flat
+from fedbus.agents.core.schemas.written_settings import file_names
 from fedbus.agents.tools.sites.audit import SHOWN_DIGEST
 from fedbus.agents.tools.sites.learner import SiteRun
 from fedbus.data.tables.schema import CategoryColumn, ClassLabel, Column

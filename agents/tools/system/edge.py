@@ -25,8 +25,8 @@ from fedbus.bus.broker.leaf import hub_urls
 from fedbus.bus.broker.permissions import new_passwords
 from fedbus.bus.broker.server import EmbeddedServer
 from fedbus.bus.client import Bus
-from fedbus.bus.process.logs import ThrottledLog
 from fedbus.bus.process.tasks import background
+from fedbus.bus.process.throttled_log import ThrottledLog
 from fedbus.bus.schemas.payload import EDGE
 
 AGENTS = ("labeller", "gateway")

@@ -32,9 +32,9 @@ from fedbus.agents.tools.system.launching import OWN, launcher
 from fedbus.agents.tools.system.local_clients import client_commands
 from fedbus.agents.tools.system.processes import Command, Supervisor, supervisor
 from fedbus.agents.tools.system.settings import TRACE_EXTRA, TRACE_SENDER, TraceSettings
+from fedbus.bus.broker.free_port import check_port_free
 from fedbus.bus.broker.leaf import hub_url
 from fedbus.bus.broker.permissions import new_passwords
-from fedbus.bus.broker.server import check_port_free
 from fedbus.bus.broker.stream_setup import update_streams
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.process.installation import import_package

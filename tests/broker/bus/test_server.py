@@ -14,7 +14,7 @@ from fedbus.bus.broker.server import EmbeddedServer, embedded_server, find_nats_
 from fedbus.bus.broker.settings import BusSettings
 from fedbus.bus.client import Bus
 from fedbus.bus.errors import BrokerUnavailableError, PortTakenError, ServerStartError, StoreLockedError
-from fedbus.bus.process.logs import REMIND_S
+from fedbus.bus.process.throttled_log import REMIND_S
 from tests.broker.bus.conftest import failed
 from tests.conftest import wait_for
 

@@ -43,7 +43,8 @@ from fedbus.agents.tools.cli.main import app
 from fedbus.artifacts.manifest import artifact_paths, load_manifest
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.process.tasks import background
-from fedbus.bus.recording.files import load_recording, read_document
+from fedbus.bus.recording.documents import read_document
+from fedbus.bus.recording.files import load_recording
 from fedbus.bus.schemas.tokens import new_token
 from tests.broker.commands import run_command
 from tests.broker.gateway import test_visitor_store, test_visitors

@@ -9,7 +9,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from fedbus.data.class_names import ClassLookup, as_classes, as_given, make_unique, read_class_names, sorted_names
+from fedbus.data.class_name_files import read_class_names
+from fedbus.data.class_names import ClassLookup, as_classes, as_given, make_unique, sorted_names
 from fedbus.data.errors import ClassNamesError
 from tests.imagenet_names import CRANES, imagenet_like_names
 

@@ -4,9 +4,10 @@
 named ``…_in_words`` and ``…_table`` format parts of it as sentences and tables for the terminal.
 """
 
-from fedbus.agents.tools.analysis.report.build import build_report, read_details
+from fedbus.agents.tools.analysis.report.build import build_report
 from fedbus.agents.tools.analysis.report.class_text import baseline_in_words, sides_in_a_line
 from fedbus.agents.tools.analysis.report.content import RunReport
+from fedbus.agents.tools.analysis.report.details import read_details
 from fedbus.agents.tools.analysis.report.rare_classes import rare_classes_summary
 from fedbus.agents.tools.analysis.report.rounds_text import summary_table
 from fedbus.agents.tools.analysis.report.text import (

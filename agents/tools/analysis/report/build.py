@@ -19,14 +19,12 @@ that have ``closed`` it, ``published`` its model or ``failed`` it. Fields named 
 
 from __future__ import annotations
 
-import contextlib
 from collections import Counter
 from collections.abc import Mapping, Sequence
 
 from fedbus.agents.core.learning.evaluation import EvaluationDetails
 from fedbus.agents.core.schemas.criterion import Criterion
 from fedbus.agents.core.schemas.engine_kinds import KINDS
-from fedbus.agents.core.schemas.events import ModelEvaluated
 from fedbus.agents.core.schemas.results import Score
 from fedbus.agents.core.views.classes import ClassResults, rare_classes
 from fedbus.agents.core.views.cost import MEGABYTE
@@ -51,8 +49,7 @@ from fedbus.agents.tools.analysis.report.content import (
     TimeReport,
     VisitorsReport,
 )
-from fedbus.bus.errors import FedbusError, ObjectMissingError
-from fedbus.bus.interface import EventBus
+from fedbus.bus.errors import FedbusError
 
 MOST_LEFT_OUT = 10
 """Most rejected updates that the report of a round names."""
@@ -184,36 +181,6 @@ def _real_user(user: RealUserView, criterion: Criterion, pooled: Score | None) -
         alone_round=best,
         alone=user.evaluations[best].alone if best else None,
     )
-
-
-async def read_details(bus: EventBus, view: RunView) -> EvaluationDetails | None:
-    """Return the confusion matrices of the run's newest evaluation, or None before the first one.
-
-    As a side effect, this stores in ``view`` the results by class of that model and of the best one.
-    """
-    newest = view.newest_evaluation
-    best = view.best
-    if newest is None:
-        return None
-    if best is not None and 0 < best.round < newest.round:
-        with contextlib.suppress(ObjectMissingError):
-            await note_details(bus, view, view.evaluations[best.round])
-    try:
-        return await note_details(bus, view, newest)
-    except ObjectMissingError:
-        # The shared model can go back to a round whose details the run has deleted.
-        if view.has.shared_model:
-            return None
-        raise
-
-
-async def note_details(bus: EventBus, view: RunView, evaluation: ModelEvaluated) -> EvaluationDetails | None:
-    """Fetch the details of an evaluation, give them to the view, and return them. Own code reports none."""
-    if evaluation.details is None:
-        return None
-    details = EvaluationDetails.model_validate_json(await bus.objects.get(evaluation.details))
-    view.note_details(evaluation.round, details)
-    return details
 
 
 def _accepted_tasks(view: RoundView) -> list[TaskView]:

@@ -21,7 +21,7 @@ from fedbus.agents.tools.simulation.pickling import copy_of
 from fedbus.artifacts.manifest import MANIFEST_NAME, ArtifactManifest, load_manifest
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.process.digests import cached_sha256_of
-from fedbus.bus.process.files import files_below
+from fedbus.bus.process.folder_listing import files_below
 
 MAX_BYTES = 16 * 10**9
 """Largest dataset or model."""

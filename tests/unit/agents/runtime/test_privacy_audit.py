@@ -32,7 +32,8 @@ from fedbus.artifacts.model_specs import VectorSpec
 from fedbus.bus.errors import FedbusError, ObjectMissingError
 from fedbus.bus.interface import put_document
 from fedbus.bus.memory.bus import MemoryBus
-from fedbus.bus.recording.files import RecordingContent, bus_of, read_document
+from fedbus.bus.recording.documents import read_document
+from fedbus.bus.recording.files import RecordingContent, bus_of
 from fedbus.bus.schemas.values import bucket_of
 from fedbus.data.dataset import load_dataset
 from tests.small_data import few_held_out

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from fedbus.bus.process.logs import REMIND_S, ThrottledLog
+from fedbus.bus.process.throttled_log import REMIND_S, ThrottledLog
 
 
 def test_alternating_reasons_are_logged_once_each_and_then_every_ten_seconds() -> None:

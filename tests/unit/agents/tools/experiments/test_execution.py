@@ -14,7 +14,8 @@ import pytest
 
 import fedbus
 from fedbus.agents.tools.experiments.execution import simulate_runs
-from fedbus.agents.tools.experiments.local_runner import available_memory, runs_that_fit, share_of
+from fedbus.agents.tools.experiments.free_memory import available_memory
+from fedbus.agents.tools.experiments.local_runner import runs_that_fit, share_of
 from fedbus.agents.tools.experiments.planned_run import PlannedRun
 from fedbus.agents.tools.experiments.recordings import Claims, RunRecordings
 from fedbus.agents.tools.experiments.run_progress import (

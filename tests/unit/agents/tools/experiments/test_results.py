@@ -21,8 +21,8 @@ from fedbus.agents.tools.experiments.measures import LATE, USERS
 from fedbus.agents.tools.experiments.result_files import write_files, write_tables
 from fedbus.agents.tools.experiments.results import SweepResults
 from fedbus.agents.tools.experiments.results_text import text_table
-from fedbus.agents.tools.experiments.run_scores import spread_of
 from fedbus.agents.tools.experiments.scores import scores_of
+from fedbus.agents.tools.experiments.spread import spread_of
 from fedbus.bus.process.files import HEAD_BYTES, OutputTakenError
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.testing import simulate

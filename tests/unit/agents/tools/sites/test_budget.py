@@ -24,9 +24,9 @@ from fedbus.agents.tools.sites.private.summary import pay_for_summary
 from fedbus.agents.tools.sites.summaries import merged_schema
 from fedbus.bus.errors import FedbusError
 from fedbus.data.sites.single_cells import cells_of, numbers_of
+from fedbus.data.tables.data_frames import table_of_frame
 from fedbus.data.tables.notation import Notation
 from fedbus.data.tables.schema import QuantityLabel, SchemaFile
-from fedbus.data.tables.table import table_of_frame
 from tests.fits import by_statsmodels, cohort
 from tests.private_site import Asked, site_with
 from tests.unit.agents.tools.sites.test_fits import SITES, command, events, fit, own_folder

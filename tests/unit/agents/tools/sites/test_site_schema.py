@@ -13,7 +13,7 @@ from fedbus.agents.runtime.run_control.data_preparation import prepare_data
 from fedbus.agents.tools.sites.learner import SiteSetup
 from fedbus.agents.tools.sites.site_data import read_examples
 from fedbus.agents.tools.sites.summaries import summary_of
-from fedbus.data.class_names import read_class_names
+from fedbus.data.class_name_files import read_class_names
 from fedbus.data.errors import ClassNamesError, PreparationError
 from fedbus.data.preparing.options import Preparation
 from fedbus.data.sites.schema_files import described_by, read_schema

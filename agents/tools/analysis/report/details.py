@@ -1,0 +1,46 @@
+"""Fetch the details of a run's evaluations from the bus, for its report.
+
+The *details* are an object with confusion matrices, to which an evaluation's event only refers. A ``RunView`` is the
+
+state that follows from a run's events. In a run with the visitors of a website, its pages use the *shared* model.
+"""
+
+from __future__ import annotations
+
+import contextlib
+
+from fedbus.agents.core.learning.evaluation import EvaluationDetails
+from fedbus.agents.core.schemas.events import ModelEvaluated
+from fedbus.agents.core.views.run import RunView
+from fedbus.bus.errors import ObjectMissingError
+from fedbus.bus.interface import EventBus
+
+
+async def read_details(bus: EventBus, view: RunView) -> EvaluationDetails | None:
+    """Return the confusion matrices of the run's newest evaluation, or None before the first one.
+
+    As a side effect, this stores in ``view`` the results by class of that model and of the best one.
+    """
+    newest = view.newest_evaluation
+    best = view.best
+    if newest is None:
+        return None
+    if best is not None and 0 < best.round < newest.round:
+        with contextlib.suppress(ObjectMissingError):
+            await note_details(bus, view, view.evaluations[best.round])
+    try:
+        return await note_details(bus, view, newest)
+    except ObjectMissingError:
+        # The shared model can go back to a round whose details the run has deleted.
+        if view.has.shared_model:
+            return None
+        raise
+
+
+async def note_details(bus: EventBus, view: RunView, evaluation: ModelEvaluated) -> EvaluationDetails | None:
+    """Fetch the details of an evaluation, give them to the view, and return them. Own code reports none."""
+    if evaluation.details is None:
+        return None
+    details = EvaluationDetails.model_validate_json(await bus.objects.get(evaluation.details))
+    view.note_details(evaluation.round, details)
+    return details

@@ -1,0 +1,63 @@
+"""Tell what this version allows a login, to explain why a broker refuses it.
+
+A login's user name is its *role*, such as the gateway or the operator. A broker keeps the permissions with which it
+
+was started. So if it denies what ``permissions.py`` allows, its config comes from an earlier version.
+"""
+
+from __future__ import annotations
+
+from fedbus.bus.broker.permissions import denied_subjects, writable_subjects
+from fedbus.bus.broker.settings import BusSettings, inbox_prefix
+from fedbus.bus.errors import BrokerOutdatedError, NoWordsError
+from fedbus.bus.schemas.payload import EDGE, GC, OPERATOR, roles
+from fedbus.bus.schemas.subjects import (
+    matches,
+)
+
+_ADDED_ROLES = (EDGE, GC)
+"""Roles that the first version did not have. Its brokers refuse their logins."""
+
+
+def outdated_error(address: str) -> BrokerOutdatedError:
+    """Return the error for a broker at ``address`` that refuses what this version's permissions allow."""
+    return BrokerOutdatedError(
+        f"the broker at {address} runs with the logins of an earlier version",
+        hint="restart it with this version; for your own nats-server, write them again with `fedbus nats-config`",
+    )
+
+
+def should_allow(role: str | None, subject: str) -> bool:
+    """Return whether this version's permissions let ``role`` publish on ``subject``."""
+    if role is None or not _is_role(role):
+        return False
+    return _matches_any(writable_subjects(role), subject) and not _matches_any(denied_subjects(role), subject)
+
+
+def is_own_inbox(role: str | None, subject: str) -> bool:
+    """Return whether this version's permissions let ``role`` receive replies on ``subject``, which is in lower case."""
+    return role is not None and _is_role(role) and subject.startswith(f"{inbox_prefix(role)}.".lower())
+
+
+def unknown_role_hint(settings: BusSettings) -> str:
+    """Return the beginning of a hint if the broker may be too old to have this login, or an empty string."""
+    if settings.user not in _ADDED_ROLES:
+        return ""
+    return f"if an earlier version started it, restart it with this one, which adds the login {settings.user}; else "
+
+
+def is_agent(user: str | None) -> bool:
+    """Return whether a login is a role other than the operator. Such a login may not create streams."""
+    return user is not None and user != OPERATOR and _is_role(user)
+
+
+def _is_role(name: str) -> bool:
+    try:
+        return name in roles()
+    except NoWordsError:
+        # The permissions are derived from the declared events, and this process has not declared any.
+        return False
+
+
+def _matches_any(filters: list[str], subject: str) -> bool:
+    return any(matches(filter_, subject) for filter_ in filters)

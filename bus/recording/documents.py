@@ -1,0 +1,29 @@
+"""Read a stored JSON document, and validate it with its pydantic model.
+
+Events keep larger content in the bus's object store, and name it by a ``Ref``, which has its SHA-256 and its size.
+"""
+
+from __future__ import annotations
+
+from typing import TypeVar
+
+from pydantic import BaseModel, ValidationError
+
+from fedbus.bus.errors import FedbusError
+from fedbus.bus.interface import EventBus
+from fedbus.bus.schemas.problems import describe_error
+from fedbus.bus.schemas.values import Ref
+
+M = TypeVar("M", bound=BaseModel)
+
+
+async def read_document(bus: EventBus, ref: Ref, model: type[M]) -> M:
+    """Return the JSON document in an object.
+
+    Raises:
+        FedbusError: the object is missing, damaged or not valid.
+    """
+    try:
+        return model.model_validate_json(await bus.objects.get(ref))
+    except ValidationError as error:
+        raise FedbusError(f"object {ref.sha256} is not a valid {model.__name__}: {describe_error(error)}") from None

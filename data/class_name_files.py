@@ -1,0 +1,63 @@
+"""Read the names of a model's classes from a file that a person has written.
+
+The position of a name in the file is the id of its class. `make_unique` adds this id to names that occur twice.
+"""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Mapping, Sequence
+from pathlib import Path
+
+from fedbus.bus.schemas.values import MAX_CLASSES
+from fedbus.data.class_names import check_name_lengths, make_unique
+from fedbus.data.encodings import read_limited_text
+from fedbus.data.errors import ClassNamesError
+
+_HINT = "write one class name per line, or a JSON list, or a JSON object from index to name"
+
+
+def _is_table(lines: Sequence[str]) -> bool:
+    """Return whether a delimiter splits all lines into the same number of fields, which is at least two."""
+    for delimiter in ",;\t":
+        counts = {line.count(delimiter) for line in lines}
+        if len(counts) == 1 and counts != {0}:
+            return True
+    return False
+
+
+def read_class_names(path: Path) -> tuple[str, ...]:
+    """Read class names from a file and make them unique.
+
+    The file has one name per line, a JSON list, or a JSON object from index to name (Hugging Face's ``id2label``).
+
+    Raises ClassNamesError if the file cannot be read, looks like a table, has fewer than two names or more than
+    `MAX_CLASSES`, or has an empty or too long one.
+    """
+    try:
+        text = read_limited_text(path)
+    except (OSError, ValueError) as error:
+        raise ClassNamesError(f"cannot read class names from {path}: {error}", hint=_HINT) from None
+    try:
+        content = json.loads(text)
+    except (ValueError, RecursionError):
+        content = None
+    if isinstance(content, Mapping):
+        content = [content.get(str(index)) for index in range(len(content))]
+    if not isinstance(content, list):
+        if path.suffix == ".json":
+            raise ClassNamesError(f"{path} has no list of class names", hint=_HINT)
+        content = [line.strip() for line in text.splitlines() if line.strip()]
+        if _is_table(content):
+            raise ClassNamesError(
+                f"{path} looks like a table, not like class names; its first line is {content[0][:80]!r}",
+                hint="use the dataset prepared from it (--labels DATASET_FOLDER), or write such names as a JSON list; "
+                "classes with descriptions need the header name,description",
+            )
+    are_names = all(isinstance(name, str) and name.strip() for name in content)
+    if len(content) < 2 or not are_names:
+        raise ClassNamesError(f"{path} must list at least two class names, none of them empty", hint=_HINT)
+    if len(content) > MAX_CLASSES:
+        message = f"{path} lists {len(content):,} classes; the maximum is {MAX_CLASSES:,}"
+        raise ClassNamesError(message, hint="merge or remove the rarest classes")
+    return check_name_lengths(make_unique(content))
