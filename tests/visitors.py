@@ -12,6 +12,7 @@ import httpx
 import numpy as np
 from websockets.asyncio.client import ClientConnection, connect
 
+from fedbus.agents.core.client_protocol import frames
 from fedbus.agents.core.client_protocol import messages as m
 from fedbus.agents.core.learning.task import TaskResult
 from fedbus.agents.core.privacy.client_rules import ClientPolicy, check_task
@@ -75,7 +76,7 @@ class Visitor:
 
     async def receive(self, *types: type):
         """Return the next message of one of these types."""
-        while not isinstance(message := m.parse_server_message(await self.socket.recv()), types):
+        while not isinstance(message := frames.parse_server_message(await self.socket.recv()), types):
             assert not isinstance(message, m.ErrorMessage), message
         return message
 
@@ -97,7 +98,7 @@ class Visitor:
         """Send an update of at most 512 KiB, and return the gateway's answer."""
         sha256 = hashlib.sha256(upload.data).hexdigest()
         update = m.WholeUpdate(lease=place.lease, upload=0, sha256=sha256, metrics=upload.metrics, seals=upload.seals)
-        await self.socket.send(m.encode_whole(update, upload.data))
+        await self.socket.send(frames.encode_whole(update, upload.data))
         answer = await self.receive(m.UploadAccepted, m.UploadRejected, m.ErrorMessage)
         if isinstance(answer, m.UploadAccepted):
             self.judged, self.corrected = upload.metrics.judged, upload.metrics.corrected

@@ -18,6 +18,7 @@ from websockets.asyncio.client import connect
 
 from fedbus.agents.client.objects import ClientObjects
 from fedbus.agents.client.trainer import EngineTrainer
+from fedbus.agents.core.client_protocol import frames
 from fedbus.agents.core.client_protocol import messages as m
 from fedbus.agents.core.learning.class_sums import ClassSums
 from fedbus.agents.core.learning.task import TaskResult
@@ -267,7 +268,7 @@ async def test_a_released_page_gets_no_place_and_is_told_why(run: Run) -> None:
     async with connect(run.school.site.gateway.replace("http", "ws") + "/ws", proxy=None) as socket:
         for message in (hello, m.Ready()):
             await socket.send(message.model_dump_json())
-            reply = m.parse_server_message(await socket.recv())
+            reply = frames.parse_server_message(await socket.recv())
     assert reply.code == "version"
     assert "too old for a run with --strategy class-sums" in reply.message
 
