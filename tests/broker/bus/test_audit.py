@@ -11,7 +11,7 @@ from fedbus.agents.core.client_protocol.grants import Grant
 from fedbus.agents.core.client_protocol.site_data import SiteDataIndex
 from fedbus.agents.core.schemas.events import ROLES, UserEvaluated
 from fedbus.agents.gateway.access_log import AccessLog
-from fedbus.bus.broker import permissions, topology
+from fedbus.bus.broker import login_checks, permissions, topology
 from fedbus.bus.broker.audit import AuditTrail
 from fedbus.bus.broker.server import embedded_server
 from fedbus.bus.client import Bus
@@ -44,8 +44,8 @@ async def test_a_read_is_recorded_although_the_gateway_has_skipped_the_runs_even
 
 
 def test_a_gateway_records_reads_and_only_the_operator_anything_else() -> None:
-    assert {role for role in ROLES if permissions.should_allow(role, READ.subject)} == {"cli", "gateway"}
-    assert {role for role in ROLES if permissions.should_allow(role, WITHDRAWAL.subject)} == {"cli"}
+    assert {role for role in ROLES if login_checks.should_allow(role, READ.subject)} == {"cli", "gateway"}
+    assert {role for role in ROLES if login_checks.should_allow(role, WITHDRAWAL.subject)} == {"cli"}
 
 
 @pytest.mark.large
