@@ -82,7 +82,10 @@ export interface LazyTab {
   /** The least protection of updates that the person accepts. */
   readonly demands: Demands;
   load(): Promise<Participation>;
-  /** Load the view for own examples, or that for visitors. Reports need no such code, since they cannot train. */
+  /**
+   * Load the view in which the person adds own examples. With `isVisit`, load the one in which they try and correct a
+   * model as a website's visitor would. Reports need neither, since they cannot train.
+   */
   loadOwnPage(isVisit: boolean): Promise<FunctionComponent>;
   /** Load the card that explains what leaves the device. */
   loadConsent(): Promise<FunctionComponent>;
@@ -96,6 +99,7 @@ export class Model extends GatewayState {
   /** Examples that the person at this device has added to train on. */
   readonly own = new OwnData(
     () => this.drawNow(),
+    // This callback withdraws the examples from the tab's training.
     () => this.tab?.participation?.trainOn(null),
   );
   /** Data that the person uploads for a run. */
@@ -288,6 +292,7 @@ export class Model extends GatewayState {
     const isShown = route.view === 'own' || runsOf(route).includes(playback.run);
     // Read all existing events first: the last evaluation can follow the end of a cancelled run.
     const ended = playback.isLive && playback.isRead && playback.view.finished_at !== null;
+    // `refused` means that the gateway has rejected this tab's token.
     if (ended || !isShown || !this.#isVisible || this.link.state === 'refused') return false;
     // If the gateway did not have the run, request it again only once it is listed.
     return !feed?.isUnknown || this.#lists(playback.run);
@@ -304,6 +309,7 @@ export class Model extends GatewayState {
     const slice = (): void => {
       let hasMore = false;
       for (const { playback } of this.opened.values()) {
+        // `work` applies events for up to so many milliseconds, and returns whether some are left.
         if (playback.work(SLICE_MS)) hasMore = true;
       }
       this.changed();

@@ -34,6 +34,7 @@ export interface ConnectionOptions {
   readonly url: string;
   readonly token: string;
   readonly client: string;
+  /** Return the name of the runtime with which the client trains, such as a version of onnxruntime-web. */
   readonly engine: () => string;
   /** GFLOP/s, or null if unknown. */
   readonly speed: () => number | null;
@@ -58,6 +59,9 @@ export interface ConnectionOptions {
  * Reconnects by itself until `stop` is called. It sets no timers, because browsers throttle those of hidden pages.
  * Instead, its owner must call `tick`, which handles all timeouts, a few times a second. A web worker gives the rhythm,
  * because its timers are not throttled.
+ *
+ * `start` leads from `closed` to `connecting`, and the gateway's `welcome` from there to `open`. A failure or timeout
+ * in either state leads to `waiting`, and after a growing delay back to `connecting`.
  */
 export class Connection implements UploadChannel {
   #state: ConnectionState = 'closed';
@@ -101,6 +105,7 @@ export class Connection implements UploadChannel {
       void this.#checkProxy(HANGS);
       this.#reconnectLater();
     } else if (this.#state === 'open') {
+      // Ping after one interval in which nothing was sent. Give up after several in which nothing was received.
       const heartbeat = this.#welcome!.heartbeat_s * 1000;
       if (now - this.#lastReceived >= SILENT_HEARTBEATS * heartbeat) this.#reconnectLater();
       else if (now - this.#lastSent >= heartbeat) this.send({ type: 'ping' });

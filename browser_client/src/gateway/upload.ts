@@ -29,7 +29,7 @@ export class Upload {
   #acknowledged = 0;
 
   constructor(
-    /** The token under which the gateway has assigned the task. */
+    /** The id of this client's claim on a task. It tells the gateway which task the update belongs to. */
     readonly lease: string,
     /** Identifies this upload in the header of each chunk. */
     readonly number: number,
@@ -71,6 +71,7 @@ export class Upload {
     if (this.#state === 'waiting' || offset < this.#acknowledged) this.#sent = Math.min(offset, this.size);
     this.#acknowledged = Math.min(offset, this.size);
     this.#state = 'sending';
+    // Keep `#sent` about one window ahead of `#acknowledged`. Each confirmed chunk thus releases the next one.
     while (this.#sent < this.size && this.#sent - this.#acknowledged < WINDOW * chunkBytes) {
       const end = Math.min(this.size, this.#sent + chunkBytes);
       channel.sendBytes(encodeChunk(this.number, this.#sent, this.bytes.subarray(this.#sent, end)));

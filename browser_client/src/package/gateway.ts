@@ -35,7 +35,8 @@ const TIMEOUT_MS = 30_000;
 const RunLine = record({
   run: text(),
   status: text(),
-  // In a run with masked updates, these parties unmask the sum. Each has null until it has signed the run's terms.
+  // If a run masks its updates, separate parties called helpers unmask their sum. This maps each helper's name to its
+  // signed statement of the run's privacy settings (the terms), or to null until it has signed.
   helpers: optional(named(optional(SignedStatement))),
   // This refers to the manifest of the run's model.
   artifacts: optional(Ref),
@@ -46,7 +47,10 @@ const RunLine = record({
   started_at: withDefault(text(), ''),
 });
 export type RunLine = Checked<typeof RunLine>;
-/** The part of a manifest that gives the size of the download. */
+/**
+ * The part of a model's manifest that gives the size of the download. `files` has each file under its role, and
+ * `engines` lists the roles that each training runtime needs.
+ */
 const ManifestFiles = record({ files: named(optional(Ref)), engines: withDefault(named(list(text())), {}) });
 
 /** What a page finds out about a gateway before it trains. It includes only the runs that the token may see. */
@@ -88,7 +92,7 @@ export class Gateway {
     return this.#get(`runs/${run}/model`, SharedModel);
   }
 
-  /** Return which updates of visitors a round has counted. */
+  /** Return a round's receipt, from which a visitor's browser learns whether its update has counted. */
   receipt(run: string, round: number): Promise<Receipt> {
     return this.#get(`runs/${run}/receipts/${round}`, Receipt);
   }

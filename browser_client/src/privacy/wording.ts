@@ -32,7 +32,12 @@ const ABOUT_THE_CLIENT = "this client's name, its training engine and its measur
 const TRIED_NOISE = 0.15;
 const NAMES = new Intl.ListFormat('en-GB');
 
-/** Explain an offer. `own` names the person's own examples, such as `images`. It is null for the server's examples. */
+/**
+ * Explain what taking part would mean. The `offer` has one of four states: there is `no run`, the run is `awaiting` the
+ * signatures of helpers, their statements are `invalid`, or it is `open` and its terms are known.
+ *
+ * `own` names the person's own examples, such as `images`. It is null if the tab trains on the server's examples.
+ */
 export function explain(offer: Offer, policy: Policy, own: string | null): Wording {
   const only = (...summary: string[]): Wording => ({ ...NOTHING, summary });
   switch (offer.state) {
@@ -156,6 +161,7 @@ function promises(terms: Terms, own: string | null): readonly string[] {
 
 /** Return the sentences about differential privacy. `updates` is the word that they use for the person's updates. */
 export function aboutNoise(terms: Terms, own: string | null, updates = 'updates'): string {
+  // `noise` is the noise multiplier, and `max_participations` the most rounds in which one user may count.
   const { noise, max_participations } = terms;
   if (noise === 0) {
     return 'This run adds no noise. Examples can be rebuilt from a sum, and your update from the difference of two sums.';

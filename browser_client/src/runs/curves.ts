@@ -11,6 +11,9 @@ export type XAxis = 'round' | 'time';
 /**
  * Return a point for the base model and each evaluated model. The base model is at 0. By time, a model is at the moment
  * of its publication, so that the curve does not depend on the speed of the evaluator.
+ *
+ * The base model is the one from which the run started. `criterion` names the measure to plot, such as `accuracy` or
+ * `recall:fraud`. Scores contain a measure of a single class only if it selects the run's best round (`best_by`).
  */
 export function modelCurve(view: RunView, axis: XAxis, criterion: string): [number, number][] {
   return curveOf(view, axis, (round) =>

@@ -26,6 +26,7 @@ export function timeLeft(view: RunView, now: number): TimeLeft {
   if (view.finished_at !== null || !view.has.pace || newest === undefined) return { round: null, run: null };
   // `roundSeconds` is null until a round has its model.
   const finished = rounds.find((round) => roundSeconds(round) !== null);
+  // A client has `progress` only if it has worked since the last round ended.
   const clients = [...view.clients.values()].filter(({ progress }) => progress !== null).length;
   const inRound = roundLeft(newest, now, clients);
   // The whole run cannot be estimated before a round has finished, or if it is a solver without interim models, which
@@ -33,6 +34,7 @@ export function timeLeft(view: RunView, now: number): TimeLeft {
   if (finished === undefined || !view.has.interim_models) {
     return { round: inRound, run: newest.round === view.rounds_planned ? inRound : null };
   }
+  // The run still needs the rest of the newest round, and the `usual` duration for each round after it.
   const elapsed = (secondsBetween(newest.started_at, new Date(now).toISOString()) ?? 0) - newest.paused_s;
   const finishedTook = secondsBetween(finished.started_at, finished.published_at)! - finished.paused_s;
   const newestTakes = elapsed + (inRound ?? Infinity);
@@ -52,6 +54,7 @@ function roundLeft(round: RoundView, now: number, clients: number): number | nul
   const missing = round.quorum - done;
   if (phaseOf(round) !== 'open' || done === 0 || round.counted_at === null) return null;
   if (missing <= 0) return 0;
+  // The tasks were assigned at `planned_at`, and the latest update that counts arrived at `counted_at`.
   const elapsed = (now - Date.parse(round.planned_at!)) / 1_000 - round.paused_s;
   const sinceLastUpdate = (now - Date.parse(round.counted_at)) / 1_000;
   // Divide the time until the latest update among the updates so far. Clients work in parallel, so when the first is

@@ -239,6 +239,7 @@ export function rejectedTasks(view: RoundView): readonly TaskView[] {
 export function foldRound(view: RoundView, event: RoundEvent, sequence: number, time: string): void {
   switch (event.type) {
     case 'fedbus.round.started':
+      // The round is requested. It accepts updates only after its plan, which fixes the base model and the quorum.
       view.started_at ??= time;
       break;
     case 'fedbus.round.planned': {
@@ -260,19 +261,21 @@ export function foldRound(view: RoundView, event: RoundEvent, sequence: number, 
       applyRejected(view, event.data, time);
       break;
     case 'fedbus.round.extended':
-      // Extensions are numbered from 1, so a repeated event is ignored.
+      // The deadline was postponed. Extensions are numbered from 1, so a repeated event is ignored.
       if (isOpen(view) && event.data.extension === view.extended_at.length + 1) view.extended_at.push(time);
       break;
     case 'fedbus.round.closed':
+      // The round stops collecting, and the event says which of its updates go into the model.
       if (isOpen(view)) applyClosed(view, event.data, time);
       break;
     case 'fedbus.seals.checked':
-      // Each helper counts once for its check. Its sum counts once too, but only after all helpers have checked.
+      // A helper has tried to decrypt the seeds of all masks. Only its first report counts.
       if (view.checked_at.size < view.has.helpers.length && awaitedHelpers(view).includes(event.data.helper)) {
         applyChecked(view, event.data, time);
       }
       break;
     case 'fedbus.masks.summed':
+      // A helper has sent its sum of masks. That counts once, and only after all helpers have checked the seals.
       if (view.checked_at.size === view.has.helpers.length && awaitedHelpers(view).includes(event.data.helper)) {
         view.summed_at.set(event.data.helper, time);
       }
@@ -286,6 +289,7 @@ export function foldRound(view: RoundView, event: RoundEvent, sequence: number, 
       view.isDropped = view.has.places && SURVIVED_FAILURES.some((code) => code === event.data.code);
       break;
     case 'fedbus.model.published':
+      // The updates were combined into a new model. A round gets either one model or one failure.
       if (view.failed || view.model !== null) break;
       Object.assign(view, { model: event.data.model.sha256, privacy: event.data.privacy, published_at: time });
       break;

@@ -24,7 +24,7 @@ import { VisitorsView } from './visitors';
 
 export interface RunClient {
   readonly client: string;
-  /** Name of its training engine. Empty until its first update. */
+  /** The runtime with which it trains, such as a version of onnxruntime-web. Empty until its first update. */
   engine: string;
   updates: number;
   /** Examples trained on in all updates, and the seconds that this took. */
@@ -51,7 +51,7 @@ export interface RunView {
   users: number;
   /** The number of rounds in the run's settings, however many of them have been planned so far. */
   rounds_planned: number;
-  /** The criterion that selects the best round. */
+  /** The criterion that selects the best round: the name of a measure, such as `accuracy`, `loss` or `f1`. */
   best_by: string;
   /** Whether that criterion can complete the run before its last round. */
   has_stop_rule: boolean;
@@ -189,6 +189,7 @@ function apply(view: RunView, event: KnownEvent, sequence: number, time: string)
       applyStart(view, event.data, time);
       break;
     case 'fedbus.helper.joined':
+      // One of the parties that unmask sums has signed the run's privacy settings.
       joinHelper(view, event.data);
       break;
     case 'fedbus.run.finished':
@@ -208,11 +209,14 @@ function apply(view: RunView, event: KnownEvent, sequence: number, time: string)
       break;
     }
     case 'fedbus.run.deleted':
+      // Only a finished run can be deleted, and its view does not record that.
       break;
     case 'fedbus.site.withdrawn':
+      // The operator has erased what this site sent. Models and pooled scores stay.
       view.real_users.get(event.data.user)!.withdrawn = true;
       break;
     case 'fedbus.user.evaluated':
+      // One site has scored a model on its own examples. The score of the whole run comes in `model.evaluated`.
       view.real_users.get(event.data.user)?.evaluations.set(event.data.round, event.data);
       break;
     case 'fedbus.model.evaluated':
@@ -228,6 +232,7 @@ function apply(view: RunView, event: KnownEvent, sequence: number, time: string)
       if (event.data.round > 0) foldRound(roundOf(view, event.data.round), event, sequence, time);
       break;
     default:
+      // All other events concern one round: its plan, its tasks and updates, its end, and its model.
       applyToRound(view, event, sequence, time);
   }
 }
@@ -258,6 +263,7 @@ export function foldProgress(view: RunView, body: unknown): void {
 /** Return whether an event fits the run's state, by the rules that `foldEvent` lists. */
 function isExpected(view: RunView, { type, data }: KnownEvent): boolean {
   if (data.run !== view.run) return false;
+  // A site is withdrawn after the run has finished, so this event is exempt from the rule below.
   if (type === 'fedbus.site.withdrawn') return view.real_users.has(data.user);
   const isEvaluation = type === 'fedbus.model.evaluated' || type === 'fedbus.user.evaluated';
   if (view.finished_at !== null) {

@@ -23,7 +23,7 @@ export class VisitorsView {
   readonly totals = new Map<string, { readonly judged: number; readonly corrected: number }>();
   /** What each round's visitors have reported. */
   readonly scores = new Map<number, Pool>();
-  /** Which model the web pages get. */
+  /** Tracks which model web pages get. It need not be the newest, since a bad round can be withheld or undone. */
   readonly choice: ModelChoice;
   /** The most new examples that count for one update. */
   readonly #cap: number;
@@ -48,8 +48,9 @@ export class VisitorsView {
   }
 
   /**
-   * The rounds that can be subtracted from the newest model, each with the visitors who were already removed. The
-   * result is kept until the next event, because each row of a table asks for it.
+   * The rounds whose contribution an operator can still subtract from the newest model, each with the visitors who were
+   * already removed. That is possible if the model is solved from sums over the examples. The result is kept until the
+   * next event, because each row of a table asks for it.
    */
   get removable(): ReadonlyMap<number, ReadonlySet<string>> {
     this.#removable ??= this.choice.removable();
@@ -70,6 +71,7 @@ export class VisitorsView {
       const wrong = Math.max(0, Math.min(corrected - before.corrected, added));
       if (added > 0 && this.has.user_figures) this.#add(data.round, added, added - wrong);
     } else if (type === 'fedbus.model.published') {
+      // Only the model of a masked round has `privacy`. Weight its noisy mean accuracy by the number of updates.
       const accuracy = data.privacy?.accuracy ?? null;
       if (accuracy !== null) this.#add(data.round, data.updates, data.updates * accuracy);
     }
@@ -96,8 +98,8 @@ export class VisitorsView {
   get pools(): Pool[] {
     if (!this.has.classes) return [];
     const scores = [...this.scores.values()].sort((a, b) => a.first - b.first);
-    // Masked scores count updates, so the minimum of examples does not apply. A long run gets larger pools instead of
-    // more.
+    // A pool needs `POOLED_EXAMPLES` examples, except with masked scores, which count updates instead. If that would
+    // give more than `MOST_POOLS` pools, each one grows to an equal share of the total.
     const smallest = this.has.user_figures ? POOLED_EXAMPLES : 0;
     const size = Math.max(smallest, countOf(scores) / MOST_POOLS);
     const starts = [0, ...this.went_back.keys()];

@@ -2,7 +2,8 @@
  * Assembles a browser client from its parts: the trainer in a worker, the connection, the state machine between them,
  * and a timer. The dashboard and fedbus-client both train through it.
  *
- * A "visitor" is a client that trains only the person's own examples. Its task in a round is called a place.
+ * An ordinary client trains on examples from the server. A "visitor" trains only on those of the person at the device.
+ * Each round offers visitors a number of tasks without examples, which are called places.
  */
 import { socketUrl } from '../gateway/address';
 import { Client, type ClientView, type MayUpload, type OpenConnection } from '../gateway/client';
@@ -34,6 +35,7 @@ export interface TabOptions
   readonly onChange: () => void;
   /** Called when a task of a run with masked updates begins, with the verified privacy settings of that run. */
   readonly onTerms?: (terms: Terms) => void;
+  /** Called before each upload. A callback that returns false must also end the client or give up the task. */
   readonly mayUpload?: MayUpload | undefined;
 }
 
@@ -46,10 +48,12 @@ const SCREEN_ON_MS = 600_000;
 export class TabClient {
   readonly screen: ScreenLock;
   protected readonly trainer: TunedTrainer;
+  /** The state machine, which passes the gateway's tasks to the trainer and uploads their updates. */
   readonly #client: Client;
   readonly #ticker: RestartingWorker;
   readonly #keepsScreenOn: boolean;
   readonly #isVisitor: boolean;
+  /** When the tab was started or last had a task, by `performance.now()`. */
   #lastBusy = 0;
 
   /** Start the workers. The client connects only after `start`. */
@@ -164,6 +168,7 @@ export class TabClient {
   }
 }
 
+/** Sum up the client's state. `running` means that it takes new tasks, so a paused client still finishes its last. */
 export function stateOf(view: ClientView): TabState {
   if (view.stuck) return 'error';
   if (view.current !== null) return 'training';

@@ -42,6 +42,7 @@ export class Admission {
   /** `onOwnUnused` receives the reason why the person's examples are not used for their run any more. */
   constructor(
     private readonly onOwnUnused: (reason: string) => void,
+    /** Decides whether a round of a masked run may use own examples, and records it if so. Tests replace it. */
     private readonly claim = claimRound,
   ) {}
 
@@ -113,6 +114,8 @@ export class Admission {
     // The run's ε holds for a limited number of rounds, which `claim` counts on the disk for all tabs of this browser.
     const claim = await this.claim(task.round, terms).catch(() => null);
     if (claim === null) return refused('this browser cannot store how often they were used');
+    // `spent` means that all allowed rounds are used. The other denial, `too_close`, means that this update could end
+    // up in the same sum as an earlier one of this browser, so a later round may still be granted.
     if (claim === 'spent') return refused("this device has taken part as often as the run's terms allow");
     return claim === 'granted' ? GRANTED : NOT_IN_THIS_ROUND;
   }
@@ -122,6 +125,7 @@ export class Admission {
     // A place needs no limit, because the server itself counts only one update of a visitor in each round.
     if (shard === null) return GRANTED;
     const key = `${run}/${round}`;
+    // `usedRounds` lists the rounds in which earlier workers of this page have used the examples.
     if (this.#plainRounds.has(key) || own.usedRounds?.includes(round)) return NOT_IN_THIS_ROUND;
     this.#plainRounds.add(key);
     return GRANTED;

@@ -63,6 +63,7 @@ export class EnginePool {
   constructor(
     private readonly options: PoolOptions,
     private readonly objects: Pick<ObjectStore, 'get' | 'need'>,
+    /** Tells the page which engine is in use (`ready`), and how fast it is (`measured`). */
     private readonly emit: (event: Extract<TrainerEvent, { type: 'ready' | 'measured' }>) => void,
   ) {}
 
@@ -82,6 +83,7 @@ export class EnginePool {
     const { wanted, engines } = this.options;
     // A tab should join quickly. So it compares thread counts only if no time was lost on an engine that was ruled out.
     let isFirst = true;
+    // Each pass ends the loop or rules out one engine. After a `break`, the speed is reported as unknown.
     while (!this.options.skipsMeasuring) {
       const choice = await choose(wanted, ANY_MODEL, this.#withFailures(engines)).catch(() => null);
       if (choice === null) break;
@@ -116,6 +118,7 @@ export class EnginePool {
     featureCache: FeatureCache,
     work: (engine: Engine, layers: FrozenLayers | null) => Promise<T>,
   ): Promise<T> {
+    // This loop and that in `open` end, because each failure rules out an engine and `choose` throws without any.
     for (;;) {
       const opened = await this.open(job);
       const { engine, layers } = opened;

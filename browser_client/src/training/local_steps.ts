@@ -23,8 +23,9 @@ export function correctsSteps(spec: TaskSpec): boolean {
 }
 
 /**
- * Trains with corrected steps. The engine takes a plain step, and gets the corrected parameters before the next one.
- * This needs an optimizer without state.
+ * Trains with corrected steps. The engine, which runs the model, takes a plain step of SGD. This class derives the
+ * gradient from that step, adds the further terms, and loads the result into the engine before the next step. The
+ * engine's optimizer must have no state, because loading parameters resets it.
  */
 export class CorrectedSteps {
   /** The parameters before the next step. */

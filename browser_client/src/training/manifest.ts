@@ -1,6 +1,7 @@
 /**
  * Reads the manifest, the JSON file that describes a model which `fedbus artifacts build` has prepared for training. It
  * lists each file under a role, such as `step` or `weights`, and the set of roles that each kind of engine opens.
+ * An engine is a runtime that computes training steps, such as onnxruntime on the CPU or on the GPU.
  */
 import { CheckError, parseJson } from '../schemas/checks';
 import { ORT_TRAINING } from '../schemas/generated/constants';

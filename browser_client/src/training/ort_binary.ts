@@ -1,4 +1,7 @@
-/** Loads a build of onnxruntime-web with its WebAssembly binary, for the engines in `engines/`. */
+/**
+ * Loads a build of onnxruntime-web with its WebAssembly binary. The modules in `engines/` use it to provide engines,
+ * the interchangeable runtimes that compute training steps.
+ */
 import { withRetries } from '../objects/requests';
 import type { Manifest } from '../schemas/generated/manifest';
 import { type Engine, EngineError, type EngineFiles, type EngineMaker, type EngineOptions } from './engine';
@@ -51,6 +54,9 @@ export type Opener<Ort> = (ort: Ort, manifest: Manifest, files: EngineFiles, opt
 /**
  * Return the methods of an engine that runs on the CPU. `runtime` loads the JavaScript of onnxruntime-web, and `binary`
  * names its large WebAssembly file, which is loaded only to measure or to open a model.
+ *
+ * While it chooses an engine, the worker calls `whyNot` for an obstacle in this browser, and `measure` for the speed.
+ * It reports the `label` to the server, and calls `open` for each model.
  */
 export function onCpu<Ort extends Runtime & { readonly env: OrtEnv }>(
   runtime: (options: EngineOptions) => Promise<Ort>,

@@ -14,8 +14,9 @@ import { personalRanges, type Range, readVector } from './user_state';
 export interface RoundInputs {
   readonly spec: TaskSpec;
   readonly manifest: Manifest;
-  /** What the engine pool needs to choose and open an engine: the model and the batch size. */
+  /** The model and the batch size, by which the pool chooses an engine, the runtime that computes the steps. */
   readonly job: Job;
+  /** Decodes examples and reads predictions for this type of model, such as an image classifier. */
   readonly taskType: TaskType;
   readonly base: Float32Array;
   /** The server's control variate for SCAFFOLD. It is null if it is all zeros, or if the run has none. */
@@ -70,6 +71,7 @@ export class Rounds {
     // Protect these objects from eviction from the browser's cache, until the next round replaces them.
     const needed = [spec.artifacts, spec.base_model, spec.control].filter((object) => object !== null);
     objects.need('round', needed);
+    // Given the run's name, the cache evicts that run's previous model when it stores this one.
     const bytes = sameBase ?? (await objects.get(spec.base_model, spec.run));
     const base = new Float32Array(bytes.buffer, bytes.byteOffset, bytes.byteLength / Float32Array.BYTES_PER_ELEMENT);
     let control = null;

@@ -15,7 +15,12 @@ const TUNING_MS = 700;
  */
 const GOOD_ENOUGH = 0.9;
 
+/** The event with which a trainer names its engine, the runtime that computes its steps. */
 type Ready = Extract<TrainerEvent, { type: 'ready' }>;
+/**
+ * The result of a measurement. `speed` is null if it has failed or was skipped, and `reason` is the result as text.
+ * `threaded` is true if other thread counts are worth trying, which they are only on the CPU.
+ */
 type Measured = Extract<TrainerEvent, { type: 'measured' }>;
 
 /** A number of threads and its speed in GFLOP/s. */
@@ -93,6 +98,7 @@ export class TunedTrainer implements Trainer {
     const threads = this.numbers[0]!;
     if (first.speed === null || !first.threaded || this.#settings === null) return this.onEvent(first);
     const tried: Candidate[] = [{ threads, speed: first.speed, trainer: this.#trainer, ready: null }];
+    // All measurements share this one deadline. When it passes, the choice is among those that have finished.
     const timeout = new Promise<null>((resolve) => this.later(() => resolve(null), TUNING_MS));
     for (const number of this.numbers.slice(1)) {
       const candidate = await this.#measure({ ...this.#settings, threads: number }, timeout);

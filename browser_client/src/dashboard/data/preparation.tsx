@@ -29,6 +29,7 @@ export function UploadedData({ data }: { data: PreparedData }): JSX.Element | nu
     return <Banner role="alert">{data.problem}</Banner>;
   }
   if (state === null) return null;
+  // The phases are `uploading`, `waiting` in the gateway's queue, `preparing`, and `over` after success or failure.
   const isBusy = state.phase === 'waiting' || state.phase === 'preparing';
   const { problem, options } = state;
   // The gateway still expects files, but this tab is not sending them.
@@ -38,6 +39,8 @@ export function UploadedData({ data }: { data: PreparedData }): JSX.Element | nu
       Undo all choices
     </button>
   );
+  // A finding is a warning about the data. It can suggest arguments of `fedbus data prepare`, which "Apply" adds to the
+  // options.
   return (
     <>
       <Card title="Your data" id="own-data" aside={undo}>

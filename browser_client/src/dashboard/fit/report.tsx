@@ -18,7 +18,7 @@ import { Scores } from './scores';
 
 interface ReportProps {
   readonly run: OpenRun;
-  /** Limits the figures by site, in the tables that have them, to this site. By default, all sites are shown. */
+  /** Tables with figures for each site (an institution with its own rows) show only this one. By default, all. */
   readonly site?: string;
   /** Warnings that the page does not show elsewhere. */
   readonly warnings?: ComponentChildren;

@@ -198,8 +198,9 @@ function HeldOutScores({ view, round }: { view: RunView; round: RoundView }): JS
   // Two scores are not comparable if different sites have measured them.
   const showsChange = view.has.interim_models && areComparable(view, round.round - 1, round.round);
   const examples = `held-out ${thingsOf(view.kind)}`;
-  // Beside the main criterion, show the metrics that the users' own code names. A further criterion, such as F1, comes
-  // first if the run selects its best model by it, or if the accuracy hides failing classes.
+  // A criterion is the name of a measure. The main one is usually the accuracy. Of the others, show only those that the
+  // users' own code reports (`isNamed`). A further one, such as F1, comes first if the run selects its best model by it
+  // (`best_by`), or if the accuracy hides failing classes.
   const [main, ...others] = reportedCriteria(view);
   const criteria = [main, ...others.filter(isNamed)];
   const further = furtherCriterion(view, round.score ?? undefined);

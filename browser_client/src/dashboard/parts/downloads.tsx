@@ -25,7 +25,8 @@ function useDownloads(run: OpenRun) {
   const [problem, setProblem] = useState('');
   // Offer only trained models: removing the base model's score keeps it from being chosen as the best.
   const best = hasBestRound(view.has) ? bestRound({ ...view, base: null }) : null;
-  // Prefer the model that the run gives to websites, then the one with the best score, and then the last one.
+  // A run that learns from a website's visitors gives one model to web pages (`shared_round`), so offer that one. Other
+  // runs offer the model with the best score, or the last one if their rounds do not compete.
   const round = view.visitors?.shared_round ?? best?.round ?? roundsDone(view);
   // The gateway serves no files for a run that was opened from a file (it has no `feed`), nor to a token that is
   // limited to one run (`me.run`). Models and photos also need a token that may train.

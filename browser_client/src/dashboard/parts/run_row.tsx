@@ -67,8 +67,8 @@ export function RunRow(props: {
 
 function RoundsCell({ line: { status, models, rounds }, has }: { line: RunLine; has: ListedContents }): JSX.Element {
   const isOpenEnded = !has.interim_models || rounds === NO_LAST_ROUND;
-  // A stop rule or a spent privacy budget completes a run early. A run with website visitors (`has.places`) goes on
-  // after failed rounds, so it can have fewer models than rounds without having stopped early.
+  // Early stopping or a spent privacy budget completes a run before its last round. A run with website visitors
+  // (`has.places`) goes on after failed rounds, so it can have fewer models than rounds without having stopped early.
   const isEarly = status === 'completed' && models < rounds && !has.places;
   const ofPlanned = isEarly ? `${models}, stopped early` : `${models} / ${rounds}`;
   return (
@@ -79,7 +79,12 @@ function RoundsCell({ line: { status, models, rounds }, has }: { line: RunLine; 
   );
 }
 
-/** The score of the latest model. `line.further` is a criterion that says more than the accuracy, if there is one. */
+/**
+ * Show the score of the latest model. `line.further` names a measure that says more about this run than the accuracy,
+ * such as `f1`, or is empty. `base_accuracy` belongs to the model from which the run started.
+ *
+ * If the task type (`kind`) estimates a `quantity`, the field `accuracy` contains R², so the cell names that metric.
+ */
 function LatestScore({ line }: { line: RunLine }): JSX.Element {
   const { accuracy, base_accuracy: base, further, kind } = line;
   const metric = metricOf(kind);
@@ -91,7 +96,8 @@ function LatestScore({ line }: { line: RunLine }): JSX.Element {
       </>
     );
   }
-  // In a run at sites, the two models may have been scored by different sites, and so on different examples.
+  // Sites are institutions that score models on their own data. The base model and the latest one may have been scored
+  // by different sites, and so on different examples.
   const isComparable = !line.is_at_sites && line.models > 0;
   const gain = isComparable && accuracy !== null && base !== null ? accuracy - base : null;
   return (
@@ -108,7 +114,8 @@ function LatestScore({ line }: { line: RunLine }): JSX.Element {
 }
 
 /**
- * Name the best round unless it is the latest. Also name the criterion that chose it, unless `LatestScore` shows it.
+ * Name the best round unless it is the latest. `best_by` is the criterion, the name of the measure that has chosen this
+ * round. It is named too, unless `LatestScore` already shows that measure.
  */
 function ChosenRound({ line }: { line: RunLine }): JSX.Element | null {
   const { best_round: best, best_by, further, kind } = line;
@@ -124,6 +131,7 @@ function ChosenRound({ line }: { line: RunLine }): JSX.Element | null {
 
 /** Say what the model of a run predicts. The text is empty if the gateway has not listed the classes. */
 export function subjectOf({ kind, classes, class_count }: Pick<RunLine, 'kind' | 'classes' | 'class_count'>): string {
+  // Some task types have a fixed description. For the others, list the first classes and count the rest.
   return traitsOf(kind).subject || shortList(classes.map(displayName), classes.length, class_count);
 }
 

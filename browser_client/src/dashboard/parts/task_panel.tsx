@@ -6,10 +6,14 @@ import { byteSize, percent, toDecimals } from '../format';
 import { Bar, Card, Figure } from './elements';
 import { Gallery } from './gallery';
 
-/** Show the progress and the examples of the task `held`, whose contents must have loaded. */
+/**
+ * Show the progress and the examples of the task `held`, whose contents must have loaded. `view` is the state of the
+ * whole client, and `isIdle` means that there is no active run.
+ */
 export function TaskPanel(props: { view: ClientView; held: ActiveTask; isIdle: boolean }): JSX.Element {
   const { view, held, isIdle } = props;
   const { progress } = held;
+  // `exhibit` has the examples in a form for display. `select` says which of them train, and `kind` is the task type.
   const { exhibit, tokenizer, classes, select, kind, own: isOwn } = held.contents!;
   const share = held.stage === 'uploading' ? 1 : (progress?.share ?? 0);
   const total = view.uploads.reduce((sum, upload) => sum + upload.size, 0);
@@ -50,6 +54,7 @@ export function TaskPanel(props: { view: ClientView; held: ActiveTask; isIdle: b
 
 /** Describe what the client is doing. `isIdle` means that there is no active run. */
 export function describeClient(view: ClientView, isIdle: boolean): string {
+  // `current` is the task in training. A pause clears `running` at once, but the client still finishes that task.
   const { current, running, connection, download, speedReason } = view;
   const isPausing = current !== null && !running;
   if (isPausing) return `${activityOf(current, download)} Then the tab pauses.`;

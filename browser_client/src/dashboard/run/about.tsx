@@ -70,14 +70,15 @@ function trafficText({ cost: { total, rounds } }: RunView): string {
   return `${byteSize(total.bytes_up)} up and ${byteSize(total.bytes_down)} down, in ${quantity(rounds.size, 'rounds')}`;
 }
 
-/** Rough size of the compressed engine and scripts in a browser without a GPU. */
+/** Rough compressed size of the scripts and of the engine (onnxruntime-web) in a browser without a GPU. */
 const ENGINE_BYTES = 4e6;
 
 /**
  * Estimate what a visitor downloads once, before its first prediction. That is far more than the cost of the rounds.
  */
 export function visitorBytes({ engines, files }: Manifest): number {
-  // The manifest lists files by role. Web pages need the roles under `step`, and the trained parameters (`trainable`).
+  // The manifest lists files by role, and in `engines` the roles that each runtime needs. The runtime of web pages uses
+  // the set `step`. A manifest without that set is estimated by all its files. `trainable` has the trained parameters.
   const filesOfEngine = engines['step'] ?? Object.keys(files);
   const roles = new Set([...filesOfEngine, 'trainable', TOKENIZER]);
   return [...roles].reduce((bytes, role) => bytes + (files[role]?.size ?? 0), ENGINE_BYTES);

@@ -45,12 +45,17 @@ export function statusText(view: RunView, round: RoundView | null): string {
 function plannedRoundText(view: RunView, round: RoundView): string {
   const name = `round ${round.round}`;
   const hasModel = round.model !== null;
-  // Such a round collects nothing. It only removes examples that a website's visitors have labelled from the model.
+  // An operator can remove examples that a website's visitors have labelled ("answers") from the model. The rounds in
+  // `taken_out` only do that, and collect no updates.
   if (view.visitors?.choice.taken_out.has(round.round) && !hasModel) return 'taking answers out';
+  // Sites are institutions that train on their own data. Each sends an update, and then its scores for the new model.
+  // The text is empty in a run without sites.
   const awaitedSites = shortList(awaitedUsers(view, hasModel ? 'scores' : 'update'), NAMES_IN_A_LINE);
   if (awaitedSites !== '') return `${name} waits for ${hasModel ? 'the scores of ' : ''}${awaitedSites}`;
+  // The words for a round that still accepts updates depend on the kind of run.
   if (round.ended_at === null) return wordingOf(view.has).collecting(round, view);
-  // A run whose tasks are `places` for visitors goes on after a failed round, and need not evaluate its models.
+  // With `places`, any visitor of a website may take a task. Such a run goes on after a failed round, and need not
+  // evaluate its models.
   if (view.has.places && (round.failed || hasModel)) return `${name} has ended`;
   return hasModel ? `evaluating the model of ${name}` : `combining the updates of ${name}`;
 }

@@ -92,6 +92,8 @@ export function readingsOf(view: RunView, details: ClassResults | null, baseName
   if (view.has.coefficients) return read(fitCriterion(view.has));
   const [main, ...others] = reportedCriteria(view);
   const namedMeans = others.filter((criterion) => isNamed(criterion) && criterion !== view.best_by);
+  // The measure that selects the best round leads, unless it is the main one anyway. Rare classes come before the main
+  // measure, which would hide their errors. Metrics of custom code and an earlier best model come last.
   return [
     ...(view.best_by === main ? [] : read(view.best_by)),
     ...ofClasses(evidence),
@@ -173,6 +175,7 @@ function meanOfSites(
   const sites = [...view.real_users.values()].flatMap((site) => {
     const evaluation = site.evaluations.get(shown.round);
     const together = valueIn(evaluation?.score, criterion, view.best_by);
+    // `bestAlone` is the pair [round, value] of the best model that the site has trained by itself so far.
     const [, alone] = userCurves(view, site, criterion, shown.round).bestAlone ?? [];
     if (together === null || alone === undefined || !evaluation?.examples) return [];
     return { together, alone, examples: evaluation.examples };

@@ -70,6 +70,8 @@ export function TryIt({ like, data, showsAll }: { like: string; data: string; sh
   const prepared = usePreparedData(data);
   const [loaded, setLoaded] = useState<FormDescription | null>(null);
   const [problem, setProblem] = useState('');
+  // The gateway first reads uploaded data, and then builds a model for them. The form needs the first step, while
+  // checking and starting need the second. Without an upload, there is nothing to wait for.
   const isPrepared = data === '' || (prepared.state?.is_prepared ?? false);
   const hasModel = data === '' || (prepared.state?.model ?? null) !== null;
   useEffect(() => {
@@ -170,6 +172,8 @@ function Form(props: {
     }
     setBusy(false);
   };
+  // A field shows its own problem, or a general one that quotes it. Problems without a field, and `problem` from a
+  // failed request, appear above the start button.
   const problems = result?.problems ?? {};
   const generalProblem = problems[''] ?? problem;
   const problemOf = ({ name, label, value }: FormField): string =>

@@ -23,6 +23,10 @@ import './style.css';
 const TOKEN_KEY = 'fedbus.lesson.teacher';
 const NO_ANSWER_TEXT =
   'The lesson does not answer. Is “fedbus lesson” still running on this laptop? This page keeps trying.';
+/**
+ * The screen of each step. Pupils `join` with their phones, take `photos`, `train` the model, and `try` it. In `cheat`,
+ * the training goes on while some phones sabotage it. The `end` sums up what has left the phones.
+ */
 const SCREENS = { join: Join, photos: Photos, train: Training, try: Try, cheat: Training, end: End };
 
 export function start(root: HTMLElement): void {
@@ -109,10 +113,15 @@ function Page({ api }: { api: GatewayApi }): JSX.Element {
 const sentenceOf = (error: GatewayError): string =>
   error.code === 'unreachable' ? NO_ANSWER_TEXT : asSentence(error.message);
 
-/** The frame of the six steps, with the teacher's line and the buttons from guide.ts. */
+/**
+ * Draw the frame around a step's screen. `DefenceSwitch` turns robust aggregation on or off. It belongs to the step
+ * "cheat", but also appears in "train" while it is on, so that the teacher can turn it off there.
+ */
 function Step(props: Lesson & { onRename: () => void; onEnded: () => void }): JSX.Element {
   const { view, send } = props;
   const { step } = view;
+  // The lesson's script gives the sentence for the teacher to `say`, the main button (`next`) and further buttons. A
+  // button without orders is disabled. `next` is null in the last step, which has buttons of its own.
   const { title, say, next, others } = guideOf(view, props.since);
   const Content = SCREENS[step];
   const button = ({ label, orders }: Action): JSX.Element => (

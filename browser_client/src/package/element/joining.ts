@@ -28,6 +28,11 @@ interface Keys {
 
 /** Screen readers read each new status, so it stays the same from task to task. */
 const TAKING_PART: Keys = { status: 'takingPart', main: 'pause', stop: 'stop' };
+/**
+ * What to show in each phase of the client. It begins `idle`, and is `asking` while it fetches and presents the offer.
+ * Unless the visitor has `declined`, it is then `connecting`, and alternates between `waiting` for a task and
+ * `training`. Stopping makes it `idle` again, and `finished` means that the run is over.
+ */
 const KEYS: Readonly<Record<Phase, Keys>> = {
   idle: { status: 'stopped', main: 'takePartAgain' },
   asking: { status: 'askingServer' },

@@ -47,7 +47,8 @@ export class CountOnce implements Rule {
     const last = sent.at(-1);
     const isInLastUpdate = (entry: Entry): boolean => last?.isAccepted === true && contains(last, entry);
     const hasUnsentAnswers = !this.batch(ledger, round).every(isInLastUpdate);
-    // The server limits how many updates a visitor may send in one round.
+    // Each new or changed answer causes another update, which replaces the last. The server limits their number in one
+    // round, in proportion to the examples that an update may contain. Further answers wait for the next round.
     const mayReplaceAgain = sent.length < UPDATES_PER_EXAMPLE * round.max_examples;
     if (hasUnsentAnswers && mayReplaceAgain) return 'now';
     const isWaiting = (entry: Entry): boolean =>
@@ -96,6 +97,7 @@ export class CountOnce implements Rule {
       // The open round has no receipt yet. Once the run has ended, no round is open.
       if (openRound !== null && round >= openRound.round) continue;
       const receipt = await this.receiptOf(round);
+      // If the receipt is not final yet, its updates stay unsettled, and the next poll fetches it again.
       if (receipt.is_final) edits.push((currentLedger) => settle(currentLedger, round, receipt));
     }
     return edits;

@@ -11,7 +11,10 @@ import type { Entry, Kept, Ledger } from './kept';
 import type { Rule } from './rule';
 import { textOf } from './words';
 
-/** What the page is doing about answers that have not arrived. */
+/**
+ * What the page is doing about answers that have not arrived. It cannot reach the gateway (`offline`), is preparing or
+ * uploading an update (`sending`), or waits for its turn in a round (`queued`).
+ */
 export type Activity = 'offline' | 'sending' | 'queued';
 
 /** Return the state for the page. `model` is the gateway's description of the run's current model. */
@@ -23,6 +26,7 @@ export function describe(kept: Kept, rule: Rule, model: SharedModel, activity: A
   const underway = entries.filter((_, index) => arrivalRounds[index] === null);
   const answers = entries.length > 0 ? fateOf(underway, ledger!, rule, model, activity) : null;
   const missing = places ? Math.max(0, places.count - places.taken) : 0;
+  // Report on the next model only once this visitor has nothing more to send in the current round.
   const isDoneForThisRound = answers === 'arrived' || answers === 'nextRound';
   const status: VisitorStatus = {
     answers,

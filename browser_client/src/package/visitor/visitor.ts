@@ -88,9 +88,9 @@ export class Visitor {
   #hasPollFailed = false;
   /** The end of the queue in which changes of the ledger wait for each other. */
   #lastChange: Promise<unknown> = Promise.resolve();
-  /** The changes of the ledger that the next decision has to wait for. */
+  /** The number of queued changes of the ledger. `#steer` waits for 0, so that it never acts on old data. */
   #openChanges = 0;
-  /** The polls that the display has to wait for. */
+  /** The number of unfinished polls that `#onReturn` has started. Meanwhile, the round's count of visitors is stale. */
   #awaitedPolls = 0;
   #shown: VisitorState | null = null;
 
@@ -183,7 +183,8 @@ export class Visitor {
   async #askForConsent(agreement: Agreement): Promise<boolean> {
     const { artifacts } = this.state;
     const { lingerMs } = this.#rule;
-    // `lingerMs` is how long an idle engine stays open. Before the consent, no large download may begin.
+    // `lingerMs` is how long the engine, the runtime that computes the model, stays open while idle. Open it only for a
+    // model that the page already has, because no large download may begin before the consent.
     if (lingerMs > 0 && this.owner.downloadedArtifacts.has(artifacts.sha256)) {
       const name = this.#kept.ledger?.name ?? this.#newName;
       this.#courier.warmUp({ name, agreement }, artifacts, lingerMs);
@@ -310,10 +311,13 @@ export class Visitor {
   #askOrRest(ledger: Ledger): void {
     switch (this.#need) {
       case 'now':
+        // The open round can take answers that have not been sent.
         return this.#courier.ask(ledger);
       case 'later':
+        // Answers wait for a later round, so stay ready for however long that takes.
         return this.#courier.rest(Infinity);
       case 'none':
+        // Nothing is left to send, but the visitor may soon give another answer.
         return this.#courier.rest(this.#rule.lingerMs);
     }
   }

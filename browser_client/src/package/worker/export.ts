@@ -1,6 +1,7 @@
 /**
  * Writes the ZIP file of `Model.export`: a folder like that of `fedbus artifacts build`, with the newly trained
- * weights. Its manifest lists the files by their roles, and the roles that each engine needs.
+ * weights. Its manifest lists the files by their roles, such as `trainable` for those weights. It also lists the roles
+ * that each engine needs. An engine is a runtime that can train the model, such as onnxruntime's training API.
  */
 import { zipSync } from 'fflate';
 import { sha256Hex } from '../../objects/digest';
@@ -29,6 +30,7 @@ export async function exportModel(
   { names, outputs }: Classes,
 ): Promise<Blob> {
   const { manifest } = files;
+  // Edit the original JSON, because the parsed `manifest` has only the fields that this client reads.
   const written = JSON.parse(files.json, keepNumber) as WrittenManifest;
   // Drop the `ort-training` engine, because its files contain the old parameters and repeat the frozen ones. A file
   // stays if another engine needs it too.
@@ -51,8 +53,8 @@ export async function exportModel(
   const renamed = new Map(outputs.map((output, index) => [output, names[index]!]));
   const classes = manifest.model.classes.map((name, output) => renamed.get(output) ?? name);
   written.model.classes = classes;
-  // If the page uses only some outputs, or another order, `used_classes` gives the same classes to pages that load
-  // this.
+  // If the page uses only some outputs, or another order, record its classes as `used_classes`. A page that loads the
+  // exported model then gets the same ones.
   const usesAll = classes.every((name, index) => name === names[index]);
   const base = { ...written.base, used_classes: usesAll ? undefined : names };
   // `prefix` describes how the files of `ort-training` split off the frozen layers, so it goes with them.

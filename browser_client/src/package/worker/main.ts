@@ -1,4 +1,7 @@
-/** The worker of fedbus-client. Its name selects its job: a `Model`, or a client's trainer or timer. */
+/**
+ * The entry point of all workers in the package fedbus-client. A worker named `model` predicts and trains locally for
+ * the page's `Model`. Any other worker belongs to a client of a federated run, and `serve` makes it a trainer or timer.
+ */
 import { byPreference } from '../../training/choice';
 import type { EngineMaker } from '../../training/engine';
 import { Interrupted, yieldToEvents } from '../../training/interruption';
@@ -10,7 +13,8 @@ import type { Call, Reply, ToWorker } from './messages';
 import { checkOptionNames } from './options';
 import { problemOf } from './problems';
 
-// Bundle all engines but `ort-training`. It would add 3 MB, and only models built by early versions need it.
+// An engine is a runtime that computes a model, such as onnxruntime on the GPU. Bundle all but `ort-training`, which
+// would add 3 MB although only models built by early versions need it.
 const engines = byPreference(
   import.meta.glob<EngineMaker>(['../../training/engines/*.ts', '!**/ort_training.ts'], {
     eager: true,
@@ -20,7 +24,13 @@ const engines = byPreference(
 const reply = (message: Reply): void => self.postMessage(message);
 
 /**
- * Answer the calls of the page's `Model`. Each message names a method of `LocalModel`, and gets a result or an error.
+ * Answer the calls of the page's `Model`, which sends one at a time. A `call` names a method of `LocalModel`, and
+ * `interrupt` cancels the running one. The worker sends these replies:
+ *
+ * - `result` or `error` ends a call.
+ * - `event` invokes one of the page's callbacks during a call, such as `onProgress`.
+ * - `about` describes the model, after loading and whenever another engine takes over.
+ * - `blocked` says that the page's Content-Security-Policy forbids a URL that the model needs.
  */
 function serveModel(): void {
   const model = new LocalModel(engines, {
@@ -54,6 +64,7 @@ if (self.name === 'model') {
 } else {
   // The page gets no event if its Content-Security-Policy blocks something inside a worker. So the worker watches the
   // URLs of the gateway's objects and of the package's files (`renamed`), and reports a violation itself.
+  // These URLs arrive in `settings`, a trainer's first command. The event `unable` says that it cannot train.
   self.addEventListener('message', ({ data }: MessageEvent<TrainerCommand>) => {
     if (data.type !== 'settings') return;
     const urls = [data.settings.objectsFolder, ...Object.values(data.settings.renamed ?? {})];
