@@ -75,8 +75,8 @@ LATEST_TASK_WEIGHT = 0.25
 PROGRESS_EVERY_S = 0.2
 """Minimum seconds between two reports of progress, so that fast training does not flood the gateway with them."""
 REPEAT_EVERY_S = 2.0
-"""Seconds after which the latest report is repeated while the engine works on a task. To open a large model, or to
-predict all examples, can take minutes, and the gateway must know that the client is still busy."""
+"""Seconds after which the latest report is repeated while the *engine*, the library that runs the model, works on a
+task. Opening a large model or predicting all examples can take minutes, and the gateway must know that it goes on."""
 LONGEST_STEP_S = 600.0
 """Seconds for which a report is repeated at most, so that an engine that hangs does not keep its task."""
 log = logging.getLogger(__name__)
@@ -287,22 +287,28 @@ class Client:
                 self._handle(message)
 
     def _handle(self, message: ServerMessage) -> None:
+        """React to one message of the gateway."""
         match message:
             case Assignment():
+                # This is one of the tasks that ``_request_tasks`` has asked for.
                 self._requested = max(0, self._requested - 1)
                 crash_point("client.assigned")
                 work = Work(message)
                 self._held[message.lease] = work
                 self._to_train.put_nowait(work)
             case UploadOffset() | UploadAccepted() | UploadRejected():
+                # A running upload waits for these replies: the byte at which to continue, and the final verdict.
                 self._uploader.receive(message)
             case TaskRevoked():
+                # The gateway has taken the task back, for example because its round is over.
                 log.info("task revoked: %s", message.reason)
                 self._drop(message.lease)
             case ErrorMessage():
                 log.warning("the gateway refused a message: %s (%s)", message.message, message.code)
+                # If the refused message belongs to an upload, that upload must not wait for its reply.
                 self._uploader.receive_error(message)
             case _:
+                # Other messages, such as the reply to a ping, only show that the connection is alive.
                 pass
 
     async def _write(self, socket: Socket) -> None:
@@ -311,7 +317,13 @@ class Client:
             await socket.send(message.model_dump_json())
 
     def _request_tasks(self) -> None:
-        """Request more tasks if the client will soon have none to train."""
+        """Request more tasks if the client will soon have none to train.
+
+        A task is first requested, then held untrained, and then held until its upload ends. A request keeps two limits:
+
+        - The requested and the untrained tasks are at most ``wanted``: ``AHEAD_S`` seconds of work, or ``SLOTS`` tasks.
+        - The requested and all held tasks are at most ``MAX_SLOTS``, the gateway's limit for one client.
+        """
         untrained = sum(not work.trained for work in self._held.values())
         tasks_ahead = round(AHEAD_S / self._task_s)
         wanted = min(MAX_SLOTS, max(SLOTS, tasks_ahead))

@@ -303,11 +303,12 @@ class CoreDriver:
             case effects.SendMessage(connection, message):
                 if (state := self._connections.get(connection)) is not None:
                     if not state.outbox.send(message):
+                        # The outbox takes no more messages, so the connection counts as lost.
                         self.core.presence.disconnected(connection, time.monotonic())
                     # The core may have allowed the connection's next frame together with this message.
                     state.resumed.set()
             case effects.PushObject(connection, ref):
-                # If the object is not in memory, the client downloads it.
+                # This saves the client a request for a file of its task. If the file is not cached, it downloads it.
                 data = self.object_cache.peek(ref)
                 state = self._connections.get(connection)
                 if state is not None and data:
@@ -316,20 +317,27 @@ class CoreDriver:
                 if (state := self._connections.get(connection)) is not None:
                     state.outbox.close(reason)
             case effects.CheckToken(connection, hello):
+                # The client has sent its first message, and waits to be admitted.
                 self._group.create_task(self._check_token(connection, hello))
             case effects.FetchTasks(count, wait_s):
+                # Clients want work. The request can wait long for a task, so a shutdown cancels it.
                 self._start_cancellable(self._fetch(count, wait_s))
             case effects.AckTask() | effects.ReturnTask() | effects.ExtendAckWait():
                 self._group.create_task(_answer_broker(effect))
             case effects.AwaitSequence():
+                # An update has arrived before this gateway has read its round's plan, and waits for that event.
                 self._start_cancellable(self._perform(effect))
             case effects.CommitUpdate():
+                # The pipeline checks, stores and publishes a complete update, and then calls ``_report_result``.
                 self._pipeline.commit(effect)
             case effects.CloseUpload(upload):
+                # The file stays on disk, so that the client can resume its upload after reconnecting.
                 self.spool.close(upload)
             case effects.DeleteSpooled(lease):
+                # The bytes that were uploaded for this task are no longer needed.
                 self.spool.delete(lease)
             case _:
+                # These effects open or write an upload's file, or publish progress or a rejection.
                 self._group.create_task(self._perform(effect))
 
     async def _check_token(self, connection: ClientSession, hello: Hello) -> None:
@@ -352,14 +360,17 @@ class CoreDriver:
                 # A token for a single run is public. Events show only the pseudonym, so nobody can copy the client's
                 # name from them and replace its connection.
                 hello = hello.model_copy(update={"client": self._signer.pseudonym(hello.client, grant.name)})
-            # The client may hold leases from another gateway process. Their signatures show that they are genuine.
+            # ``hello.resume`` lists the leases that the client still holds. ``may_bring`` selects those that another
+            # gateway process may have granted, and their signatures show whether they are genuine.
             may_bring = self.core.pool.may_bring
             unknown = [lease for lease in dict.fromkeys(hello.resume) if may_bring(hello.client, lease)]
             brought = await self._signer.verify(hello.client, grant.name, unknown)
+            # This refuses a site whose token another process is already using.
             self.seats.check_socket(grant, connection.process, time.monotonic())
         except AccessRefusedError as error:
             presence.turned_away(connection, error, time.monotonic())
         else:
+            # The client may have disconnected during the checks. If not, watch for its token to expire or be revoked.
             if connection in self._connections:
                 state.stack.enter_context(grant.notifying(token_ended))
                 presence.admit(connection, hello, grant, time.monotonic(), brought)

@@ -148,11 +148,16 @@ class BatchLabeller:
             self._api.stop(error)
 
     async def _ask(self, batch: Batch, *, attempt: int = 1, spent: Tokens = _NO_TOKENS) -> None:
-        """Get the answers about a batch and deliver them. ``spent`` are the tokens of earlier attempts."""
+        """Get the answers about a batch and deliver them. ``spent`` are the tokens of earlier attempts.
+
+        A reply without answers has one of three failures: the provider has "refused" the images, they were "too_many"
+        for one request, or reading the reply has "failed". In each case, a batch is split until it has a single image.
+        That image is asked about again only after "failed", and gets no label if all attempts fail.
+        """
         reply = await self._api.ask(list(batch.values()))
         spent = Tokens(spent.prompt + reply.prompt_tokens, spent.completion + reply.completion_tokens)
         if reply.has_raised_limit:
-            # With more tokens, the same request may succeed.
+            # The model's reasoning used up the token limit, and ``LabelApi`` has raised it. This costs no attempt.
             await self._ask(batch, attempt=attempt, spent=spent)
             return
         self._check_readable(reply, batch.keys())
@@ -197,6 +202,7 @@ class BatchLabeller:
             UnreadableRepliesError: the model is unsuitable.
         """
         self._readable = self._readable or reply.answers is not None
+        # ``problem`` says why a reply is unreadable. It does not count against the model if a smaller batch may work.
         if self._readable or not reply.problem or (len(images) > 1 and reply.fewer_may_help):
             return
         self._unreadable += 1

@@ -137,6 +137,7 @@ class Driver(ABC):
         """Carry out the dispatcher's next action in a run, and return whether there was one."""
         action = state.decide()
         if isinstance(action, ReadDataset):
+            # The rules need the document that lists the run's users. Supply it or report its loss, and ask again.
             try:
                 state.open(await self.objects.get(action.dataset))
             except LOST_OBJECT as error:
@@ -146,10 +147,12 @@ class Driver(ABC):
             case None:
                 return False
             case Payload():
+                # The action is a complete event, such as the request for the next round or the end of the run.
                 await self.publish(action, cause)
             case AssignTasks(tasks):
                 await self.assign(tasks, cause)
             case PlanRound():
+                # A plan refers to the settings of its tasks, so these must be stored before it can be published.
                 await self.publish(await self._plan(state, action), cause)
         return True
 

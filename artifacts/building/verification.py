@@ -78,9 +78,12 @@ def check_against_torch(
         return Verification(errors, weak_spots=[])
 
     order = [tensor.name for tensor in manifest.trainable]
+    # torch takes three training steps once, as the reference for both precisions.
     steps = TorchSteps(model, order, loss, options, inputs)
     engine = _open_engine(manifest, folder, STEP)
     features = engine.features(inputs)
+    # The first check demands a finite step from the model's own parameters. The second repeats torch's steps, and
+    # returns the largest differences in the outputs, the loss and the update.
     check_first_step(engine, steps, features)
     agreement = check_parity(engine, steps, features)
     weak_spots = find_weak_spots(engine, steps, inputs)

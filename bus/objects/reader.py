@@ -43,6 +43,9 @@ class ObjectReader:
     The metadata of an object can be false, because every login of the broker may write it. So what it states about the
     location and size of the object's bytes is only a *claim*. If there are several claims, the reader tries each until
     the bytes match the digest: first at any replica, and then at the leader.
+
+    Each failed read moves its claim one step: from untried (read at any replica) to suspect (read at the leader) to
+    refuted (another claim is preferred). A claim never moves back, so all retries come to an end.
     """
 
     def __init__(self, bucket: Bucket) -> None:

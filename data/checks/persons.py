@@ -116,6 +116,7 @@ def person_column(survey: Survey) -> Column | None:
     """
 
     def rank(column: Column) -> tuple[float, ...]:
+        """Prefer a telling name, then a larger share of the label, then words over numbers, then groups of one size."""
         # Rounding lets the later criteria decide between columns that explain about as much.
         explained = round(survey.explained(column.neighbours.equal), 1)
         counts = column.tally.counts
@@ -176,6 +177,8 @@ def _groups_share_label(survey: Survey, column: Column, explained: float, distan
 def _groups_share_inputs(survey: Survey, column: Column, distances: Numbers, *, has_ids: bool) -> bool:
     """Return whether examples with equal values are alike in most other inputs."""
     counts = column.tally.counts
+    # Equal values of a measurement also go with similar inputs. So plain numbers count only if their groups have
+    # similar sizes.
     may_be_names = column.content.kind == "words" or has_ids or counts.std() < _MAX_COUNT_VARIATION * counts.mean()
     if not may_be_names or len(column.neighbours.equal) < MIN_PAIRS:
         return False

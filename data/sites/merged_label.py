@@ -54,7 +54,8 @@ def merge_label(name: str, columns: BySite, conflict: Note) -> ClassLabel | Quan
     filled = {site: column for site, column in columns.items() if _has_values(column)}
     numbers = {site: column for site, column in filled.items() if _has_numbers(column)}
     _, deviation = moments(column.sums[0] for column in numbers.values())
-    # A site lists the frequent values of a column only if they may be classes.
+    # A site lists the frequent values of a column only if they may be classes. So a label is a quantity if its numbers
+    # vary, and some site has sent no such list.
     is_quantity = deviation > 0 and any(column.frequent is None for column in numbers.values())
     # This describes different types or units, and is empty if the sites agree.
     differing = difference(filled)
@@ -183,6 +184,7 @@ def _has_other_spellings(columns: BySite, sites_by_class: Mapping[str, set[str]]
         return True
     are_numeric = [all(columns[site].type == "number" for site in group.sites) for group in groups]
     if any(are_numeric):
+        # Numbers beside words are probably codes for those words. Different numbers may really be different classes.
         return not all(are_numeric)
     # All groups have words. That is clear only if a single site differs from several sites that agree.
     if len(groups) != 2 or len(columns) <= 2:

@@ -93,7 +93,7 @@ def _without_unit_row(part: Part, note: Note) -> Part:
     Evidence: in at least two numeric columns, and at least half of them, only the first cell is unreadable.
     Limits: it misses the units of a single column, and of columns with further unreadable cells.
     """
-    # Tables of up to five rows stay as they are.
+    # ``FIFTH`` is 5, because a site holds out one row in five. A table must not shrink below that many rows.
     if not isinstance(part, Table) or len(part) <= FIFTH:
         return part
     # Count the numeric columns that have a word only in the first row, and those that have a number there.
@@ -141,10 +141,12 @@ def _site_part(part: Part, without: Sequence[str], note: Note) -> SitePart:
     if not isinstance(part, Table):
         return part
     kept = {name: cells for name, cells in part.columns.items() if name not in (*without, part.user)}
+    # A site is a single user, so the file's own division into users does not apply.
     table = replace(part.with_columns(kept), user=None, numbered=False, notes=())
     table.check_lengths([*kept])
     path = Path(part.source)
     folder = path if path.is_dir() else path.parent
+    # ``find_use`` guesses what the rows contain. If that is ambiguous, it raises QuestionError, and the table stays.
     with suppress(QuestionError):
         use = find_use(table, SourceOptions(), folder, note=lambda sentence: None)
         # In these tables, each row has an image: as pixel values, as the bytes of a file, or as the name of a file.

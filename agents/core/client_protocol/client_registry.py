@@ -30,7 +30,12 @@ class _Rejections(NamedTuple):
 
 
 class ClientRegistry:
-    """At most one connection per client name. Each connection counts towards its token's limit."""
+    """At most one connection per client name. Each connection counts towards its token's limit.
+
+    A ban applies while a count of rejections has reached its limit, and the last of them is less than ``ban_s`` seconds
+    old. The end of a ban does not reset the count. So the next rejection bans the client again, unless an accepted
+    update has lowered the count in between.
+    """
 
     def __init__(self, limits: Limits) -> None:
         self._limits = limits
@@ -109,7 +114,10 @@ class ClientRegistry:
         return banned
 
     def forgive(self, name: str, token: str, address: str) -> None:
-        """Forget the client's rejections after an accepted update, and half of those of its token at this address."""
+        """Forget the client's rejections after an accepted update, and half of those of its token at this address.
+
+        Several clients can share the second count, so the good update of one does not clear it for all.
+        """
         self._rejections.pop(name, None)
         count, until = self._rejections.pop((token, address), _Rejections())
         if count > 1:

@@ -74,7 +74,7 @@ class GatewayCore:
 
     Args:
         now: the time at the start.
-        seal: returns the signature of a new lease.
+        seal: signs a new lease, so that another gateway process can verify it when the client reconnects there.
 
     Attributes:
         effects: the effects that the gateway has not started yet.
@@ -174,28 +174,36 @@ class GatewayCore:
             self.presence.refuse(connection, error, now, lease, upload)
 
     def _handle(self, connection: ClientSession, message: ClientMessage, now: float) -> None:
+        """Pass a client's JSON message to the part of the core that is responsible for it."""
         match message:
             case Hello():
+                # The client introduces itself. If an open run has a method such as FedProx, it must support that.
                 self.presence.handshake(connection, message, has_methods=bool(self.runs.with_methods))
             case _ if not connection.welcomed:
                 raise _no_hello()
             case UploadBegin():
+                # The client announces an update. No bytes come with this message, because they follow in chunks.
                 self.updates.begin(connection, message, None, now)
             case UploadCommit():
+                # The client has sent all chunks, so the update can be checked and stored.
                 self.updates.complete(connection, message, now)
             case Ping():
                 self.effects.send(connection, Pong())
             case Ready() if self.runs.needs_class_sums(connection):
-                # All runs that the client could join need summed embeddings, which it cannot send.
+                # In all runs that the client could join, an update is the summed embeddings of each class instead of
+                # trained weights. This client has not announced support for that, so it would wait in vain.
                 self.presence.refuse_without_class_sums(connection, now)
             case Ready(tasks=tasks):
+                # The client asks for this number of further tasks.
                 self.pool.request(connection.client, now, tasks)
             case ProgressMessage():
                 self._publish_progress(connection, message, now)
             case Leave():
+                # The client will not reconnect, so other clients can have its tasks at once.
                 self.presence.close(connection, GOODBYE, now)
                 self.pool.take_back(connection.client)
             case TaskFailed():
+                # The client returns a task that it cannot do, or refuses to do.
                 self.updates.task_failed(connection, message, now)
 
     def _publish_progress(self, connection: ClientSession, message: ProgressMessage, now: float) -> None:
@@ -225,9 +233,11 @@ class GatewayCore:
         try:
             match effect:
                 case CommitUpdate(upload):
+                    # The gateway has tried to check, store and publish a complete update.
                     self.updates.finish_commit(upload, result)
                     return upload.connection
                 case PublishRejection():
+                    # ``asker`` is a client that waits for this verdict although its lease has ended, or else None.
                     self.updates.finish_rejection(effect, now, published=result is None)
                     return effect.asker
                 case OpenUpload(upload) | WriteChunk(upload):
@@ -237,6 +247,7 @@ class GatewayCore:
                         self.pool.advance(upload.lease, now)
                     self.uploads.take_result(effect, result)
                 case PublishProgress(connection):
+                    # A failure to publish it is ignored, because the next report replaces this one.
                     connection.busy = False
                 case AwaitSequence(connection, _, begin, data):
                     # The update arrived before this gateway had read its round's plan, and has waited for that event.

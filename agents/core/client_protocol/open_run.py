@@ -101,10 +101,12 @@ class OpenRunState:
         """Apply the run's next event, and return the key of the tasks that it ends, if any."""
         match data:
             case HelperJoined():
+                # A helper's first statement counts, and cannot be replaced later.
                 self.joined.setdefault(data.helper, data.signed)
             case RoundClosed() | RoundFailed():
                 return self._end_round(data)
             case UpdateSubmitted():
+                # The task is done, whichever gateway has received its update.
                 round_ = self.rounds[data.round]
                 round_.submitted.add(data.user)
                 round_.clients.setdefault(data.client, set()).add(data.user)
@@ -128,7 +130,8 @@ class OpenRunState:
         round_ = self.rounds[plan.round]
         round_.plan = round_.plan or plan
         if visitors := self.config.visitors:
-            # By default, the visitors of one address stay a minority of the quorum.
+            # The quorum is the number of updates that the round needs. By default, one address supplies fewer than half
+            # as many visitors, so that one person with many browsers cannot dominate the round.
             minority = max(1, (plan.quorum - 1) // 2)
             round_.per_address = visitors.per_address or minority
             round_.per_visitor = most_updates_of_visitor(self.config)
@@ -140,6 +143,7 @@ class OpenRunState:
         if self.config.asynchronous is None:
             self.rounds[data.round].end("the round is over")
             return data.run, data.round
+        # An asynchronous run goes on after any closed round but its last. A failed round ends all tasks too.
         if isinstance(data, RoundClosed) and data.round < self.config.rounds:
             return None
         for number in {data.round, *self.rounds}:
@@ -150,6 +154,7 @@ class OpenRunState:
         """End the tasks of an asynchronous run whose updates are too old from this plan on."""
         if self.config.asynchronous is None:
             return None
+        # With a staleness of at most 2, round 10 accepts the tasks of rounds 8 to 10. So its plan ends round 7.
         too_old = plan.round - self.config.asynchronous.max_staleness - 1
         if too_old not in self.rounds:
             return None

@@ -77,13 +77,14 @@ class LinearFit(TableFit):
         if constant:
             raise failures.constant(constant, description)
         terms = [_term(index, tally, description.study) for index, tally in enumerate(description.inputs)]
+        # The 1 counts the intercept.
         width = 1 + sum(term.width for term in terms)
         if description.totals.rows <= width:
             raise failures.too_few_rows(description, f"{description.totals.rows} rows cannot fix {width} coefficients")
         return terms
 
     def _allowance(self, step: Step) -> Floats:
-        """Return for each coefficient the factor by which it may exceed the usual limit of a step.
+        """Return for each coefficient the factor by which it may exceed the limit to which a Newton step is damped.
 
         The factor is the root of its variance inflation factor, because correlated columns need long moves that cancel
         out in the predictions.
@@ -91,7 +92,11 @@ class LinearFit(TableFit):
         return np.sqrt(step.hessian.diagonal() * step.covariance.diagonal())
 
     def _stepped_back(self, model: TableModel, origin: Origin) -> TableModel:
-        """Halve the last step, which began at ``origin``, because it has overshot or a site has refused it."""
+        """Halve the last step, which began at the coefficients in ``origin``.
+
+        ``TableFit`` calls this if the step has overshot, or if a site (an institution that keeps its rows) has refused
+        to send sums for it, because they would single out a few rows.
+        """
         return model.halfway_to(origin)
 
     def _has_converged(self, model: TableModel, step: Step) -> bool:

@@ -158,8 +158,8 @@ class ModelScores:
     def for_criterion(self, criterion: Criterion, classes: Sequence[str]) -> tuple[Score, Halves | None]:
         """Return the scores on all examples and on the halves, with the value for the criterion's class if it has one.
 
-        The criterion selects the best round, and can name a class, as in ``recall:fraud``. ``classes`` are the names of
-        the model's classes.
+        The criterion is the measure by which a run selects its best round. If it names a class, as in ``recall:fraud``,
+        each score gets that class's value as ``of_class``. ``classes`` are the names of the model's classes.
         """
         if self.fit is not None or not criterion.class_name or criterion.class_name not in classes:
             return self.score, self.halves
@@ -193,6 +193,7 @@ def _scores(
     """Return the scores on all examples and on the halves. The AUC orders the examples by ``ranked`` [n, classes]."""
     classes = ranked.shape[1]
     halves = halves_of(len(labels)) or ()
+    # ``aucs`` returns the AUCs on all examples, and then those on each part. Without halves, all form a single part.
     auc, *auc_of_parts = aucs(ranked, labels, halves or [np.arange(len(labels))])
     cells = np.bincount(labels * classes + predicted, minlength=classes * classes)
     whole = scores_of_counts(cells.reshape(classes, classes).tolist(), _mean_loss(example_losses), auc=auc)

@@ -150,6 +150,10 @@ class SplitRound:
     def next_step(self, alive: Collection[str], now: datetime) -> NextStep:
         """Return what to do after all ``wanted`` updates were added.
 
+        Take the live members A, B and C of a closed round, and count the timeouts since the last progress.
+        B and C store their sums, and A merges them at once. After one timeout, A adds the missing updates itself, and B
+        begins to merge in case A is stuck. After two, B adds the missing updates, and C begins to merge.
+
         Args:
             alive: the aggregators with a recent heartbeat.
         """

@@ -66,9 +66,11 @@ class RoundWithRemovals(AnswerRound):
 
     def _end_early(self) -> Payload:
         """Close the round if it has enough updates. Otherwise drop it, with a code after which the run goes on."""
+        # The helpers unmask no sum of fewer than ``min_users`` updates, because it would reveal too much about each.
         fewest = self.answers.spec.min_users if self.answers else 1
         if len(self.counted) >= fewest:
             return self._close("operator")
         lack = "too few visitors for a masked sum" if self.counted else "no visitor yet"
         reason = f"the operator takes answers out, and the round has {lack}"
+        # This is the code for a round that the operator drops by going back to an earlier model. It serves here too.
         return RoundFailed(run=self.run, round=self.round, reason=reason, code="went_back")

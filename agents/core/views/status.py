@@ -130,9 +130,11 @@ class RunSummary(RunPhase):
                 self.has_stop_rule = data.config.has_stop_rule
                 self._choice = ModelChoice(data) if self.has.shared_model else None
             case ModelPublished() if data.round > self._published:
+                # Models are published in order, so the condition only skips repeated events.
                 self.models += 1
                 self._published = data.round
             case ModelEvaluated():
+                # Any evaluation can change the best round, but only the newest one changes the shown scores.
                 self._contenders = contenders_with(data, self._contenders)
                 if data.round >= self.evaluated:
                     self.evaluated = data.round

@@ -69,7 +69,8 @@ async def start_run(
             another run of this name exists.
     """
     check_settings(config)
-    # A run has a code digest if the requester's own Python code trains it.
+    # A run has a code digest if the requester's own Python code trains it. Ordinary clients run neither such code nor
+    # fits. Only simulations and *sites* do, which are invited institutions that train on their own data.
     if config.code_digest and not (config.sites or simulated):
         raise SettingsConflictError("own code is only for runs at sites and simulations", hint="add `sites`")
     if config.fit and not (config.sites or simulated):
@@ -91,8 +92,10 @@ async def publish_start(
     Raises:
         SettingsConflictError: the held-out examples cannot measure the run's criterion.
     """
+    # The *criterion* ``best_by``, such as ``recall:fraud``, selects the best round. A stop rule ends a run early by it.
     if config.has_stop_rule or config.best_by != DEFAULT_CRITERION:
         await _check_measurable(bus, config, sources.dataset)
+    # The aggregator needs the sizes of the batch norms, to tell their running statistics from the other parameters.
     try:
         batch_norms = batch_norms_of(ArtifactManifest.model_validate_json(await bus.objects.get(sources.artifacts)))
     except ValidationError:
@@ -118,7 +121,8 @@ async def publish_start(
         **await prepare_attack(bus, config, sources.dataset),
     )
     if config.has_class_sums:
-        # Replace the base model by the head that follows from the class names and the operator's trusted examples.
+        # Before any client has sent sums, the head is computed from the class names and from any labelled examples that
+        # the operator has supplied. That head replaces the base model.
         started = await with_first_head(bus.objects, started)
     await bus.publish(started)
     return started
@@ -128,6 +132,7 @@ async def _check_measurable(bus: EventBus, config: RunConfig, dataset_ref: Ref) 
     """Check that the run's data can measure the criterion that selects its best round or stops it."""
     dataset = RunDataset.model_validate_json(await bus.objects.get(dataset_ref))
     if dataset.held_out is None:
+        # The server has no held-out labels, so the criterion can only be checked against the names of the classes.
         check_criterion(config, dataset.classes, None)
         return
     _, labels = decode_examples(await bus.objects.get(dataset.held_out), None)

@@ -121,6 +121,7 @@ def build(
         from fedbus.artifacts.sources.suggested_models import suggest_model
     except ModuleNotFoundError as error:
         raise missing_package_error(error) from error
+    # ``BuildOptions`` and a suggested model have their own defaults for the options that were left out.
     chosen = {name: value for name, value in settings.items() if value is not None}
     base: Buildable
     if model is not None:
@@ -184,6 +185,7 @@ def _load_model(model: str, labels: Path | None, window: int | None, options: Bu
     if model == FEW_PHOTOS_MODEL and quantity is None:
         # This small MobileNet has a loader of its own, so that it does not need the package timm.
         return load_mobilenet(classes, stage=stage)
+    # A Trainer's folder stands for its best checkpoint, and an adapter is first merged into its base model.
     model = prepare_model_folder(
         model, cache_folder(), report=lambda line: errors.print(line, markup=False, soft_wrap=True)
     )

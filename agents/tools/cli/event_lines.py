@@ -72,9 +72,11 @@ def log_line(stored: Stored, view: RunView) -> str | None:
             return _start_line(data, view)
         case HelperJoined() as data:
             return f"helper {data.helper} joined, with the key {data.signed.key}"
+        # A site has accepted the run, or has named the ``problem`` that keeps it out.
         case UserJoined() as data:
             examples = "" if data.examples is None else f" with {number_of(data.examples, 'training examples')}"
             return f"{data.user} does not take part: {data.reason}" if data.problem else f"{data.user} joined{examples}"
+        # A site has scored a model on its own held-out examples.
         case UserEvaluated() as data if data.user in view.real_users:
             return _real_user_line(data, view)
         # This special rejection concerns no update. It gives up the task of an absent site.
@@ -90,6 +92,7 @@ def log_line(stored: Stored, view: RunView) -> str | None:
         # A healthy long round is also extended. That needs no warning.
         case RoundExtended(progress=False) as data:
             return f"round {data.round}: no quorum yet, extended until {data.deadline.astimezone():%H:%M:%S}"
+        # A round that closes before its deadline is routine, and only ``detailed_line`` reports it.
         case RoundClosed(reason="deadline") as data:
             return (
                 f"round {data.round} closed at its deadline: {data.accepted} updates accepted, {data.missing} missing"
@@ -99,6 +102,7 @@ def log_line(stored: Stored, view: RunView) -> str | None:
             verb = "was dropped" if view.has.survives(data.code) else "failed"
             code = f" [{data.code}]" if data.code else ""
             return f"round {data.round} {verb}: {data.reason}{code}"
+        # The operator has returned to an earlier model. ``shared_round`` is the round whose model the pages now use.
         case RoundPlanned() as data if view.visitors and data.round in view.visitors.went_back:
             return f"round {data.round} goes back to {name_of(view.visitors.shared_round)}"
         case ModelPublished() as data if view.visitors:
@@ -110,6 +114,7 @@ def log_line(stored: Stored, view: RunView) -> str | None:
             return _own_accuracy_line(view, data.round - 1)
         case ModelEvaluated() as data:
             return _evaluation_line(data, view) + _held_back_clause(view, data.round)
+        # No site has sent scores. Sites may keep them, so the line does not call this a failure.
         case EvaluationFailed() as data if data.reason.startswith("no scores"):
             updates = number_of(view.rounds[data.round].counted, "updates")
             return f"round {data.round}: new model of {updates}, no scores"
@@ -192,6 +197,7 @@ def detailed_line(stored: Stored, view: RunView) -> str | None:
     match stored.event.data:
         case RoundStarted() as data:
             return f"round {data.round} started"
+        # With visitors, the number of tasks says nothing about who will take part.
         case RoundPlanned() as data if not view.has.places:
             # An asynchronous round may assign no new tasks, and wait for those that are carried over.
             earlier = "" if data.users else f"; {data.carried} of earlier rounds can count"
@@ -210,6 +216,7 @@ def detailed_line(stored: Stored, view: RunView) -> str | None:
             return f"round {data.round}: helper {data.helper} {answer}"
         case MasksSummed() as data:
             return f"round {data.round}: helper {data.helper} sent its sum of masks"
+        # The log's line has more to say about a head that is solved from visitors' answers, and a fit that restarts.
         case ModelPublished() as data if data.head and view.has.shared_model:
             return log_line(stored, view)
         case ModelPublished() as data if not (data.fit and data.fit.begins_again):
@@ -280,7 +287,8 @@ def _evaluation_line(data: ModelEvaluated, view: RunView) -> str:
     examples = f"held-out {noun_of(view)}"
     if data.users:
         examples += f" of {number_of(len(data.users), 'sites')}"
-    # Next comes the measure that selects the best round, or the mean recall if the accuracy hides missed classes.
+    # A *criterion* is a measure such as F1, or the recall of one class. The line adds the one that selects the best
+    # round, or the mean recall if the accuracy hides missed classes.
     criterion = further_of(view, data.updated)
     further = f", {criterion_text(criterion, data.updated)}" if criterion else ""
     if data.round == 0:

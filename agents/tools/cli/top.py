@@ -111,7 +111,8 @@ class _BusMonitor:
     async def complete(self) -> None:
         """Wait for the first answers of broker and gateway, and for heartbeats of all agents.
 
-        If an agent is not running, this ends after ``QUIET_S`` seconds, when the agent counts as missing.
+        This listens for at least ``LISTEN_S`` seconds, because one role can have several processes. If a role sends no
+        heartbeat, it ends after ``QUIET_S`` seconds, when that agent counts as missing.
         """
         listened_at = time.monotonic() + LISTEN_S
 
@@ -162,7 +163,8 @@ class _BusMonitor:
             with contextlib.suppress(
                 GatewayRefusedError, GatewayUnreachableError, BrokerUnavailableError, PermissionDeniedError
             ):
-                # Without ``--token``, this creates a temporary one. ``is_fresh`` retries until the gateway knows it.
+                # Without ``--token``, this creates a temporary one, which is replaced after half of its lifetime. The
+                # gateway learns of a new token with a delay, so ``is_fresh`` repeats a refused request.
                 async with administrators_token(self._token, lasts_s=2 * TOKEN_S) as token:
                     renew = time.monotonic() + TOKEN_S
                     while time.monotonic() < renew:

@@ -7,8 +7,6 @@ column on the left and ``>`` on the right.
 A ``RunView`` is the state that follows from a run's events, and ``view.has`` tells which figures this kind of run
 contains. ``view.base`` is the score of the model before round 1, and ``evaluation.updated`` that of a round's model.
 *Sites* are institutions that train and score on their own data.
-
-A run's *metric* is the accuracy or R². Its *criterion* chooses the best model, and ``Criterion()`` means the metric.
 """
 
 from __future__ import annotations
@@ -45,7 +43,7 @@ WORK = {"predict": "predicting", "train": "training", "upload": "uploading"}
 def rounds_listing(view: RunView) -> Listing:
     """Return a table of the newest finished rounds, with the base model on top if all of them fit.
 
-    ``BEST_MARK`` marks the best model. A criterion other than the accuracy takes the place of the loss.
+    ``BEST_MARK`` marks the best model.
     """
     if view.has.places:
         # The visitors of a website train this run, and have a table of their own.
@@ -73,7 +71,12 @@ def rounds_listing(view: RunView) -> Listing:
 
 
 class _ScoreColumns:
-    """The columns with a model's scores: those of the main measure, and a last one with the loss or the criterion."""
+    """The columns with a model's scores.
+
+    The first ones show the run's *metric*: the accuracy, or R² for a regression. The last one shows its *criterion*,
+    the measure by which it chooses its best model, such as F1. The default ``Criterion()`` chooses by the metric. That
+    has a column already, so the last one then shows the loss.
+    """
 
     def __init__(self, view: RunView) -> None:
         self._metric = view.has.metric
@@ -83,6 +86,7 @@ class _ScoreColumns:
         self._metric_decides = view.criterion == Criterion()
         self._last_column = Criterion("loss") if self._metric_decides else view.criterion
         best = view.best
+        # The base model gets no mark while it is the only one with a score.
         is_compared = any(round_.evaluation for round_ in view.rounds.values())
         self._best_round = best.round if best and is_compared else None
 

@@ -71,7 +71,7 @@ _NO_USER = "held-out"
 
 
 class SimulatedCodeLearner(SimulatedLearner):
-    """Calls the code's ``train``, and its ``evaluate`` or else the engine of the model.
+    """Calls the code's ``train`` and ``evaluate``. Without ``evaluate``, fedbus scores the model's ONNX graph itself.
 
     A simulation calls ``train`` with tasks of each round, and ``scores`` for each model.
     """
@@ -91,7 +91,7 @@ class SimulatedCodeLearner(SimulatedLearner):
 
     @property
     def engine(self) -> str:
-        """Name of the file, as events contain it."""
+        """The text by which events say what has trained an update: here, the name of the code's file."""
         return f"code {self._code.source.name}"[:MAX_ENGINE_NAME]
 
     @cached_property
@@ -128,7 +128,9 @@ class SimulatedCodeLearner(SimulatedLearner):
         trained = self._call_for(task.user, call)
         delta, state = update_in(trained, shared.base, tensors, has_control=spec.has_control)
         if state is not None:
+            # This refuses a state in a run that cannot keep one, because it is asynchronous or masks its updates.
             check_state_kept(shared, keeps_states=self._config.asynchronous is None)
+        # ``size`` is None for a Flower app, which reports its number of examples only with its result.
         examples = size or trained.measured.examples
         result = TaskResult(delta, metrics_of(min(examples, MAX_WEIGHT)))
         update = checked_update(task.user, result, shared)
@@ -180,6 +182,7 @@ class SimulatedCodeLearner(SimulatedLearner):
         """Return whether the pooled means contain one by which the run can choose its best round."""
         if not pool.examples:
             return False
+        # A criterion is a mean by which rounds are ranked. The loss or the accuracy can replace the one of ``best_by``.
         criteria = (self._config.criterion, Criterion("loss"), Criterion("accuracy", direction="max"))
         return any(criterion.value(pool.score()) is not None for criterion in criteria)
 

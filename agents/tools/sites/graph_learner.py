@@ -53,6 +53,8 @@ class GraphLearner:
         self._labels = tuple(training.labels.tolist())
         self._tensors = manifest.trainable
         self._type = open_task_type(run.started.config.kind, manifest.model)
+        # Choose an engine that runs here and for which the model has files. ``open_remembering`` opens it with a cache
+        # for the outputs of the frozen layers, which are the same in every round.
         choice = choose(offered=manifest.offered)
         self._files = {role: run.file_of(file.ref) for role, file in choice.files(manifest).items()}
         self._engine = open_remembering(manifest, self._files, choice=choice)

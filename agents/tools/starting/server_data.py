@@ -116,7 +116,8 @@ class ServerData:
         is_dataset = (data / MANIFEST_NAME).is_file()
 
         # Run files and the dashboard keep the default partition if they name a model, or if the dataset suits the
-        # bundled model and is large enough. All other requests get a partition that is adapted to the dataset.
+        # model that comes with fedbus and is large enough. This exception lets existing run files give the same runs as
+        # before. All other requests get a partition that is adapted to the dataset.
         if request.conventions.prefers_default_partition and not is_fit and request.source(fields.CODE) is None:
             if has_model or not is_dataset:
                 return request
@@ -186,6 +187,7 @@ class ServerData:
             # A count is not a positive whole number. Either there are 0 users, because only edge sites (locations with
             # their own broker) train, or the value is invalid and is refused later.
             return request
+        # The scheme says how examples are dealt to users, such as "iid". ``partition_for`` chooses whatever is None.
         written_scheme = draft.written(fields.PARTITION)
         scheme = None if written_scheme is None else str(written_scheme or "")
 
@@ -198,6 +200,7 @@ class ServerData:
         if self._is_converted(data):
             # This raises an error for an impossible partition, before a model or labels cost time and money.
             unused_in(data, chosen, draft.get(fields.SEED) or 0)
+        # Print the partition only if it differs from what the settings and the usual defaults suggest.
         expected = UserExamples(
             users=users or DEFAULT_USERS,
             examples=examples or DEFAULT_EXAMPLES,

@@ -91,6 +91,8 @@ class _Session:
             )
 
     def _answer(self, call: Call[Any]) -> Message:
+        """Carry out a call. ``self._code`` wraps the user's code, and converts its arguments and results."""
+        # The first three calls set the child up: restrict its writes, import the code, and switch to a simulated user.
         if isinstance(call, messages.Confine):
             return _answering(call, self._confine(call))
         if isinstance(call, messages.Import):
@@ -98,22 +100,30 @@ class _Session:
         if isinstance(call, messages.Select):
             return _answering(call, self._select(call))
         if isinstance(call, messages.ReadStateDict):
+            # Read a run's first model from a file of ``torch.save``, with the user's torch. This needs no ``Import``.
             return _answering(call, _read_state_dict(call.path))
         if isinstance(call, messages.Describe):
+            # Report whether the code's ``load`` accepts a separate file of held-out examples.
             return _answering(call, self._code.describe())
         if isinstance(call, messages.Load):
+            # Let the code read its own data files, and report the numbers of examples.
             return _answering(call, self._load(call))
         if isinstance(call, messages.Train):
+            # Train the call's parameters on the training examples, and return the new ones.
             return _answering(call, self._code.train(call))
         if isinstance(call, messages.Evaluate):
+            # Return the metrics of the call's parameters on the held-out examples.
             return _answering(call, self._code.evaluate(call))
         # The parent sends none of the following to a Flower app.
         if isinstance(self._code, Study):
             if isinstance(call, messages.Initial):
+                # Return the model that a run starts from, which the file's ``initial`` creates.
                 return _answering(call, self._code.initial())
             if isinstance(call, messages.Take):
+                # Keep the examples that fedbus has read, because the file has no ``load``.
                 return _answering(call, self._code.take(call))
             if isinstance(call, messages.Save):
+                # Let the file's ``save`` write a trained model into a folder, in its own format.
                 return _answering(call, self._code.save(call))
         raise NotImplementedError(call.name)
 

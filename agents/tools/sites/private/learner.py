@@ -102,6 +102,7 @@ class NoisyLearner:
             raise SiteProblemError("many_steps", "the coordinator asks for a step after the last one")
         sums = self._fit.sums(self.rows.training, parameters.tobytes())
         share = self._fit.stages[stage].share
+        # A repeated question gets the stored answer at no cost. With fresh noise, repeats could be averaged.
         answer = self._releases.of_training(self._question(task.spec), share, self.rows.version, sums)
         # The update consists only of sums. The constant 1 stands in for the number of rows, which must stay secret.
         return Trained(NO_DELTA, examples=1, sums=answer)
@@ -140,7 +141,8 @@ class NoisyLearner:
         sums = bounded_scores(state.predictor, self.rows.held_out)
         answer = self._releases.of_held_out(f"scores of {task.spec.base_model.sha256}", self.rows.version, sums)
         if answer is None:
-            # The study was scored before, or its training has used another division of the rows.
+            # The budget pays for one scoring, on rows that no training step has used. Either the run was scored before,
+            # or its training has divided the rows differently.
             return "kept"
         # The answer is in fixed point, where ``UNIT`` stands for 1.
         scores = scores_in(answer / UNIT, deviation_for(self._releases.cost), state.predictor, self._study)
