@@ -148,8 +148,8 @@ def _draw(
             return True
         return adds_class(added) and len(taken.keys() & classes) < 2
 
-    # Each pass adds what the earlier ones have left missing. The last one leaves training as little as one example of
-    # a class.
+    # Each pass adds what the earlier ones have left missing: first the class mix, then absent classes, then the size,
+    # and then the minimum for an evaluation. Only the last pass may leave training a single example of a class.
     take(evens_classes)
     take(adds_class_within_twice_the_size)
     take(approaches_size)

@@ -24,7 +24,7 @@ from fedbus.bus.process.tasks import background
 from fedbus.bus.schemas.values import Ref
 
 RECENT_S = 4 * SITES_EVERY_S
-"""Seconds for which the report of a gateway holds."""
+"""Seconds for which the report of a gateway holds. Each reports every ``SITES_EVERY_S``, so a few may be lost."""
 log = logging.getLogger(__name__)
 
 
@@ -93,6 +93,8 @@ class SitePresence:
             await asyncio.sleep(SITES_EVERY_S)
         async with background(self._listen()), background(self._report()):
             while True:
+                # This is the position of the last event that this gateway has read. Until it has caught up with the
+                # stream, a site's answer may be among the unread events, so it excuses nobody.
                 sequence = self._driver.runs.sequence
                 if self._driver.core.is_caught_up:
                     await self._excuse()
@@ -136,6 +138,9 @@ class SitePresence:
         """
         if self._invited().get(site) is False:
             return "revoked"
+        # The absence begins at the site's last sighting, or when reports resumed if that is later. It ends at the
+        # newest report and not now, so it stops growing while the broker is down. It must last at least ``RECENT_S``,
+        # or a site at another gateway would look absent between two reports.
         away_since = max(self._listening_since, self._seen_at.get(site, 0.0))
         is_overdue = self._heard_at - away_since >= max(deadline_s, RECENT_S)
         if is_overdue and site not in self._here():
@@ -143,6 +148,7 @@ class SitePresence:
         return None
 
     async def _excuse(self) -> None:
+        """Publish an excuse for each message that an absent site owes. After a failure, the next call tries again."""
         runs = self._driver.runs.attendance.values()
         excuses = [excuse for run in runs for excuse in run.excuses(self._why_absent, time.monotonic())]
         for event in excuses:

@@ -212,7 +212,11 @@ class LabelApi:
     async def _set_money_aside(
         self, parameters: Mapping[str, Any], expected: Estimate
     ) -> tuple[Mapping[str, Any], Hold]:
-        """Set money aside for a request. Return its parameters, with a lower token limit if little money is left."""
+        """Set money aside for a request. Return its parameters, with a lower token limit if little money is left.
+
+        The hold should cover the longest reply that the request allows. If the budget has less, it may shrink to the
+        cost of the expected reply, and the token limit shrinks with it. A limit that is fixed needs the full amount.
+        """
         limit_name, tokens = self.form.token_limit(parameters)
         prompt_tokens = math.ceil(expected.prompt_tokens * self._prompt_factor)
         highest_cost = self._facts.cost(prompt_tokens, tokens or expected.completion_tokens) or 0.0
@@ -335,6 +339,7 @@ class LabelApi:
             is_reported = is_silent
 
     def _is_worth_retrying(self, error: BaseException) -> bool:
+        """Return whether an error may pass by itself, and within a time for which the command will wait."""
         if not isinstance(error, openai.APIStatusError):
             return isinstance(error, openai.APIConnectionError | NoReply) and not has_no_tls(error)
         if kind_of(error) != "temporary" or forbids_retry(error):
@@ -342,6 +347,7 @@ class LabelApi:
         return self._command.waits_for_hours or (wanted_wait_s(error) or 0) <= MAX_RETRY_AFTER_S
 
     def _is_last_attempt(self, state: RetryCallState) -> bool:
+        """Return whether to give up: after ``stop``, or after the allowed attempts (see ``_FIRST_ATTEMPTS``)."""
         error = state.outcome.exception() if state.outcome else None
         attempts = self._settings.attempts
         if not self._has_answered and not isinstance(error, openai.APIStatusError):

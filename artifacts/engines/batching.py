@@ -222,6 +222,7 @@ def _elementwise(call: Call) -> list[str]:
 
 
 def _reshape(call: Call) -> list[str]:
+    """Replace any operator that only changes a shape by a Reshape, since the shape of its result is known."""
     return [call.reshaped(call.operands[0].name, call.shapes[0])]
 
 
@@ -242,11 +243,13 @@ def _along_axis(default: int) -> Rule:
 
 
 def _concat(call: Call) -> list[str]:
+    """Concatenate. This operator does not broadcast, so each user needs a copy of the shared inputs."""
     axis = call.attribute("axis") % len(call.shapes[0])
     return call.emit([call.with_user_axis(value) for value in call.operands], axis=axis + 1)
 
 
 def _expand(call: Call) -> list[str]:
+    """Broadcast to the result's shape. The leading 1 leaves the users' axis as it is."""
     value = call.operands[0]
     shape = call.shapes[0]
     return [call.builder.add("Expand", [call.aligned(value, len(shape)), _integers(call, (1, *shape))])]
@@ -279,6 +282,7 @@ def _pad(call: Call) -> list[str]:
 
 
 def _reduce(call: Call) -> list[str]:
+    """Reduce each user's values. ONNX's default of all axes would mix the users, so the axes are always listed."""
     rank = len(call.operands[0].shape)
     axes = call.constant(1)
     if not axes:
@@ -368,8 +372,9 @@ def _gemm(call: Call) -> list[str]:
 def _of_images(call: Call) -> list[str]:
     """Treat the images of all users as one batch."""
     images, *shared = call.operands
+    # The further inputs are the kernels and the bias of a convolution. One batch needs the same ones for all users.
     if any(value.is_per_user for value in shared):
-        # Copying the windows for a matrix product with each user's kernels takes longer than one user after the other.
+        # Each user trains kernels of their own. A loop is faster here than a convolution written as a matrix product.
         return _user_by_user(call)
     batch = call.builder.reshape(images.name, (-1, *images.shape[1:]))
     results = call.emit([batch, *(value.name for value in shared)])

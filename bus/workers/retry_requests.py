@@ -106,6 +106,7 @@ class RetryConsumer(PullConsumer):
             return None
         stored = await read_event_at(self.connection, sequence)
         if isinstance(stored, str):
+            # The event is gone or invalid, and ``stored`` is the reason.
             await self.send_to_dlq(message, reason=stored)
         elif 0 < self.max_deliver < attempt:
             # The attempts are used up. A ``max_deliver`` of -1 means that there is no limit.
@@ -130,6 +131,7 @@ class RetryConsumer(PullConsumer):
         original = await self.connection.message_at(EVENT_STREAM, sequence)
         subject = original.subject if original and original.subject else ""
         body = original.data if original and original.data else b""
+        # This calls the imported function of the same name, which returns whether it has written the dead letter.
         if await send_to_dlq(
             self.connection,
             sequence,
@@ -201,7 +203,11 @@ async def read_event_at(connection: BrokerConnection, sequence: int) -> Stored |
 
 
 async def _request_retry(connection: BrokerConnection, dead_letter: DeadLetter, consumer: str) -> bool:
-    """Write a retry request for ``consumer``; return false if there is one since the event became a dead letter."""
+    """Write a retry request for ``consumer``; return false if there is one since the event became a dead letter.
+
+    ``dead_letter.sequence`` is the event's position in the event stream. ``dlq_sequence`` and ``previous`` are
+    positions in the DLQ, so the larger one is newer. ``put_if_last`` writes only if nobody else has written meanwhile.
+    """
     request = DlqSubject("retry", consumer, dead_letter.sequence)
     previous, is_request = await newest_on_dlq(connection, request)
     if is_request and previous > dead_letter.dlq_sequence:

@@ -45,8 +45,14 @@ class TableUse:
     """What to make of a table.
 
     Attributes:
-        kind: "rows" for vectors, "pixels" for arrays of images, "encoded" for image files in cells, "files" for names
-            of image files, "classified" for texts with a label, "continued" for texts without.
+        kind: one of six uses.
+
+            - "rows": each row becomes a vector of numbers.
+            - "pixels": a column contains images as arrays.
+            - "encoded": a column contains the bytes of image files.
+            - "files": a column names image files.
+            - "classified": a model learns the label of each text.
+            - "continued": the texts have no label, and a language model learns to predict their next token.
         column: the column with the images or texts.
         label: the column with the label. For "rows", it can be `None`, and is then searched when they are converted.
         user: the column with the users of texts to classify, if its name shows it.
@@ -85,6 +91,7 @@ def find_use(table: Table, options: SourceOptions, folder: Path, *, note: Note) 
         return TableUse("rows", label=declared)
     if files := file_column(table, folder):
         return TableUse("files", files, _label_of_images(table, options, files, note))
+    # The remaining uses depend on the columns that are not left out, and not named as the users or by `--label`.
     free_columns = [
         name for name in table.columns if name not in (options.label, options.user, table.user, *options.without)
     ]

@@ -60,6 +60,7 @@ class Input(NamedTuple):
 
 def merge_column(name: str, columns: BySite, sites: Sequence[str], conflict: Note) -> Input | LeftOutColumn:
     """Return a column of the schema for these sites, or the reason to leave it out."""
+    # First rule out columns that cannot be inputs: ids, those on which sites disagree, free text, and hidden ones.
     types = {column.type for column in columns.values()}
     if types == {"id"}:
         return LeftOutColumn(name=name, reason=ID)
@@ -75,6 +76,7 @@ def merge_column(name: str, columns: BySite, sites: Sequence[str], conflict: Not
     if empty:
         conflict(f"{name} is empty in most rows of {listed(empty)}")
 
+    # The sites agree, so the type decides: yes and no become 1 and 0, words become categories, and the rest is scaled.
     types = {column.type for column in informative.values()}
     if "yes-no" in types:
         mean, _ = moments(sums for column in informative.values() for sums in column.sums)

@@ -285,6 +285,8 @@ def _sums(numbers: NDArray[np.float64], min_count: int, *, are_listed: bool) -> 
     is_known = counts >= fewest_known
     rare = int(counts[~is_known].sum())
     if rare < min_count:
+        # Sum only the known values. Lower the largest count as `_frequent` does, or `summed` would give away how many
+        # rare cells there are.
         values = values[is_known]
         counts = counts[is_known]
         if len(counts):

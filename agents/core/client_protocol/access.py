@@ -60,7 +60,7 @@ class AccessTable:
 
     @property
     def is_open(self) -> bool:
-        """True if clients need no token."""
+        """True if clients need no token: all stored tokens, if any, are those that commands made for themselves."""
         return self._open is not None and all(record.is_of_command for record in self._records.values())
 
     def check(self, token: str, role: Required, now: datetime, *, after_failures: bool = False) -> Grant:
@@ -127,6 +127,7 @@ class AccessTable:
     def _find(self, token: str, now: datetime, after_failures: bool) -> Grant:
         """Return the grant of a token, and create it on first use. Raise AccessRefusedError for an invalid token."""
         digest = digest_of(token)
+        # The helper comes before the free access, because only its own grant says which helper it is.
         if self._helper_digest and hmac.compare_digest(digest, self._helper_digest):
             return self._helper
         if self._open is not None and self.is_open:

@@ -14,7 +14,7 @@ from fedbus.bus.schemas.payload import Payload
 
 
 class ModelInUse:
-    """The model that ``ModelChoice`` gives to pages, and the places that are taken."""
+    """Follows a run's events to know which model pages should use, and how many visitors the open round has."""
 
     def __init__(self, started: RunStarted) -> None:
         self._started = started
@@ -25,8 +25,10 @@ class ModelInUse:
     def fold(self, data: Payload) -> None:
         """Apply the run's next event."""
         match data:
+            # A new round opens with all its places free. ``_choice`` does not know of it until the last line.
             case RoundPlanned() if data.round > self._choice.planned:
                 self._visitors.clear()
+            # A visitor's update fills a place, unless it is late and belongs to an earlier round.
             case UpdateSubmitted() if data.round == self._choice.planned:
                 self._visitors.add(data.client)
         self._choice.fold(data)
@@ -35,6 +37,7 @@ class ModelInUse:
         """Return the response for a page. ``is_open`` is false once the run has ended."""
         config = self._started.config
         choice = self._choice
+        # ``choice.round`` is the round of the model for pages, and ``choice.weights`` refers to its stored weights.
         model = choice.models[choice.round]
         places = Places(
             round=choice.planned, count=config.users, taken=len(self._visitors), max_examples=config.images_per_user
@@ -45,8 +48,8 @@ class ModelInUse:
             round=choice.round,
             is_open=is_open,
             places=places if is_open and config.visitors else None,
-            # These count the examples in the model: those that visitors have labelled, and the operator's own. Only a
-            # linear head that is solved from class sums (``model.head``) can contain the latter.
+            # The model has learned from ``answers`` examples that visitors have labelled, and from ``trusted`` ones of
+            # the operator. The latter exist only if the server solves for a linear classifier (``model.head``).
             answers=model.answers if config.visitors else None,
             trusted=model.head.trusted if model.head else 0,
         )

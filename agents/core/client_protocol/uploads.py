@@ -20,8 +20,12 @@ class Uploads:
     If a client reconnects while a chunk of its lost connection is still being written, its new upload waits until the
     file is closed.
 
-    An upload is *void* once it was stopped or its lease has ended. It is ``at_work`` while an operation on its file is
-    running. Its connection is ``busy`` until the client gets the next offset, which makes further frames wait.
+    The steps are ``begin``, one ``chunk`` after the other, and ``take`` when the client commits. ``begin`` and
+    ``chunk`` each queue one operation on the file, and ``take_result`` answers the client. Three flags track this:
+
+    - ``upload.at_work``: such an operation is running, so the file must not be closed yet.
+    - ``connection.busy``: the client has not got its next offset yet, so its further frames wait.
+    - ``upload.void``: the upload was stopped, or its lease has ended. It writes nothing more, and reserves no space.
 
     Attributes:
         reserved_bytes: sum of the announced sizes of the unfinished uploads.
@@ -91,6 +95,7 @@ class Uploads:
         is_chunk = isinstance(step, WriteChunk)
         upload.at_work = upload.connection.busy = False
         if upload.void:
+            # The upload became void during the operation, so ``_void`` had to leave its file open.
             self._close(upload)
         if isinstance(result, int):
             if is_chunk:
@@ -98,6 +103,7 @@ class Uploads:
             upload.progress.offset = result
         elif is_chunk or not upload.void:
             # The step failed. Only the failure to open a void upload's file is ignored, because nothing needs the file.
+            # After a failed write, the upload stays for another try. Without an open file, it has to begin again.
             if not is_chunk:
                 self._drop(upload)
             raise ProtocolError("spool", "the gateway cannot store the upload now; try again later")

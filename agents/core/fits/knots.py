@@ -53,6 +53,7 @@ def counts_on(grid: Floats, numbers: Floats) -> Floats:
 def knots_of(grid: Floats, counts: Floats, most: int) -> tuple[tuple[float, ...], int]:
     """Return up to ``most`` knots at evenly spaced quantiles, and the index of the knot nearest to the median."""
     points = grid[counts > 0]
+    # A point's rank is the number of rows at or below it, so searching the ranks finds a quantile.
     ranks = counts[counts > 0].cumsum()
     rows = ranks[-1]
     candidates = np.arange(len(points))
@@ -61,6 +62,7 @@ def knots_of(grid: Floats, counts: Floats, most: int) -> tuple[tuple[float, ...]
         margin = _ROWS_BETWEEN_KNOTS / 2
         wanted = np.clip(rows * np.arange(most) / (most - 1), margin, rows - margin)
         candidates = np.unique(ranks.searchsorted(wanted))
+    # Drop each candidate that has too few rows between it and the previous knot.
     chosen = [candidates[0]]
     for index in candidates[1:]:
         if ranks[index] - ranks[chosen[-1]] >= _ROWS_BETWEEN_KNOTS:

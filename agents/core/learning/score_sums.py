@@ -92,6 +92,7 @@ class _Total:
         self._histograms = PooledHistograms()
 
     def add(self, part: ScoreSums) -> None:
+        """Add a part. Its means become sums, weighted by its examples. A mean that any part lacks is dropped."""
         names = set(part.means)
         if self.examples:
             names &= self._sums.keys()
@@ -114,6 +115,7 @@ class _Total:
         loss = max(0.0, means["loss"])
         for (true, predicted), count in self._cells.items():
             confusion[true][predicted] = count
+        # A regression has R² and a mean error in place of the AUC of a classifier.
         if fit := _goodness_of_fit(means):
             return scores_of_counts(confusion, loss, fit)
         auc = [self._histograms.auc(label) for label in range(classes)] if self._histograms else ()
@@ -172,6 +174,7 @@ class PooledSums:
         self.calibration += sums.calibration
         if sums.training:
             self.training.append(sums.training)
+        # A single part counts only for the total. Two parts also go to the selection half and the report half.
         for part, half in zip(sums.parts, self._halves, strict=False):
             self._all.add(part)
             if len(sums.parts) == len(self._halves):
@@ -193,6 +196,8 @@ class PooledSums:
             return whole
         selection_measures = selection.by_class.measures
         report_measures = report.by_class.measures
+        # Only a regression has a ``fit``. A classifier also keeps each class's measures on the report half, unless it
+        # has more than ``MAX_DENSE_CLASSES`` classes.
         is_small_classifier = whole.fit is None and self._classes <= MAX_DENSE_CLASSES
         return replace(
             whole,

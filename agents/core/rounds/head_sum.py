@@ -112,9 +112,15 @@ class PlainHeadSum(HeadSum):
 
 
 class MaskedHeadSum(HeadSum, MaskedIntegerSum):
-    """The sum under secure aggregation. The server sees only the total, so it cannot take a single visitor out."""
+    """The sum under secure aggregation. The server sees only the total, so it cannot take a single visitor out.
+
+    Separate parties, the *helpers*, each publish the sum of the masks that they know. ``solve`` subtracts these.
+    """
 
     @property
     def helper_sums(self) -> list[Ref] | None:
-        """The helpers' sums of the masks, or None while one is missing. A round without users only takes parts out."""
+        """The helpers' sums of the masks, or None while one is missing.
+
+        A round without users exists only to remove earlier contributions. It has no masks, and waits for no helper.
+        """
         return super().helper_sums if self._plan.users else []

@@ -50,6 +50,7 @@ class OpenRuns:
                     still_open = tuple(OpenRun(run=run, sequence=start) for run, start in self._open.items())
                     self.due = OpenRunsCheckpoint(run=data.run, sequence=stored.sequence, open=still_open)
             case OpenRunsCheckpoint() as data:
+                # A checkpoint has been published. It settles the due one, unless it covers fewer events.
                 self._ended = 0
                 if self.due is not None and self.due.sequence <= data.sequence:
                     self.due = None

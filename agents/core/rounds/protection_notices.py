@@ -126,6 +126,8 @@ def _promise(config: RunConfig, terms: Terms) -> Iterator[Notice]:
     norm = f"{config.clip_norm:g}"
     if config.protection and config.protection.adaptive_clipping:
         norm += " at first"
+    # There are three cases. A run at sites first gets a line on their weights. A run that only masks, without clipping
+    # or noise from the helpers, ends with "Masked run". All others get "Protected run", and then their ε or a warning.
     # With ``sends_sums``, an update is sums over examples, as for the regression of a table (``fit``), and is never
     # clipped. For other runs, ``MAX_CLIP_NORM`` stands for no clipping.
     if config.sites:
@@ -186,6 +188,8 @@ def _trust(config: RunConfig, terms: Terms) -> Iterator[Notice]:
 
 def _weaknesses(config: RunConfig, terms: Terms, parameters: int, earlier: RunConfig | None) -> Iterator[str]:
     """Yield the warnings about settings that weaken the promise or the model."""
+    # Users can use up their allowed participations before the last round. That does not limit a website, whose
+    # visitors are not a fixed group.
     if not config.visitors and (last := _last_round(config, terms)) < config.rounds:
         stragglers = config.training.stragglers
         drops_users = stragglers is not None and stragglers.drop
@@ -217,6 +221,7 @@ def _weaknesses(config: RunConfig, terms: Terms, parameters: int, earlier: RunCo
         # ε looks small only because of the run's large δ. ``is_weak`` uses the default δ, as clients do.
         judged = epsilon_of(terms.noise / terms.sensitivity, terms.max_participations, DEFAULT_DELTA)
         yield f"Clients judge ε at δ = {DEFAULT_DELTA:g}. There it is {judged:g}, too weak for a formal promise."
+    # The run starts from the earlier run's model, so what that run has revealed adds to its own loss of privacy.
     if earlier is not None and earlier.protection is not None and terms_of(earlier).noise:
         total = epsilon_together(terms, terms_of(earlier))
         yield f"This run spends a new budget. With all rounds of the earlier run, the two have ε = {total:g} together."

@@ -113,6 +113,7 @@ def _competes(entry: ScoredRound) -> bool:
 def _order(entry: ScoredRound) -> tuple[float, float, int]:
     """Return the sort key of a round. The best round has the smallest key."""
     if entry.is_step:
+        # An iteration of a regression beats the base model, and a later iteration beats an earlier one.
         return -math.inf, -entry.round, entry.round
     score = entry.halves.selection if entry.halves else entry.score
     return -entry.criterion.merit(score), LOSS.of(score) or 0.0, entry.round
@@ -145,6 +146,8 @@ def contenders_with(evaluated: ModelEvaluated, before: Contenders) -> Contenders
     rounds = [*rounds_in(evaluated), *before]
     if not evaluated.users:
         return _leading(rounds)
+    # Only the contenders of the same sites can be beaten. Those of other groups stay, because a later round may be
+    # scored by such a group again. The newest round stays too, because it tells ``best_round`` which group counts.
     others = (entry for entry in before if entry.users != evaluated.users)
     same = [entry for entry in rounds if entry.users == evaluated.users]
     return *others, *_leading(same), max(same, key=lambda entry: entry.round)

@@ -161,26 +161,31 @@ class _Values:
                     self._assigned[target.id].append(value)
 
     def of(self, node: ast.AST | None, steps: int = _MAX_STEPS) -> Any:
-        """Return the value of an expression. That of a function is the config that it returns."""
+        """Return the value of an expression, or ``COMPUTED``. ``steps`` is the remaining depth of the recursion."""
         if not steps:
             return COMPUTED
         steps -= 1
         match node:
             case ast.Constant():
                 return node.value
+            # A function is passed as a callback, as in ``on_fit_config_fn=fit_config``. It stands for its result.
             case ast.Name() if node.id in self._functions:
                 return _config_of(self._functions[node.id])
+            # A variable is known only if the app assigns to its name exactly once.
             case ast.Name() if len(self._assigned[node.id]) == 1:
                 return self.of(self._assigned[node.id][0], steps)
+            # This is ``context.run_config``.
             case ast.Attribute(attr="run_config"):
                 return dict(self.config)
             case ast.Dict() if all(isinstance(key, ast.Constant) for key in node.keys):
                 pairs = zip(node.keys, node.values, strict=True)
                 return {self.of(key): self.of(value, steps) for key, value in pairs}
+            # This is a look-up such as ``context.run_config["lr"]``.
             case ast.Subscript(slice=ast.Constant(value=key)):
                 table = self.of(node.value, steps)
                 if isinstance(table, dict):
                     return table.get(key, COMPUTED)
+            # A callback such as ``lambda round: {"lr": 0.1}`` also stands for its result.
             case ast.Lambda():
                 return self.of(node.body, steps)
             case ast.Call():

@@ -29,6 +29,7 @@ async def absent_users(bus: Bus | SiteDirectory, view: RunView) -> list[str]:
     lines = [f"waiting for {name}: {reasons[name]}" for name in absent]
     others = [name for name in view.real_users if name not in absent]
     quorum = view.started.config.quorum
+    # If enough sites remain for a round, the run continues by itself. Otherwise, only a new run can do without them.
     if len(others) >= quorum_of(quorum.fraction, view.users):
         lines.append(f"the others go on without a site that has been away for {quorum.deadline_s:g} s")
     elif others:
@@ -47,9 +48,11 @@ def _why_absent(view: RunView, name: str, state: str) -> str:
     if state == "revoked":
         return f"{PROBLEMS['revoked']}; for a new one: fedbus site invite {name}"
     if joined and joined.problem in ("undecided", "declined"):
+        # The site's owner has not approved the run. The site may be disconnected as well.
         away = f", and {PROBLEMS['away']}" if state == "away" else ""
         return f"{joined.reason}{away}; it takes part after its own fedbus site approve {view.run}"
     if joined and joined.problem:
+        # The site cannot take part, for example because of its data. The details never leave the site.
         return f"{joined.reason}; its own log says what to correct"
     if state == "away":
         return f"{PROBLEMS['away']}; it must run fedbus site join; if it has lost its token: fedbus site invite {name}"

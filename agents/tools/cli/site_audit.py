@@ -32,6 +32,7 @@ _SENTENCES: dict[Action, str] = {
     "read": "{reader} read the {detail} of {sites}{in_run}",
     "refused": "the gateway refused {detail} with the token {token} of {sites}",
 }
+"""The sentence for each action. ``by`` is who acted, ``token`` a token's id, and ``detail`` the action's object."""
 
 
 def audit(
@@ -53,6 +54,7 @@ def audit(
         raise typer.BadParameter("SITE is for the coordinator, and --out for a site; give only one")
     folder = out or Path()
     lines: Iterable[str]
+    # A folder with the log of sent messages shows that the command runs at a site. Otherwise, ask the broker.
     if not site and (folder / SENT_LOG).is_file():
         lines = audit_lines(folder)
     elif out:

@@ -35,13 +35,24 @@ POLL_S = 4.0
 """Seconds for which a page's request waits for a change. The requests also show that a phone is awake."""
 
 Step = Literal["join", "photos", "train", "try", "cheat", "end"]
-"""The parts of a lesson, in their usual order. The teacher chooses which one all pages show."""
+"""The parts of a lesson, in their usual order. The teacher chooses which one all pages show.
+
+Phones ``join``, take ``photos``, ``train`` the model, and ``try`` it out. Then saboteurs ``cheat``, and the ``end``
+reveals who they were."""
 Training = Literal["stopped", "once", "on"]
 """``stopped``: no further round starts. ``once``: one more round starts. ``on``: rounds follow each other."""
 Cheating = Literal["none", "quiet", "loud"]
 """``quiet``: saboteurs swap their labels. ``loud``: they may also scale up their updates."""
 PhoneState = Literal["away", "blocked", "photos", "ready", "learning", "sent"]
-"""A phone is absent, lacks its WebSocket, is not ready with its photos, can train, trains, or has sent its update."""
+"""What a phone is doing.
+
+- ``away``: it is absent, for example because it is locked.
+- ``blocked``: it reaches the laptop, but its WebSocket does not.
+- ``photos``: its photos are not ready for training yet.
+- ``ready``: it can train.
+- ``learning``: it is training.
+- ``sent``: it has sent its update.
+"""
 Count = Annotated[int, Field(ge=0)]
 Thing = Annotated[str, StringConstraints(strip_whitespace=True, min_length=1, max_length=MAX_THING_NAME)]
 
@@ -218,4 +229,4 @@ Order = Annotated[
     OpenLesson | GoToStep | SetTraining | SetCheating | SetDefence | RemovePhoto | EndLesson,
     Field(discriminator="type"),
 ]
-"""A button of the teacher."""
+"""A command that the teacher's page sends when the teacher presses a button."""

@@ -87,12 +87,14 @@ class SimulatedHelpers:
     def next(self) -> Payload | None:
         """Return the next event of a helper, or None if none is due. It reports checked seals, or a round's sum."""
         for statement, run in zip(self._statements, self._runs, strict=True):
+            # A ``HelperRun`` is the state machine of a real helper. ``decide`` returns what it would do next.
             action = run.decide()
             # The rules do no I/O, so they ask for the settings of a round that they have not read.
             while isinstance(action, ReadSpec):
                 run.read_spec(action.spec, self._objects.read(action.spec))
                 action = run.decide()
             if isinstance(action, SealsChecked):
+                # The helper reports whether it can decrypt the seeds of the submitted updates.
                 return action
             if isinstance(action, NewAnswer):
                 # The answer is the helper's sum for a round. Its event refers to the stored bytes.

@@ -304,7 +304,8 @@ class FollowedRun:
         """Create the run's work folder, and return a participant that has read the data."""
         site = self._site
         folder = self._work_folder
-        # The split decides which rows are held out. It depends on whether the run starts from untrained weights.
+        # The split decides which rows are held out. A run that continues an earlier model inherits that model's split,
+        # so that it is not scored on rows that it has trained on. ``untrained`` is the digest of the fresh weights.
         untrained = run.manifest.files[TRAINABLE].sha256
         run = replace(run, split_file=choose_split(site.folder / SENT_LOG, folder, run.started, untrained))
         is_new = not folder.exists()
@@ -384,6 +385,7 @@ class FollowedRun:
 
         await self._decided.wait()
         if self._waiting:
+            # The site still lacks an approval or usable data. ``PROBLEMS`` has the sentence for each such code.
             # The client trains one task at a time, so a task that waited here would hold up the other runs.
             raise ProtectionRefusedError(PROBLEMS[self._waiting])
         # After a rewind, a task can arrive before the feed has shown that the site's view of the run is outdated.
@@ -412,6 +414,8 @@ class FollowedRun:
 
         assert self._consent is not None
         spec = self._objects.document(TaskSpec, task.spec)
+        # The first check raises if the task protects updates less than the site demands. The second raises if the task
+        # differs from the approved study, or exceeds the approved number of updates.
         helpers = check_task(task, spec, self._site.policy)
         self._consent.admit_task(participant.run.started, task, spec, helpers)
         # In a run with helpers, the encoder also masks the update.

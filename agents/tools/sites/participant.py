@@ -67,6 +67,7 @@ class Participant:
         """The event with which the site accepts the run."""
         examples, held_out = self.learner.sizes
         run = self.run
+        # Doubts are codes that warn the server about this site's results, such as that its data have changed.
         doubts = doubts_of(self._setup, run)
         return UserJoined(run=run.started.run, user=run.site, examples=examples, held_out=held_out, doubts=doubts)
 
@@ -108,6 +109,7 @@ class Participant:
         for files in (self._states, self._metrics):
             files.drop_outdated(min(task.round - 1, self._last_scored_round))
         if spec.has_control:
+            # With SCAFFOLD, the state is uploaded beside the update, so nothing is stored here.
             control_variate = trained.state or state or b""
             return TaskResult(trained.delta, metrics, np.frombuffer(control_variate, "<f4"))
         if trained.state is not None:
@@ -154,6 +156,8 @@ class Participant:
         held_out_only = self._measured(event, sums, alone)
         if training is None:
             return held_out_only
+        # The training has returned metrics too. They leave only together with the held-out scores, and only if they
+        # are means over so many examples that they reveal no single one.
         with_training = self._measured(event, sums.model_copy(update={"training": training}), alone)
         sends_scores = held_out_only.message.sums is not None
         if sends_scores and self._are_enough(training.examples, "metrics of train"):

@@ -224,4 +224,5 @@ async def _watch_list(gateway: SiteGateway, runs: RunRoster, listed: SiteRuns, o
         may_be_restored = listed.runs != runs_before or gateway.failures != failures_before
         if may_be_restored:
             runs.review(listed.runs)
+        # The list also names the summary of the data that the gateway holds. It has none after its restart.
         offer.compare_with(listed)

@@ -149,6 +149,7 @@ def visitors_report(view: RunView) -> VisitorsReport | None:
     is_newest_worse = choice.held_back.get(choice.newest) == "worse"
     return VisitorsReport(
         count=len(visitors.totals),
+        # Visitors label ``examples`` themselves, and ``corrections`` counts those that the model had got wrong.
         new_examples=visitors.examples.total() if view.has.user_figures else None,
         corrections=visitors.corrections.total() if view.has.user_figures and view.has.classes else None,
         pools=visitors.pools,
@@ -201,6 +202,7 @@ def round_report(run: RunView, view: RoundView, own_accuracy: float | None = Non
         # A site is excused if the round goes on without it. The closing event does not count it as missing.
         missing = view.rules.closed.missing + view.counts["excused"]
     else:
+        # No closing event has counted the missing users, so they are all who have no accepted or rejected update.
         missing = max(0, view.users - accepted - view.refused)
     return RoundReport(
         round=view.number,
@@ -232,6 +234,7 @@ def _final(view: RunView, rounds: Sequence[RoundView]) -> FinalModel:
     assert view.started is not None
     digest = view.started.base_model.sha256
     for round_view in rounds:
+        # ``is_kept`` is false for models after the shared one: those not yet evaluated, clearly worse, or undone.
         if round_view.rules.published and view.is_kept(round_view.number):
             digest = round_view.rules.published.model.sha256
     newest = view.newest_evaluation

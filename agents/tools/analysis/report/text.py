@@ -153,13 +153,14 @@ def privacy_in_words(report: RunReport) -> list[str]:
 def best_in_words(report: RunReport) -> str:
     """Return a text such as "best: round 7, 78.1% on held-out images", or "" without scores.
 
-    A run with a stop rule gets the value on the report half.
+    A run that can stop early gets its value on the half of the held-out examples that did not decide when to stop.
     """
     criterion = Criterion.parse(report.best_by)
     best = report.best
     values = report.values_by_round(criterion)
     if not values:
         return _how_to_choose_best(report)
+    # ``compared`` is false while only the base model has a score, which leaves nothing to choose from.
     if best is None or not report.compared or best.round not in values:
         return ""
     reported = criterion.value(best)
