@@ -1,14 +1,9 @@
 /**
  * Chooses the metrics in which pages show the scores of a run, and formats their values and changes.
  *
- * A criterion is a key such as `f1` or `recall:fraud` (runs/criterion.ts), and its `Metric` names and formats the
- * values. The default criterion is the accuracy, or R² if the model estimates a quantity (regression). `Score.accuracy`
- * holds its value in both cases. A named mean, such as `min:rmse`, is a custom metric that the users' own training code
- * returns. `best_by` is the criterion that selects a run's best round, and `kind` is always a task type.
- *
- * A `Score` is the result of one evaluation, with null for each measure that it lacks. `view.has` has flags for what
- * the run has: `classes` for a classifier, `quantity` for a regression, and `held_out` if the server has test examples.
- * Without those, sites (institutions with their own data, `view.real_users`) score the model.
+ * A criterion is the name of a measure by which models are compared, such as `f1`, or `recall:fraud` for one class. Its
+ * `Metric` names and formats the values. The default criterion is the accuracy, or R² if the model estimates a number
+ * (a `quantity`). A `Score` is the result of one evaluation, and its field `accuracy` holds the value in both cases.
  *
  * Mirrors agents/core/views/metric.py.
  */
@@ -80,11 +75,12 @@ const ACCURACY = metricOfMeasure(MEASURES.accuracy);
 // `Score.accuracy` is 0 for every negative R².
 const R2: Metric = { ...metricOfMeasure(R2_MEASURE), text: (value) => (value === 0 ? '≤ 0' : threeDecimals(value)) };
 
-/** Return the metric of a task type. */
+/** Return the default metric of a task type (`kind`), such as image classification or regression. */
 export const metricOf = (kind: string): Metric => (traitsOf(kind).quantity ? R2 : ACCURACY);
 
 /** Return the metric of a criterion, with a name such as "mean F1" or "recall of fraud". */
 export function metricBy(criterion: string, kind: string): Metric {
+  // A named mean, such as `min:rmse`, is a custom metric that the users' own training code returns.
   if (isNamed(criterion)) {
     const isMore = isMoreBetter(criterion);
     const isLessBetter = isMore === null ? null : !isMore;
@@ -132,9 +128,9 @@ export function toneOfGain(change: number): 'gain' | 'loss' | undefined {
 }
 
 /**
- * Return a criterion to show beside accuracy and loss, or null. That is the run's own criterion if it is one for
- * classifiers, such as F1. Otherwise it is the mean recall, if that is so far below the accuracy that some classes must
- * be failing.
+ * Return a criterion to show beside accuracy and loss, or null. That is `best_by`, by which the run selects its best
+ * round, if only classifiers have it, such as F1. Otherwise it is the mean recall, if that is at least `HIDDEN_GAP`
+ * below the accuracy, because frequent classes then hide that rare ones fail.
  */
 export function furtherCriterion({ best_by, has }: RunView, score: Score | undefined): string | null {
   if (needsClasses(best_by)) return best_by;
@@ -150,16 +146,21 @@ export function fitCriterion({ classes, quantity }: TaskTraits): string {
 
 /** Return the criteria that the run's newest score has, or else the expected ones. The first is the main one. */
 export function reportedCriteria(view: RunView): readonly [string, ...string[]] {
+  // A survival model predicts neither a class nor a number, and is judged only by how it ranks risks.
   if (view.kind === 'survival') return [fitCriterion(view.has)];
   // On its own held-out examples, the server always measures these two, unless the users' code does the evaluation.
   if (view.has.held_out && view.kind !== 'code') return [DEFAULT_CRITERION, 'loss'];
+  // Otherwise only an actual score shows what is measured. Before the first one, guess from the type of the model.
   const score = scoredRounds(view).at(-1)?.score ?? firstScoreOfSites(view);
   const [main, ...others] = score ? criteriaIn(score, view.best_by) : [];
   if (main !== undefined) return [main, ...others];
   return view.has.classes || view.has.quantity ? [DEFAULT_CRITERION] : ['loss'];
 }
 
-/** Return any score that a single site has reported. It shows which criteria to expect before scores are pooled. */
+/**
+ * Return any score of a single site (`real_users`), an institution that evaluates the model on its own data. It shows
+ * which criteria to expect before the scores of all sites are combined.
+ */
 function firstScoreOfSites(view: RunView): Score | null {
   const evaluations = [...view.real_users.values()].flatMap((site) => [...site.evaluations.values()]);
   return evaluations.find(({ score }) => score)?.score ?? null;
@@ -181,6 +182,7 @@ export function criteriaOf(views: readonly RunView[]): readonly string[] {
 export function scoreText(score: Score): string {
   const { accuracy, mean_absolute_error } = score;
   const [main = 'loss'] = criteriaIn(score);
+  // Without an accuracy, show the score's first measure: the loss or a custom metric. No task type changes their names.
   if (accuracy === null) return `${metricBy(main, DEFAULT_KIND).name} ${threeDecimals(valueIn(score, main, main))}`;
   // Only a regression has a mean absolute error, and its `accuracy` holds R².
   return mean_absolute_error === null ? ACCURACY.text(accuracy) : `${R2.name} ${R2.text(accuracy)}`;

@@ -38,6 +38,8 @@ export function View({ route }: { route: Route }): JSX.Element {
     case 'new':
       return <NewRunPage key={hrefOf(route)} route={route} />;
     case 'train': {
+      // The page "Take part" has two forms. `TrainPage` trains on the server's examples, and `OwnView` lets the person
+      // act as a website's visitor. The choice needs the list of runs, so wait for it unless the connection has failed.
       const awaitsRuns = runList === null && ['connecting', 'open'].includes(link.state);
       if (awaitsRuns) return <Notice title="Take part">Loading …</Notice>;
       // A tab that is already training stays on `TrainPage`, because the button to pause is there.
@@ -45,10 +47,11 @@ export function View({ route }: { route: Route }): JSX.Element {
       return <OwnView isVisit />;
     }
     case 'own': {
-      // `first` is the run that the URL preselects.
+      // This is the page for examples from this device. `first` is the run that the URL preselects.
       const run = route.first ?? visitedRun;
       if (run !== null && run === visitedRun) return <OwnView isVisit />;
-      // Any other run with visitors can be joined only through its own link, which `TrainPage` explains.
+      // Any other run with visitors can be joined only through its own link, which `TrainPage` explains. Such a run has
+      // `places`, which are tasks that any visitor may take.
       const takesVisitors = runList?.some((line) => line.run === run && listedContents(line).places);
       return takesVisitors ? <TrainPage /> : <OwnView isVisit={false} />;
     }
@@ -59,6 +62,7 @@ export function View({ route }: { route: Route }): JSX.Element {
         </Notice>
       );
     default:
+      // All remaining views belong to one run. The key resets their state when the run changes.
       return <RunRoute key={route.run} route={route} />;
   }
 }
@@ -117,6 +121,7 @@ function PageOfRun({ route, run }: { route: Extract<Route, { run: string }>; run
     case 'user':
       return <UserPage run={run} round={route.round} user={route.user} />;
     case 'audit':
+      // This page shows what an attacker can recover from the user's update.
       return <AuditPage run={run} round={route.round} user={route.user} />;
     case 'events':
       return <EventsPage run={run} filter={route.filter} sequence={route.sequence} />;

@@ -30,8 +30,9 @@ import { Upload } from './upload';
 /** Tasks that wait or train: one trains while the data of the next is downloaded. */
 const MAX_UNTRAINED_TASKS = 2;
 /**
- * All tasks, including those whose updates are uploading. A client with slow uploads stops requesting tasks at this
- * number, well below the gateway's limit of 64.
+ * All tasks, including those whose updates are uploading. The client requests a task only while it is below both
+ * limits. So two updates can upload while one task trains and one waits. A third upload leaves no room for the waiting
+ * task, and a fourth stops the training until an upload ends. The gateway's own limit is much higher, at 64.
  */
 const MAX_TASKS = 4;
 /**
@@ -63,7 +64,9 @@ export interface ActiveTask {
 /** The state of the client, as the dashboard shows it. */
 export interface ClientView {
   connection: ConnectionState;
+  /** True while the client takes tasks: from `start` until it pauses, ends or fails. */
   running: boolean;
+  /** The name of the runtime that computes, such as onnxruntime on the GPU. Empty until the trainer has chosen one. */
   engine: string;
   /** Why this engine was chosen. */
   engineReason: string;
@@ -126,6 +129,7 @@ export class Client {
   readonly #tasks = new Map<string, ActiveTask>();
   readonly #connection: Connection;
   #isMeasureRequested = false;
+  /** True from sending `ready` until a task arrives or the connection ends, so that only one request is open. */
   #isTaskRequested = false;
   #uploadCount = 0;
   #consecutiveFailures = 0;
@@ -238,12 +242,15 @@ export class Client {
   #onMessage(message: Exclude<ServerMessage, Welcome>): void {
     switch (message.type) {
       case 'assignment':
+        // The gateway answers `ready` with a task.
         this.#onAssignment(message);
         break;
       case 'upload.offset':
+        // The gateway has received so many bytes of an update, and the upload continues from there.
         this.#findUpload(message.upload)?.offset(message.offset, this.#connection);
         break;
       case 'upload.accepted':
+        // The update is complete and valid, which ends its task.
         this.#lastAccepted = this.#tasks.get(message.lease) ?? this.#lastAccepted;
         if (this.#tasks.delete(message.lease)) this.view.done += 1;
         // An accepted update shows that the last problem is solved.
@@ -253,12 +260,14 @@ export class Client {
         this.#onRejected(message);
         break;
       case 'task.revoked':
+        // The gateway has taken the task back, so further work on it would be wasted.
         this.#drop(message.lease);
         break;
       case 'error':
         this.#onError(message.code, message.message);
         break;
       case 'pong':
+        // This only shows that the connection is alive.
         return;
     }
     this.#proceed();
@@ -302,6 +311,7 @@ export class Client {
     if (event.type === 'failed' || event.type === 'no.guess') this.view.download = null;
     switch (event.type) {
       case 'ready':
+        // The trainer has chosen an engine. This is unrelated to the message `ready`, which requests a task.
         this.view.engine = event.engine;
         this.view.engineReason = event.reason;
         break;
@@ -315,6 +325,7 @@ export class Client {
         this.#fail(event.reason);
         break;
       case 'guessed':
+        // These are predictions that the page has requested outside of any task.
         this.view.guesses = event;
         break;
       case 'no.guess':
@@ -322,6 +333,7 @@ export class Client {
         this.view.problem = event.reason;
         break;
       case 'own.unused':
+        // The run may no longer use the person's examples, for example because its privacy terms have changed.
         this.view.ownProblem = event.reason;
         break;
       case 'policy':
@@ -360,6 +372,7 @@ export class Client {
         this.#tasks.delete(task.lease);
         break;
       case 'refused':
+        // With `refuses_run`, the gateway assigns no more tasks of this run on this connection.
         this.#hasRefused = true;
         this.#returnTask(task, event.reason, { refuses_run: true });
         this.view.problem = `The tab has refused run ${task.task.run}, because ${event.reason}.`;

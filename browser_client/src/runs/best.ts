@@ -2,7 +2,8 @@
  * Decides which of a run's evaluated models is the best, and which score counts as its result.
  *
  * The held-out examples have two halves. The selection half chooses the round, and the report half measures it without
- * the bias of that choice. Small and old runs have no halves. `best_by` is the run's criterion, such as the accuracy.
+ * the bias of that choice. Small and old runs have no halves. `best_by` is the run's criterion: the name of the measure
+ * by which it compares models, such as `accuracy` or `loss`.
  * Mirrors agents/core/views/best.py.
  */
 import type { Halves, Score } from '../schemas/generated/events';
@@ -25,15 +26,16 @@ export function scoredRounds(view: RunView): ScoredRound[] {
 }
 
 /**
- * Return the evaluated models up to the one that web pages get (`shared_round`). Later ones were withheld from pages or
- * undone. A run that gives no model to web pages keeps all.
+ * Return the evaluated models without those that were discarded. Only a run that learns from a website's `visitors`
+ * discards any. The website uses the model of `shared_round`, and later models were withheld from it or undone.
  */
 export const keptRounds = (view: RunView): ScoredRound[] =>
   scoredRounds(view).filter(({ round }) => round <= (view.visitors?.shared_round ?? round));
 
 /**
- * Return true if the models of two rounds were measured on the same examples. `pooled` lists the sites whose scores
- * make up each round's score. It is empty if the server evaluates, and then all rounds are comparable.
+ * Return true if the models of two rounds were measured on the same examples. If institutions (sites) evaluate on their
+ * own data, one of them can miss a round. `pooled` therefore lists the sites whose scores make up each round's score.
+ * It is empty if the server evaluates, and then all rounds are comparable.
  */
 export const areComparable = ({ pooled }: RunView, a: number, b: number): boolean =>
   pooled.get(a)?.join() === pooled.get(b)?.join();
@@ -46,7 +48,7 @@ export function bestRound(view: RunView): ScoredRound | null {
   const scored = scoredRounds(view);
   const newest = scored.at(-1);
   if (newest === undefined) return null;
-  // Without interim models, the rounds are iterations of a solver, and only the last one is a result.
+  // A regression that is solved iteratively has no `interim_models`. Only its last round is a result.
   if (!view.has.interim_models) return newest;
 
   // `merit` is higher for a better score, and -Infinity if the score lacks the criterion. Without held-out examples on
@@ -66,8 +68,8 @@ export function bestRound(view: RunView): ScoredRound | null {
 }
 
 /**
- * Return true if a model's result is its score on the report half, because the selection half decides on early
- * stopping.
+ * Return true if a model's result must come from the report half alone. A run with early stopping (`has_stop_rule`) has
+ * used the selection half to decide when to end, so a score that includes that half would be too optimistic.
  */
 export const isIndependent = (view: RunView, { halves }: ScoredRound): boolean => view.has_stop_rule && halves !== null;
 

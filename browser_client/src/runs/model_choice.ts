@@ -19,8 +19,9 @@ interface RoundModel {
   /** The round whose model it continues. */
   readonly parent: number;
   /**
-   * Set if the last layer is solved from sums of features by class, from which the rounds since `first_removable` can
-   * be subtracted again. Null for a model that is trained in gradient steps.
+   * Null for a model that is trained in gradient steps. Otherwise the last layer (the head) is solved from the sums of
+   * each class's features over all rounds. The server can then take a round out of the model by subtracting that
+   * round's sums, but only for rounds from `head.first_removable` on.
    */
   readonly head: HeadCounts | null;
 }
@@ -50,9 +51,15 @@ export class ModelChoice {
   /** The latest round with a plan, and the latest one that has ended. */
   #planned = 0;
   #ended = 0;
-  /** A late score of this round or an earlier one no longer changes what pages get. */
+  /**
+   * A late score of this round or an earlier one no longer changes what pages get. For example, if round 5 is shared
+   * before the score of round 4 arrives, pages must not fall back to round 4. This number never decreases.
+   */
   #decided = 0;
-  /** The round with whose model new ones are compared. */
+  /**
+   * The round with whose model new ones are compared: the best one shared since the operator last intervened. Comparing
+   * with the latest shared model instead would let many small losses add up.
+   */
   #best = 0;
 
   constructor({ base_model, config, head }: DataOf<'fedbus.run.started'>) {
@@ -66,7 +73,10 @@ export class ModelChoice {
     return this.#planned > this.#ended ? this.#planned : null;
   }
 
-  /** Apply the run's next event. */
+  /**
+   * Apply the run's next event. A round is requested (`started`) and `planned`, and ends when it has `failed` or its
+   * model is `published`. Its evaluation can arrive during later rounds. Repeated or late plans and models are ignored.
+   */
   fold({ type, data }: KnownEvent): void {
     if (type === 'fedbus.round.started' && data.base_model) {
       // A request for a round names a model only if the operator has chosen one.
@@ -74,12 +84,14 @@ export class ModelChoice {
     } else if (type === 'fedbus.round.planned' && data.round > Math.max(this.#planned, this.#ended)) {
       this.#foldPlan(data);
     } else if (type === 'fedbus.round.failed') {
+      // The round has made no model, so pages and training keep theirs.
       this.#ended = Math.max(this.#ended, data.round);
     } else if (type === 'fedbus.model.published' && data.round > this.#ended) {
       this.#foldModel(data);
     } else if (type === 'fedbus.model.evaluated') {
       this.#foldScore(data);
     } else if (type === 'fedbus.evaluation.failed' && this.held_back.get(data.round) === 'unevaluated') {
+      // The model stays withheld, because nothing shows that it is good enough.
       this.held_back.set(data.round, 'failed');
     } else if (type === 'fedbus.run.finished') {
       // After the end of the run, no late model or score changes the choice.
@@ -150,10 +162,11 @@ export class ModelChoice {
     const ofRound = merit(updated, criterion);
     this.#merits.set(0, ofBase).set(round, ofRound);
     const wasHeldBack = this.held_back.delete(round);
+    // A model that was shared without waiting for its score needs no decision.
     if (!wasHeldBack) return;
     // The operator can choose a model without a score. The base model always has one.
     const best = this.#merits.get(this.#best) ?? ofBase;
-    // `lowestMerit` is the limit for "clearly worse".
+    // A model is clearly worse if it is below the 95% confidence interval of the best one's score.
     if (ofRound < lowestMerit(best, criterion, testExamples)) {
       this.held_back.set(round, 'worse');
     } else if (round > this.#decided) {

@@ -1,9 +1,5 @@
 /**
  * Explains in sentences why a round took as long as it did, for the page of that round.
- *
- * The sentences depend on flags in `round.has`. With `labels`, the users are simulated, and any free client trains
- * their tasks. Otherwise each site or website visitor trains its own examples. With `places`, any visitor may take a
- * task, so only the client's name tells who did. Without `user_figures`, updates are masked and report no times.
  */
 import type { RunContents } from './contents';
 import { formatSeconds } from './durations';
@@ -11,12 +7,14 @@ import { isCounted, type RoundView, type TaskView } from './round_view';
 import { median } from './statistics';
 import { roundSeconds, secondsByStage, secondsWaited, type Stage, STAGES, usualSeconds } from './timing';
 
+/** The words for each stage. `updates` replaces `waiting` and `training` if the clients report no times. */
 const ACTIVITIES: Readonly<Record<Stage, string>> = {
   labelling: 'labelling the examples',
   planning: 'planning the round',
   waiting: 'waiting for clients to connect, load and upload',
   training: 'predicting and training',
   updates: 'waiting for updates',
+  // With secure aggregation, helpers are the parties that unmask the sum of the updates.
   helpers: 'waiting for the helpers',
   aggregation: 'aggregating the updates',
   evaluation: 'evaluating the new model',
@@ -38,6 +36,7 @@ export function explainRound(round: RoundView, others: readonly RoundView[]): re
   const seconds = roundSeconds(round);
   if (seconds === null) return [];
   const usual = usualSeconds(others);
+  // A round may first wait until the server has labelled the users' examples. `seconds` does not include that time.
   const took = `Round ${round.round} took ${formatSeconds(seconds)}${round.labelled_at === null ? '' : ' after the labelling'}`;
   const sentences = [
     usual === null
@@ -56,10 +55,13 @@ export function explainRound(round: RoundView, others: readonly RoundView[]): re
   }
   const last = lastCountedTask(round);
   if (last !== null && !round.has.labels) {
-    // Sites and visitors never wait for a free client, so the sentences about clients below do not apply.
+    // The server has `labels` only for simulated users, whose tasks wait for any free client. Here, institutions or a
+    // website's visitors train their own examples, so the sentences about clients below do not apply. Visitors take
+    // numbered tasks (`places`), so only the client's name tells who has sent the update.
     const sender = round.has.places ? last.client : last.user;
     return [...sentences, `The last update came from ${sender}.`];
   }
+  // Without `user_figures`, updates are masked and report no times.
   if (last !== null) sentences.push(...aboutLastUpdate(last, round.has.user_figures));
   const clients = clientCount(round);
   const usualClients = median(others.map(clientCount).filter((count) => count > 0));
@@ -70,6 +72,7 @@ export function explainRound(round: RoundView, others: readonly RoundView[]): re
   return sentences;
 }
 
+/** Put a stage into words. Runs with `places` wait for visitors, and in some runs clients skip the `predictions`. */
 function activityIn(stage: Stage, has: RunContents): string {
   if (stage === 'waiting' && has.places) return 'waiting for visitors';
   if (stage === 'training' && !has.predictions) return 'training';

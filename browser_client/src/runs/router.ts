@@ -20,6 +20,9 @@ type StoredEvent = Omit<Delivery, 'round'>;
 /**
  * Routes the events of one run. An update goes to the open round at once. If that round closes without it, the next
  * round receives it again.
+ *
+ * For example, round 3 receives updates with the sequences 40 and 42, and then closes with `through: 40`. Update 42
+ * stays in `#undecided`, and is delivered to round 4 as soon as that is planned.
  */
 export class RoundRouter {
   /** Digest of each planned round's base model. */
@@ -37,7 +40,7 @@ export class RoundRouter {
    * sequence, or for the rejection of a published update the sequence of that update.
    */
   #undecided: { readonly position: number; readonly stored: StoredEvent }[] = [];
-  /** The own round of each update without an open task, by sequence. */
+  /** For each unexpected update, by its sequence, the round that it names. Its rejection must go to the same round. */
   readonly #refused = new Map<number, number>();
 
   constructor(
@@ -52,8 +55,10 @@ export class RoundRouter {
     const toOwnRound = { ...stored, round: event.data.round };
     switch (event.type) {
       case 'fedbus.round.planned':
+        // The round opens, and also receives the updates that came too late for the previous one.
         return [toOwnRound, ...this.#plan(event.data)];
       case 'fedbus.task.assigned':
+        // From now on, exactly one update is expected for this round and user.
         this.#openTasks.add(keyOf(event.data));
         return [toOwnRound];
       case 'fedbus.update.submitted': {
@@ -67,9 +72,11 @@ export class RoundRouter {
       case 'fedbus.update.rejected':
         return this.#reject(event.data, stored);
       case 'fedbus.round.closed':
+        // The round keeps the updates up to `through`, and leaves later ones to the next round.
         this.#end(event.data.round, event.data.through);
         return [toOwnRound];
       case 'fedbus.round.failed':
+        // A failed round ends the run.
         this.#end(event.data.round, null);
         return [toOwnRound];
       default:

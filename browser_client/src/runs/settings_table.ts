@@ -1,12 +1,5 @@
 /**
  * Flattens a run's settings into the rows of a table, explains each row, and finds the rows in which runs differ.
- *
- * Some settings are present only in certain runs, and so tell the kind of run:
- * - `sites`: institutions train on data that they keep.
- * - `visitors.places`: the visitors of a website train. A place is a task of a round that any of them may take.
- * - `fit`: a regression is solved from sums, without the settings of federated averaging.
- * - `code_digest`: the users train with their own code.
- * - `protection.enabled`: updates are masked.
  */
 import { NO_LAST_ROUND, type Simulated } from '../schemas/generated/events';
 import type { Ref } from '../schemas/generated/protocol';
@@ -52,11 +45,14 @@ export const keyOf = (path: string): string => keys.get(path) ?? path;
 
 /** Return what a setting with this value means, or an empty text for a row that users cannot set. */
 export function meaningOf(name: string, value: string, settings: Flat = new Map()): string {
+  // Only a run at sites, which are institutions with their own data, has the setting `sites`. Its deadline does not end
+  // a round, but limits how long a site may stay away before the round goes on without it.
   if (name === 'quorum.deadline_s' && settings.has('sites'))
     return 'Seconds of absence after which a round with its quorum excuses a site.';
   if (name === 'strategy' && value === 'scaffold') {
     return 'SCAFFOLD: clients correct their steps by how far they drift apart.';
   }
+  // Only a run that learns from a website's visitors has `places`, the tasks of a round that any visitor may take.
   if (settings.has('visitors.places') && FOR_VISITORS.has(name)) return FOR_VISITORS.get(name)!;
   return helpTexts.get(name) ?? '';
 }
@@ -75,13 +71,16 @@ export interface RunStart {
   readonly simulated?: Partial<Simulated> | null;
 }
 
-/**
- * The settings that have no effect at sites, in the users' own code, with visitors, and in fits. The patterns match
- * whole dotted names, while the set has only their first parts.
- */
+/** Sites bring their own labelled data, and a round waits for them without a grace period or extensions. */
 const NOT_AT_SITES = /^(images_per_user|partition|labelling\..*|quorum\.(grace_s|extensions))$/;
+/** In a run with a `code_digest`, users train with their own code, which replaces the built-in training loop. */
 const NOT_IN_CODE = /^training\.(epochs|select|batch_size|augmentation.*)$/;
+/** Visitors bring their own labelled examples and come at any time, so there is no list of users and no deadline. */
 const NOT_WITH_VISITORS = /^(users|fraction|data|partition|labelling\..*|quorum\.(deadline_s|extensions))$/;
+/**
+ * A `fit` solves a regression from sums, so it averages no updates and chooses no best round. Unlike the patterns
+ * above, this set has only the first parts of dotted names.
+ */
 const NOT_IN_FITS = new Set<string>([...OF_AVERAGING, 'max_update_norm', 'best_by', 'base model']);
 
 /** Digits of a SHA-256 that are shown: enough to distinguish two objects. */
@@ -107,7 +106,8 @@ export function settingsOf(start: RunStart | null): Flat {
   all.set('artifacts', shortDigest(start.artifacts.sha256));
   all.set('base model', shortDigest(start.base_model.sha256));
   if (all.has('protection.enabled')) {
-    // With masks, clients always clip their updates and all have the same weight, whatever these settings say.
+    // This is secure aggregation. The server cannot inspect a masked update, so clients always clip their updates and
+    // all have the same weight, whatever these settings say.
     all.set('training.encoding', 'masked').set('over_norm', 'clip').set('equal_weights', 'true');
     if (all.get('max_update_norm') === 'none') all.set('max_update_norm', String(DEFAULT_CLIP_NORM));
   }

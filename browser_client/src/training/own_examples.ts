@@ -10,7 +10,7 @@ import type { Terms } from '../privacy/policy';
 import type { Task, UpdateMetrics } from '../schemas/generated/protocol';
 
 export interface OwnExamples {
-  /** The run that may use the examples, or null for the places of any run. */
+  /** The run that may use the examples. With null, any run may, but only in tasks without a shard. */
   readonly run: string | null;
   /**
    * The privacy terms that the person has agreed to, or null for a run without masks. The run's terms must equal them.
@@ -20,11 +20,14 @@ export interface OwnExamples {
   readonly shard: Uint8Array<ArrayBuffer>;
   /** The class of each example. Examples with null are not trained on. */
   readonly labels: readonly (number | null)[];
-  /** True if strangers share the token, so that they can download what the run keeps for a user. */
+  /**
+   * True if strangers share the page's access token. They could download a personal model that the server stores for a
+   * user, so runs with such stored state must not use the examples.
+   */
   readonly isPublic?: boolean;
   /** True if the person has agreed to send the sums of each class's features. The examples are then not trained on. */
   readonly sendsClassSums?: boolean;
-  /** The rounds in which earlier workers of this page have used the examples. */
+  /** The rounds that used the examples before this worker started. The worker does not use them there again. */
   readonly usedRounds?: readonly number[];
   /** Multiplies the update. The classroom demonstration uses it to show what an attacker can do. */
   readonly scale?: number;
@@ -42,8 +45,9 @@ export interface Verdicts {
 }
 
 /**
- * Return the metrics with a visitor's totals, including the new examples. Only an example's first prediction counts as
- * right or wrong, because later models may have been trained on it. `isEstimate` is true for a regression model.
+ * Add two running totals to the metrics: how many of the visitor's examples a model has predicted (`judged`), and how
+ * many of them wrongly (`corrected`). Only an example's first prediction counts, because later models may have been
+ * trained on it. `isEstimate` is true for a regression model.
  */
 export function withVerdicts(
   metrics: UpdateMetrics,

@@ -1,17 +1,11 @@
 /**
- * Queues the work for the engine of the training worker: a gateway's tasks, and the predictions ("guesses") that the
- * page requests in between. It runs them one after another, and reports each as `TrainerEvent`s.
+ * Queues the work of the training worker: the tasks that the server (the gateway) assigns, and the predictions
+ * ("guesses") that the page requests in between. They share one engine, a runtime such as onnxruntime on the GPU. So
+ * they run one after another, and each is reported in `TrainerEvent`s.
  *
- * A task is one user's work in one round, and its lease identifies it. Its shard is the file with that user's examples.
- * "Own" examples are those of the person at this browser, which take the place of a shard if `Admission` allows it.
- *
- * A task of a protected run has `terms`, such as the noise, and its update is masked. The task of a website's visitor
- * has no shard, so it needs own examples. A headless tab trains without showing anything to a person.
- *
- * A task contains only references to files. Its `state` is what some methods store for a user between rounds. From its
- * `spec`, `Rounds` loads what all tasks of the round share: settings, the model's `manifest`, the `base` parameters,
- * SCAFFOLD's `control` variate, the positions of the `personal` parameters that users do not share, the `taskType` that
- * decodes shards, and the `job` for which the pool opens an engine.
+ * A task is one user's work in one round, and its lease is the id under which the gateway has assigned it. It refers to
+ * files with the round's settings (`spec`) and with the user's examples (`shard`). "Own" examples are those of the
+ * person at this browser, which take the place of a shard if `Admission` allows it.
  */
 import { type FeatureCache, MemoryFeatures } from '../objects/feature_cache';
 import { sha256Hex } from '../objects/digest';
@@ -38,7 +32,10 @@ import { readVector } from './user_state';
 
 type GuessCommand = Extract<TrainerCommand, { readonly type: 'guess' }>;
 
-/** Most bytes of shards in the memory of a headless tab. 2,000 photos of 224 × 224 pixels have 301 MB. */
+/**
+ * Most bytes of shards in the memory of a headless tab, which trains without showing anything to a person. 2,000 photos
+ * of 224 × 224 pixels have 301 MB.
+ */
 const KEPT_SHARD_BYTES = 320 * 2 ** 20;
 
 export class TaskRunner {
@@ -124,18 +121,23 @@ export class TaskRunner {
     // 1. Load the round, and check that the tab may train for it.
     this.objects.need('task', [task.spec, ...userObjects(task)]);
     const round = await this.#rounds.get(task.spec);
+    // All tasks of the round share these: `base` has the parameters to start from, `control` is SCAFFOLD's variate, and
+    // `personal` has the positions of the parameters that users keep to themselves.
     const { spec, manifest, taskType, base, control, personal } = round;
-    // `pack` later encodes or masks the update, as these terms require.
+    // `terms` are the run's verified privacy settings, such as the noise, or null if updates are not masked. `pack`
+    // later encodes or masks the update accordingly.
     const { terms, pack } = await this.#admission.admit(task, spec);
 
     // 2. Choose the examples. The user's shard is loaded even if own examples replace it. Otherwise a gateway could
     // withhold the shard, and conclude from a finished task that this person has own examples.
+    // The task of a website's visitor has no shard, and so needs own examples.
     const usersShard = task.shard && (await this.#shardBytes(task.run, task.shard));
     this.#current!.isMasked = terms !== null;
     const own = await this.#admission.ownFor(task, spec, terms);
     // The id is the key under which the shard's features are cached. `ownFor` has thrown if there are no examples.
     const id = `${spec.artifacts.sha256} ${task.shard?.sha256}`;
     const shard = own === null ? { ...taskType.decode(usersShard!), id } : this.#shardOf(own, round);
+    // Some methods store a vector for each user between rounds, such as a control variate or a personal model.
     const state =
       task.state === null ? null : readVector(await this.objects.get(task.state), base.length, "the user's state");
     const trainedTask = own === null ? task : { ...task, labels: own.labels };
@@ -153,7 +155,7 @@ export class TaskRunner {
       terms,
     });
 
-    // 3. Train. If the engine fails, the next one starts over.
+    // 3. Train. The pool opens the round's model (`job`) in an engine. If that fails, the next engine starts over.
     const featureCache = own === null ? this.usersFeatures : this.#ownFeatures;
     const result = await this.engines.use(round.job, featureCache, (engine, layers) => {
       engineReadyAt = performance.now();

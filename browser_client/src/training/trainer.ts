@@ -33,12 +33,13 @@ export interface TrainerSettings extends EngineSettings {
 }
 
 export type TrainerCommand =
+  /** Configure the worker. This must be the first command. */
   | { readonly type: 'settings'; readonly settings: TrainerSettings }
   /** Refuse the runs that protect updates less than this policy demands. */
   | { readonly type: 'policy'; readonly policy: Policy }
   /** Load the engine and measure its speed. */
   | { readonly type: 'measure' }
-  /** Open a model ahead of its first task. */
+  /** Open a model ahead of its first task. `artifacts` refers to the manifest that lists the model's files. */
   | { readonly type: 'open'; readonly artifacts: Ref }
   /** Download the data of a task, while another one may be training. */
   | { readonly type: 'prepare'; readonly lease: string; readonly task: Task }
@@ -95,22 +96,26 @@ export type TrainerEvent =
     }
   /** No engine can train in this browser. */
   | { readonly type: 'unable'; readonly reason: string }
+  /** `loaded` bytes of the file `ref` have arrived. The download is complete when they reach `ref.size`. */
   | { readonly type: 'download'; readonly ref: Ref; readonly loaded: number }
+  /** A task's data are loaded, and the work on it begins. */
   | ({ readonly type: 'started'; readonly lease: string } & TaskContents)
-  /** The most probable classes of each example, the best first. */
+  /** Answers the command `guess` with the most probable classes of each example, the best first. */
   | { readonly type: 'guessed'; readonly id: number; readonly guesses: readonly (readonly Guess[])[] }
   /** The person's examples are not used for their run any more. */
   | { readonly type: 'own.unused'; readonly reason: string }
   /** Confirms the command `policy`. All following events are based on the new policy. */
   | { readonly type: 'policy' }
-  /** The classes could not be predicted. */
+  /** The command `guess` has failed. */
   | { readonly type: 'no.guess'; readonly reason: string }
+  /** A task has advanced. `predictions` has the class index of each example that the model has predicted so far. */
   | {
       readonly type: 'progress';
       readonly lease: string;
       readonly progress: TaskProgress;
       readonly predictions: readonly number[];
     }
+  /** A task is complete. `bytes` is its encoded or masked update, ready for the upload, and `sha256` their digest. */
   | {
       readonly type: 'done';
       readonly lease: string;
@@ -120,10 +125,14 @@ export type TrainerEvent =
       /** In a protected run, the seed of each mask, encrypted for its helper. */
       readonly seals?: readonly string[];
     }
+  /** The running task has stopped without an update, because of the command `drop`. */
   | { readonly type: 'dropped'; readonly lease: string }
-  /** The tab does not take part in the task's run. */
+  /** The tab refuses the task's whole run, for example because it protects updates less than the policy demands. */
   | { readonly type: 'refused'; readonly lease: string; readonly reason: string }
-  /** In a protected run (`isMasked`), the reason must stay on this device, since it could reveal the examples. */
+  /**
+   * An error has ended the task. In a protected run (`isMasked`), the reason must stay on this device, since it could
+   * reveal the examples.
+   */
   | { readonly type: 'failed'; readonly lease: string; readonly reason: string; readonly isMasked?: boolean };
 
 /** Runs tasks one after another and reports their progress. */

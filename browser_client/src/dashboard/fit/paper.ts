@@ -1,6 +1,7 @@
 /**
- * Collects what the report of a fit shows from the events of its run. In a fit, sites send sums over their rows, from
- * which the server solves a regression model. The report has the tables and figures of a research paper.
+ * Collects the contents of the report on a regression model (a "fit") from the events of its run. Sites, such as
+ * hospitals, send sums over the rows of their tables, from which the server solves the model. The report has the tables
+ * and figures of a research paper.
  */
 import { estimatesFromAllRows } from '../../runs/contents';
 import type { Playback } from '../../runs/playback';
@@ -19,9 +20,9 @@ export interface PaperSite {
 
 export interface Paper {
   readonly result: FitResult;
-  /** Whether the estimates also rest on the rows that sites hold out. */
+  /** Whether the estimates also use the rows that sites hold out for scoring, as those of a linear model do. */
   readonly usesAllRows: boolean;
-  /** Whether masks hide the sums of single sites. */
+  /** Whether the run uses secure aggregation, so that the server has seen only the total of all sites' sums. */
   readonly isMasked: boolean;
   /** The sites that the reader may see. A simulation with prepared data has none. */
   readonly sites: readonly PaperSite[];
@@ -56,7 +57,8 @@ export function paperOf(playback: Playback, result: FitResult, only: string | un
 /** Describe a site after the final round. `joined` is the event with which it has replied to the start of the run. */
 function siteAfter(round: number, { user, joined, evaluations }: RealUser): PaperSite {
   const evaluation = evaluations.get(round);
-  // `doubts` are the site's warnings about its data. With too few rows or cases, it stays out of the fit.
+  // `doubts` are the site's warnings about its data. With too few rows, or too few with the outcome (cases), it sends
+  // no sums, and so stays out of the fit.
   const abstains = joined?.doubts.some((doubt) => doubt === 'few_rows' || doubt === 'few_cases');
   const remarks = [abstains && 'it sent no sums', problemOf(joined) || problemOf(evaluation)];
   return { name: user, evaluation, remark: remarks.filter(Boolean).join('; ') };

@@ -15,8 +15,10 @@ import { Row } from './table_rows';
 
 export function Scores({ paper, view }: { paper: Paper; view: RunView }): JSX.Element {
   const { sites, evaluation: pooled } = paper;
-  // The criterion is the AUC for a logistic model, R² for a linear one, and the concordance for survival.
+  // The criterion is the key of the measure in the table: the AUC for a logistic model, R² for a linear one, and the
+  // concordance for survival. `metric` names and formats its values.
   const criterion = fitCriterion(view.has);
+  // The metric calls the AUC a mean over the classes. Two classes have the same AUC, so the word "mean" is dropped.
   const metric = metricBy(criterion, view.kind);
   const name = paper.result.classes.length === 2 ? 'AUC' : capital(metric.name);
   // The last argument of `valueIn` matters only for criteria of a single class, which these are not.

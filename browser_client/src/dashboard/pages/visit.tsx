@@ -1,9 +1,7 @@
 /**
  * The page on which this tab takes part in a run as a website's visitor would, through the element `<fedbus-client>`.
  *
- * The run's offer contains its terms of privacy. They are signed by its helpers, the parties that together unmask the
- * sum of the updates, and are null if the run has no masks. The page shows the element only if the terms meet what the
- * person demands, such as masks or certain helpers.
+ * The page shows the element only if the run protects updates as well as the person demands.
  */
 import type { JSX } from 'preact';
 import { useEffect } from 'preact/hooks';
@@ -16,15 +14,19 @@ import { Heading } from '../parts/heading';
 import { obstacleOf, useOffer } from '../parts/offer';
 
 /**
- * Show the element, or why the tab does not train. This needs a gateway and a `visitedRun`, so reports lack the page.
+ * Show the element, or why the tab does not train. The caller ensures that there is a connection to the server (`api`
+ * and `tab`), and a run that this tab can join as a visitor (`visitedRun`).
  */
 export function VisitPage(): JSX.Element {
   const { api, tab, visitedRun, runList } = useModel();
+  // The offer has the run's privacy settings, such as its noise, as `terms`. They are null if updates are not masked.
+  // The offer itself is null during their verification, and has the state `open` once that has succeeded.
   const offer = useOffer(visitedRun!);
-  // The element does not know the person's demands, so they are checked here. An offer is `open` once its terms are
-  // verified. The argument `true` also rules out terms that are too weak for a person's own examples.
+  // The element does not know the least protection that the person has chosen (`policy`), so it is checked here. The
+  // argument `true` also rules out the little noise and few users that are meant only for simulations.
   const isAllowed = offer?.state === 'open' && obstacleOf(offer.terms, tab!.demands.policy, true) === null;
-  // Store the keys of new helpers, so that the browser notices if a later run has other keys under their names.
+  // Helpers are the parties that sign the terms and together unmask the sum of the updates. Store the keys of new ones,
+  // so that the browser notices if a later run has other keys under their names.
   useEffect(() => {
     if (isAllowed && offer.terms !== null) tab!.demands.remember(offer.terms);
   }, [isAllowed, offer]);
@@ -35,6 +37,7 @@ export function VisitPage(): JSX.Element {
     }
     // The terms are still missing or are invalid, which this card explains.
     if (offer?.state !== 'open') return <OwnConsent runs={[visitedRun!]} offer={offer} ownNoun="examples" />;
+    // The terms are valid but unacceptable. Show why, with the form in which the person can change their demands.
     return (
       <>
         <Obstacle terms={offer.terms} isOwn />

@@ -1,6 +1,7 @@
 /**
  * Warns above a run's figures if they may mean little: the model is no better than a guess, the checks of the data have
- * found something, or a site has doubts about its data. Mirrors agents/core/views/doubts.py.
+ * found something, or a site has doubts about its data. A site (`real_users`) is an institution that trains on its own
+ * data. Mirrors agents/core/views/doubts.py.
  */
 import type { JSX } from 'preact';
 import { keptRounds, type ScoredRound } from '../../runs/best';
@@ -15,6 +16,7 @@ import type { OpenRun } from '../model';
 import { runStartOf } from '../run_objects';
 import { Warning } from './elements';
 
+/** Show a banner for each warning. `details` has the latest evaluation's results by class, or is null without them. */
 export function Doubts({ run, details }: { run: OpenRun; details: ClassResults | null }): JSX.Element[] {
   const { view } = run.playback;
   const findings = runStartOf(run)?.findings ?? [];
@@ -24,9 +26,10 @@ export function Doubts({ run, details }: { run: OpenRun; details: ClassResults |
 
 /** Return a sentence if the run has ended with a model that is no better than a guess. */
 function doubtsOfModel(view: RunView, details: ClassResults | null): string[] {
-  // This is the last evaluated model, apart from later ones that were undone or withheld from web pages.
+  // Judge the last evaluated model. If a website embeds the run, `keptRounds` ends with the model that it uses.
   const last = keptRounds(view).at(-1);
-  // Without interim models, rounds are the iterations of a regression's solver, so an aborted run has no result.
+  // Normally each round gives a usable model (`interim_models`), so any ended run has a result. The rounds of a
+  // regression are only iterations of its solver, so it must have completed. Round 0 is the model before training.
   const hasResult = view.has.interim_models ? view.finished_at !== null : view.status === 'completed';
   if (!hasResult || last === undefined || last.round === 0) return [];
   // Judge a regression (`coefficients`) by its AUC first. For a rare outcome, its probabilities can be useful although
@@ -41,6 +44,7 @@ export function unbeatenGuess(score: ScoredRound['score'], details: ClassResults
   const estimatesQuantity = score.mean_absolute_error !== null;
   // For a model that estimates a number, `accuracy` holds R², which is 0 for always guessing the mean.
   if (estimatesQuantity) return score.accuracy! > 0 ? '' : 'the mean of the held-out examples';
+  // `updated` stands for the trained model. The diagonal of its confusion matrix counts the correct predictions.
   const classes = details === null ? [] : measuredClasses(details, 'updated');
   if (classes.length < 2) return '';
 
@@ -59,6 +63,7 @@ export function unbeatenGuess(score: ScoredRound['score'], details: ClassResults
   const accuracyOf = (count: number): string => percent(count / total, 1);
   let text = `the most frequent class: accuracy ${accuracyOf(correct)} against ${accuracyOf(correctByGuess)}`;
   if (correct > correctByGuess) text += ', which is within chance';
+  // A high AUC means that the probabilities tell the classes apart, even if the largest class always wins.
   const auc = score.auc ?? 0;
   if (auc >= USEFUL_AUC) text += `; only its probabilities are better (AUC ${auc.toFixed(3)})`;
   return text;

@@ -1,4 +1,7 @@
-/** The chart of how a run's models improve, with the controls that choose its criterion (such as F1) and its x axis. */
+/**
+ * The chart of how a run's models improve, with the controls that choose its x axis and its criterion. A criterion is
+ * the key of the plotted measure, such as `accuracy`, `f1` or `loss`. `metricBy` gives its display name and format.
+ */
 import type { JSX } from 'preact';
 import { useState } from 'preact/hooks';
 import { modelCurve, ownCurve, type XAxis } from '../../runs/curves';
@@ -23,16 +26,19 @@ export function lastRoundOfAxis(done: number, needed: number): number {
 /** The curve of a chosen criterion, by round or by time. `baseName` names the model of round 0. */
 export function Curves({ view, baseName }: { view: RunView; baseName: string }): JSX.Element {
   const [axis, setAxis] = useState<XAxis>('round');
-  // `criteriaOf` leaves out the loss, which `reportedCriteria` adds if the run reports it.
+  // Offer every measure that the run has. `criteriaOf` lists all but the loss, which `reportedCriteria` adds.
   const criteria = new Set([...criteriaOf([view]), ...reportedCriteria(view)]);
   const [criterion, criterionSelect] = useCriterion([view], [...criteria]);
   const metric = metricBy(criterion, view.kind);
-  // Leave room for coming rounds only if they arrive at a foreseeable pace, unlike those that wait for visitors.
+  // Leave room for coming rounds only if they arrive at a foreseeable pace. Rounds that wait for the visitors of a
+  // website do not.
   const showsComingRounds = axis === 'round' && view.has.pace;
   const end = showsComingRounds ? lastRoundOfAxis(roundsDone(view), roundsNeeded(view)) : undefined;
+  // This is the noun for the run's data: "images" or "examples".
   const things = thingsOf(view.kind);
   const points = modelCurve(view, axis, criterion);
-  // Without held-out examples on the server, each site scores the model, and the curve shows their pooled score.
+  // Without held-out examples on the server, each participating institution (a site) scores the model on its own data,
+  // and the curve shows their combined score.
   const curves: Curve[] = [
     { name: view.has.held_out ? `held-out ${things}` : 'sites pooled', colour: 'accent', points },
     { name: baseName.replace(/^the /, ''), colour: 'soft', points: baseLine(points, end), dashed: true },

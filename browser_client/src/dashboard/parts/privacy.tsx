@@ -4,9 +4,6 @@
  * In a protected run, clients hide their updates under random masks. Helpers are separate parties, all of which are
  * needed to remove the masks, and they do so only for the sum of a round. A client sends each helper a seal, which is
  * the encrypted seed of one mask. With noise, each round spends a part of a budget ε of differential privacy.
- *
- * The terms are the noise and the budget that the helpers have signed. `real_users` are sites, such as hospitals.
- * `BLANK_METRICS` is a sentence on why a masked update reports no figures.
  */
 import type { JSX } from 'preact';
 import { formatSeconds } from '../../runs/durations';
@@ -35,11 +32,15 @@ export const MaskedChip = (): JSX.Element => (
 export function Privacy({ view }: { view: RunView }): JSX.Element | null {
   const { protection } = view;
   if (protection === null) return null;
+  // `terms` has the noise and the budget that the helpers have signed, or is null until then. `spent` is null without
+  // noise. A clip norm is shown only if clients train by gradient steps, since sums of features or rows have none.
   const { terms, min_users } = protection;
   const spent = epsilonSoFar(view);
   const norm = currentRound(view)?.clip_norm ?? null;
   // The first note says who can unmask the updates, so it stands out.
   const [mainNote, ...otherNotes] = privacyNotes(view);
+  // The last paragraph says what is known of single users. Sites such as hospitals (`real_users`) publish some figures
+  // openly. For other users, `BLANK_METRICS` says that a masked update reports none.
   return (
     <Card title="Privacy" id="privacy">
       <div class="columns privacy">
@@ -78,7 +79,10 @@ export function Privacy({ view }: { view: RunView }): JSX.Element | null {
   );
 }
 
-/** List the helpers. A key is null until its helper joins, and the command that starts the helper is shown instead. */
+/**
+ * List the helpers. A key is null until its helper joins, and the command that starts the helper is shown instead.
+ * `OWN_HELPER` is run by the server's operator, so its command needs no address or token.
+ */
 function Helpers({ view, protection }: { view: RunView; protection: Protection }): JSX.Element {
   const round = currentRound(view);
   const isOpen = view.finished_at === null;
@@ -149,8 +153,9 @@ export function HelperSteps({ view, round }: { view: RunView; round: RoundView }
 }
 
 /**
- * Explain the means. `privacy` is null until the round has a result. `unclipped` is one of the three means, the share
- * of updates within the clip norm. It is null if they are too noisy to publish.
+ * Explain the means. Each client masks three figures along with its update: its accuracy, its loss, and whether the
+ * update was within the clip norm. The server thus learns only their means. `privacy` is null until the round has a
+ * result. `unclipped` is the third mean, and is null if they are too noisy to publish.
  */
 function aboutMeans(privacy: RoundView['privacy']): string {
   if (privacy === null) return 'The sum of the round contains three means instead.';

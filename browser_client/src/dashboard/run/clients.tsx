@@ -12,8 +12,8 @@ import { currentTask } from './client_activity';
 const MAX_CLIENTS = 100;
 
 /**
- * The clients that took part in a run and, until it ends, all that are connected to the gateway: their training engine,
- * updates, speed and current tasks.
+ * Show the clients that took part in a run and, until it ends, all that are connected to the gateway, fedbus's server.
+ * Below a client's name is its engine, the runtime with which it trains, such as PyTorch or onnxruntime.
  */
 export function Clients({ view }: { view: RunView }): JSX.Element | null {
   // The gateway reports who is connected now, while `view.clients` comes from the run's events. A client can be in
@@ -25,7 +25,7 @@ export function Clients({ view }: { view: RunView }): JSX.Element | null {
     .map((name) => ({ name, inRun: view.clients.get(name), connection: connected.get(name) }));
   const [shown, showAllButton] = useFirstRows(rows, MAX_CLIENTS, 'devices');
   if (rows.length === 0) return null;
-  // Masked updates report no counts or times, from which the speed would follow.
+  // With secure aggregation, updates report no counts or times (`user_figures`), from which the speed would follow.
   const hasSpeeds = view.has.user_figures;
   const speed = {
     text: 'Examples/s',
@@ -58,7 +58,10 @@ function speedText(client: RunClient | undefined): string {
   return toDecimals(client.trained_images / client.train_s, 0);
 }
 
-/** Describe a client's task in this run, or else count the tasks that it holds at the gateway. */
+/**
+ * Describe a client's task in this run. Without one, show its number of `leases`, which are the unfinished tasks of any
+ * run that the gateway has assigned to it.
+ */
 function tasksText(view: RunView, inRun: RunClient | undefined, connection: ClientLine | undefined): string {
   const task = inRun && currentTask(view, inRun);
   if (task) return task;

@@ -2,12 +2,7 @@
  * Decides what the top of a run's page says about the run's situation. status.tsx draws it.
  *
  * A run learns from simulated users, for whom devices train, from sites such as hospitals (`real_users`), or from the
- * visitors of websites. "Pages" are the web pages that embed its model, and a model that is "held back" is not given to
- * them. That is unrelated to held-out examples, which are the test set. A protected run masks its updates, and needs
- * separate parties, its helpers, to unmask their sum.
- *
- * `view` is the state that the run's events add up to, and `view.last_at` the time of the latest one. `view.visitors`
- * is null unless the run has visitors. Its `shared_round` is the round whose model pages get.
+ * visitors of websites. `view` is the state that its events add up to, and `view.last_at` the time of the latest one.
  */
 import { about, duration, formatSeconds } from '../../runs/durations';
 import { timeLeft } from '../../runs/pace';
@@ -37,7 +32,7 @@ export interface Presence {
    * The number of connected clients. Null for a recorded file, during a replay, and without an administrator's token.
    */
   readonly devices: number | null;
-  /** The connection of each site. Empty if they are unknown. */
+  /** The state of each site's connection by its name, such as `connected` or `revoked`. Empty if they are unknown. */
   readonly sites: ReadonlyMap<string, string>;
 }
 
@@ -46,16 +41,22 @@ export interface Presence {
  * another gateway, whose connections this one does not count.
  */
 const QUIET_MS = 30_000;
-/** Milliseconds without an event after which the page no longer claims that all is well. An agent may be down. */
+/**
+ * Milliseconds without an event after which the page no longer claims that all is well, since a process of the server
+ * may be down. It is longer than `QUIET_MS`, so that missing devices are reported first, as the more specific cause.
+ */
 const SILENT_MS = 120_000;
 
 /** Return how the run has ended, or its first obstacle, or else what comes next. */
 export function situationOf(view: RunView, presence: Presence): Situation {
   if (view.finished_at !== null) return ending(view);
   const title = capital(statusText(view, currentRound(view)));
+  // A protected run masks its updates, and needs separate parties, its helpers, to unmask their sum. While the server
+  // still labels the examples, a missing helper delays nothing.
   if (absentHelpers(view).length > 0 && view.status !== 'labelling') {
     return { tone: 'waiting', title, text: 'A protected run needs all of its helpers.', step: 'see-helpers' };
   }
+  // This status means that nobody has requested round 1 yet.
   if (view.status === 'waiting') {
     return { tone: 'waiting', title, text: 'The run is ready. Later rounds follow by themselves.', step: 'start' };
   }
@@ -63,11 +64,12 @@ export function situationOf(view: RunView, presence: Presence): Situation {
     const text = 'Nothing trains until a browser tab or a client takes part.';
     return { tone: 'waiting', title: 'Waiting for a device', text, step: 'add-device' };
   }
-  // `totals` has an entry for each visitor who has sent an update.
+  // `visitors` is null unless the run learns from visitors. `totals` has an entry for each one who has sent an update.
   if (view.visitors?.totals.size === 0) {
     const text = 'Put the model on your page, or share a link to it.';
     return { tone: 'waiting', title: 'Waiting for the first visitor', text, step: 'embed' };
   }
+  // The web pages that embed the run get the model of `shared_round`, which can be older than the newest one.
   if (heldBackText(view) !== '') {
     const text = `${heldBackText(view)} Pages keep ${modelName(view.visitors!.shared_round)}.`;
     return { tone: 'waiting', title: 'Pages do not get the newest model', text, step: 'see-rounds' };
@@ -84,7 +86,10 @@ export function situationOf(view: RunView, presence: Presence): Situation {
   return { tone: 'working', title, text: outlook(view, presence) };
 }
 
-/** Explain why pages do not get the newest model. The text is empty if they do, or if it only awaits its evaluation. */
+/**
+ * Explain why the newest model is "held back", that is, not given to the web pages that embed the run. The text is
+ * empty if they get it, or if it only awaits its evaluation on the held-out examples, the server's test set.
+ */
 export function heldBackText({ visitors }: RunView): string {
   if (visitors === null) return '';
   // `newest` is the round from which training continues, and `held_back` has the reason for each withheld round.
@@ -110,7 +115,10 @@ function lacksDevice(view: RunView, { now, devices }: Presence): boolean {
   return devices === 0 && now - Date.parse(view.last_at!) > QUIET_MS;
 }
 
-/** Describe each site that holds the run up. A site whose connection is unknown is presumed to be connected. */
+/**
+ * Describe each site that holds the run up. A site whose connection is unknown is presumed to be connected. `joined` is
+ * its reply to the start of the run, and a `withdrawn` site has left the run, so nothing waits for it.
+ */
 function siteTroubles(view: RunView, { sites }: Presence): string[] {
   return [...view.real_users.values()].flatMap(({ user, joined, withdrawn }) => {
     const connection = sites.get(user) ?? 'connected';
@@ -126,6 +134,7 @@ function outlook(view: RunView, { now, sites }: Presence): string {
   const ago = (time: string): string => `${duration(Math.max(0, now - Date.parse(time)) / 1_000)} ago`;
   // Places are tasks that wait for any visitor to come by, so a long silence is normal for them.
   if (view.has.places && currentRound(view)?.ended_at === null) {
+    // `counted_at` is when a round last took an update. An "answer" is an example that a visitor has labelled.
     const answered = [...view.rounds.values()].flatMap(({ counted_at }) => counted_at ?? []).at(-1);
     return `There is nothing to do.${answered ? ` The last answer came ${ago(answered)}.` : ''}`;
   }
@@ -158,6 +167,7 @@ function ending(view: RunView): Situation {
   const sentences = [];
   // A run without interim models is complete when it has converged, so its reason would only repeat the title.
   if (view.reason !== '' && view.has.interim_models) sentences.push(asSentence(view.reason));
+  // A simulation of devices has its own clock, so its duration is not real time.
   sentences.push(`It took ${took}${view.simulated?.devices ? ' of virtual time' : ''}.`);
   // Early stopping looks at one half of the held-out examples, so that the other half gives an unbiased result.
   if (view.has_stop_rule && view.base_halves !== null) {

@@ -3,8 +3,9 @@
  * update needs a "place": one of a round's tasks, which the gateway assigns to any visitor who asks.
  *
  * `Visitor` tells the courier when to ask. The courier then goes from `resting` or `warm` through `asking`, `computing`
- * and `uploading` back to `resting`. It owns a `Visit`, the training client with the engine and the connection. The
- * ledger is the browser's stored record of the examples and sent updates, which all its tabs share.
+ * and `uploading` back to `resting`. It owns a `Visit`, the training client. That has the connection to the gateway,
+ * and a worker with the runtime that computes (the engine). The ledger is the browser's stored record of the examples
+ * and sent updates, which all its tabs share.
  */
 import type { ActiveTask } from '../../gateway/client';
 import type { Ref } from '../../schemas/generated/protocol';
@@ -14,7 +15,10 @@ import type { Visit, VisitListeners, VisitState } from '../visit';
 import type { Entry, Ledger } from './kept';
 import type { Update } from './rule';
 
-/** Milliseconds within which a free place arrives. After them, the visitor is waiting for others. */
+/**
+ * Milliseconds within which the gateway assigns a place if one is free. Until then, the page says that the examples are
+ * being sent. After a longer wait, it says that they are queued.
+ */
 const USUAL_WAIT_MS = 1_500;
 
 /** The name under which a courier connects, and what the visitor has agreed to. */
@@ -44,11 +48,13 @@ export interface Sender {
 type State =
   /** The courier has neither a place nor a request for one. */
   | { readonly name: 'resting' }
-  /** It has opened the model in advance, and has never connected. */
+  /** It has opened the model while the visitor reads the consent. It will connect as `client`, but has not yet. */
   | { readonly name: 'warm'; readonly client: string }
   /** It has requested a place at the time `since`, and waits for the gateway to assign one. */
   | { readonly name: 'asking'; readonly since: number }
+  /** It has a place, and the worker computes the update from `load`. */
   | { readonly name: 'computing'; readonly load: Load }
+  /** The update is noted in the ledger, and the gateway has not yet accepted or rejected it. */
   | { readonly name: 'uploading'; readonly load: Load; readonly update: Update };
 
 export class Courier {
@@ -106,7 +112,11 @@ export class Courier {
     if (this.hasLostConnection) visit.reconnect();
   }
 
-  /** Stop asking for a place, and close after `lingerMs`. With Infinity, an idle courier stays open. */
+  /**
+   * Stop asking for a place. An idle `Visit` stays open for `lingerMs`, because opening the model again for another
+   * example is slow. Repeated calls do not extend that time. The caller passes Infinity while examples wait for a later
+   * round.
+   */
   rest(lingerMs: number): void {
     // The only way to withdraw a request for a place is to close its connection.
     if (this.#state.name === 'asking' || lingerMs === 0) this.close();
@@ -165,6 +175,7 @@ export class Courier {
     return isRecorded;
   }
 
+  /** Return the place without an update, by closing the connection. */
   #giveUp(): void {
     this.close();
     this.sender.onReturn(null);

@@ -4,12 +4,12 @@
  * of the examples' features for each class, and must count each example only once.
  *
  * A rule works on the ledger, the browser's stored record with an entry for each example (kept.ts). To send an update,
- * the visitor needs a place, which is one of the tasks of a round.
+ * the visitor needs a place: one of a round's tasks, which the server (the gateway) assigns to any visitor who asks.
  */
 import type { Places, SharedModel } from '../../schemas/generated/gateway';
 import type { Answer, Entry, Ledger } from './kept';
 
-/** The part of a round that the rules need. */
+/** The number of the open round, and the most examples that one of its updates may contain. */
 export type Round = Pick<Places, 'round' | 'max_examples'>;
 
 /** Whether a visitor needs a place now, in a later round, or not at all. */
@@ -18,15 +18,26 @@ export type Need = 'now' | 'later' | 'none';
 /** An update that is about to leave the browser. */
 export interface Update {
   readonly round: number;
+  /** The name of the task that the update fills. */
   readonly place: string;
   readonly sha256: string;
+  /** The id and the class index of each example from which the update was computed. */
   readonly answers: readonly Answer[];
 }
 
+/** Changes the ledger in place. */
 export type Edit = (ledger: Ledger) => void;
 
-/** Methods that begin with `note` change the ledger, and run in its transaction. */
+/**
+ * For each update, `Visitor` (visitor.ts) goes through these steps:
+ * 1. It asks for a place while `need` returns `now`.
+ * 2. With a place, it computes an update from the examples of `batch`.
+ * 3. It checks each example with `maySend`, and calls `noteSent`. Both happen in one transaction on the ledger, so that
+ *    no other tab can send the same examples in between.
+ * 4. It uploads the update, and calls `noteAccepted` if the gateway confirms it.
+ */
 export interface Rule {
+  /** True if updates are sums of features by class, and false if they are changes of the weights. */
   readonly sendsClassSums: boolean;
   /** Milliseconds for which the model and the connection stay open, in case the visitor gives another answer. */
   readonly lingerMs: number;
@@ -48,7 +59,10 @@ export interface Rule {
   noteSent(ledger: Ledger, update: Update): void;
   /** Record that the gateway has accepted an update. */
   noteAccepted(ledger: Ledger, update: Update): void;
-  /** Find out which earlier updates have counted. It is called after each poll, and the caller applies the edits. */
+  /**
+   * Find out which earlier updates have gone into a model, which an accepted upload does not guarantee. `Visitor` calls
+   * this whenever it has polled the run's state (`model`), and applies the returned edits.
+   */
   review(ledger: Ledger, model: SharedModel): Promise<Edit[]>;
 
   /** Return the round for which the gateway has accepted an update with this example, or null. */

@@ -1,12 +1,9 @@
 /**
- * Carries out `Model.fit` in the worker, with the engines that also train a gateway's tasks.
+ * Carries out `Model.fit` in the worker. An engine, such as onnxruntime on the GPU or on the CPU, does the computing.
  *
  * All examples first pass through the model's frozen layers, once. The epochs then train the remaining layers on the
  * results, which are called features. The `FitPlan` divides the indices of the examples into `trained` and `heldOut`,
  * and gives the batches of each epoch.
- *
- * The `Loaded` model has the current `parameters`, and a `pool` that provides a working engine for its `job`. Its
- * `scores` compare logits with labels. `call` is the page's request: `emit` calls one of the page's callbacks.
  */
 import type { Engine } from '../../training/engine';
 import { Features } from '../../training/features';
@@ -27,11 +24,16 @@ interface Prepared extends Data {
   readonly features: Features;
 }
 
-/** Train, and return the result of each epoch. Throws InputError. */
+/**
+ * Train, update `model.parameters`, and return the result of each epoch. `call.emit` calls one of the page's callbacks.
+ * Throws InputError.
+ */
 export async function fit(model: Loaded, request: FitRequest, call: Call): Promise<EpochResult[]> {
+  // The `job` describes the model to open, and the `pool` chooses and opens an engine for it.
   const { pool, job } = model;
   const { manifest } = job;
   const plan = planFit(request, manifest.optimizer.learning_rate, model.trainedEpochs);
+  // `validation` can also be a share of the training examples, which adds none to the count.
   const sets = [request.training, request.validation].filter(isLabelled);
   const count = sets.reduce((sum, { examples }) => sum + examples.length, 0);
   const featuresPerExample = sizeOf(manifest.step!.features);
@@ -71,7 +73,10 @@ class Training {
     private readonly call: Call,
   ) {}
 
-  /** Train the remaining epochs. If an engine fails, the next one continues after the last complete epoch. */
+  /**
+   * Train the remaining epochs. If an engine fails, the next one continues after the last complete epoch. `layers`
+   * caches the outputs of the frozen layers, and is null if that is not worthwhile.
+   */
   async continueWith(engine: Engine, layers: FrozenLayers | null): Promise<void> {
     const { model, plan, results } = this;
     await engine.begin(model.parameters, plan.learningRate);

@@ -30,7 +30,7 @@ export async function dataOf(model: Loaded, request: Labelled, call: Call): Prom
   return { shard: await shardOf(model, request.examples, call), truths };
 }
 
-/** Return the number of examples in one forward pass. */
+/** Return the most examples in one forward pass. The first limit bounds their logits, the second their activations. */
 export const atOnce = ({ taskType, job }: Loaded): number =>
   Math.min(taskType.predictBatchSize, forwardBatch(job.manifest));
 
@@ -65,8 +65,9 @@ export function forward<T>(
   read: (logits: Float32Array, index: number) => T,
 ): Promise<T[]> {
   const { pool, job } = model;
-  // The pool opens an engine, and repeats the work with another one if that fails. `layers` computes the same features
-  // as the engine, but caches them in `model.results`. It is null if that is not worthwhile.
+  // The pool opens the model (`job`) in an engine, a runtime such as onnxruntime on the GPU, and repeats the work with
+  // another engine if that fails. `layers` computes the same features as the engine, but caches them in
+  // `model.results`. It is null if that is not worthwhile.
   return pool.use(job, model.results, async (engine, layers) => {
     // `begin` loads the parameters. It requires a learning rate, although no step follows.
     await engine.begin(model.parameters, job.manifest.optimizer.learning_rate);
@@ -74,6 +75,7 @@ export function forward<T>(
     await inPasses(model, shard.count, call, async (start, end) => {
       const features = await (layers ?? engine).features(shard.inputs(start, end), end - start);
       for (const logits of await logitsFor(model, engine, features, end - start)) {
+        // One NaN or +Infinity makes the maximum non-finite. A single logit of -Infinity is just a probability of 0.
         const largest = logits.reduce((most, logit) => Math.max(most, logit));
         if (!Number.isFinite(largest)) {
           const hint = 'Scale vectors to values near 0, and leave out empty texts.';

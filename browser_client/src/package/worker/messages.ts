@@ -1,5 +1,6 @@
 /**
- * What a page and the worker of its `Model` send each other. The worker runs one call at a time.
+ * The messages between a web page and the worker in which its `Model` predicts and trains. The page sends a `call`,
+ * receives any number of events, and then one `result` or `error`. The worker runs one call at a time.
  *
  * A shard is a safetensors file with examples in the form that the model takes.
  */
@@ -8,8 +9,9 @@ import type { Ref } from '../../schemas/generated/protocol';
 import type { About, Row } from '../api';
 
 /**
- * A run at a gateway. `artifacts` refers to the manifest of its model. `dataset` has the schema of its table and the
- * scaling of its values, as the gateway has sent them. The worker validates both.
+ * Where the worker finds the model of a federated run. `url` and `token` give access to the gateway, fedbus's server.
+ * `artifacts` refers to the manifest that lists the model's files. For a run on a table, `dataset` has the columns and
+ * the scaling of their values. Its type is unknown, because the page passes it on unchecked for the worker to validate.
  */
 export interface RunSource {
   readonly url: string;
@@ -31,7 +33,10 @@ export interface Labelled {
   readonly labels: readonly (string | number)[];
 }
 
-/** A visitor's examples for a run's model, with class indices. `noun` names them in the consent, such as "images". */
+/**
+ * The examples of a website's visitor, converted for a run's model. `labels` are class indices. `noun` is the word for
+ * the examples, such as "images", in the text that asks the visitor for consent.
+ */
 export interface Converted {
   readonly noun: string;
   readonly shard: Uint8Array<ArrayBuffer>;
@@ -46,7 +51,10 @@ export interface Keepable {
   readonly id: string;
   readonly label: string | number;
   readonly index: number;
-  /** `example` is for showing. An image is the bytes of a small file. */
+  /**
+   * The model trains on `shard`. `example` is a copy that the page can display in the list of stored examples. For an
+   * image, that copy is the bytes of a small image file.
+   */
   readonly content: {
     readonly shard: Uint8Array<ArrayBuffer>;
     readonly example: ArrayBuffer | ArrayLike<number> | string | Row;
@@ -67,6 +75,7 @@ export type ToWorker =
     }
   | { readonly type: 'interrupt' };
 
+/** The callbacks that a page can pass as options: for loaded bytes or examples, for each step, and for each epoch. */
 export type EventName = 'onProgress' | 'onStep' | 'onEpoch';
 
 /** The arguments of a FedbusError. */
@@ -78,10 +87,13 @@ export interface Problem {
 
 /** A message from the worker. Each call ends with a `result` or an `error`. */
 export type Reply =
+  /** The page should call the running call's callback `name` with this value. */
   | { readonly type: 'event'; readonly name: EventName; readonly value: unknown }
-  /** Describes the model. It is sent on loading, and again whenever another engine takes over. */
+  /** Describes the model. It is sent on loading, and after changes, as when the CPU takes over from a failed GPU. */
   | { readonly type: 'about'; readonly about: About }
+  /** The method has returned this value. */
   | { readonly type: 'result'; readonly value: unknown }
+  /** The method has thrown. The page rejects the call with a FedbusError made from these fields. */
   | ({ readonly type: 'error' } & Problem)
   /** The page's Content-Security-Policy blocks something that the worker needs. */
   | { readonly type: 'blocked'; readonly message: string };
@@ -90,6 +102,6 @@ export type Reply =
 export interface Call {
   /** Have the page call its callback with this name. */
   emit(name: EventName, value: unknown): void;
-  /** Throw Interrupted if the page does not want the result any more. */
+  /** Throw Interrupted if the page has sent `interrupt`. Long methods await this between their steps. */
   proceed(): Promise<void>;
 }

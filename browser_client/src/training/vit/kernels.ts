@@ -5,20 +5,28 @@
 import dataUrl from '../../../kernels/build/kernels.wasm?url&inline';
 import { fromBase64 } from '../../schemas/bytes';
 
-/** A product handles a tile of so many rows, and a panel of so many columns, at a time. */
+/**
+ * A matrix product multiplies rows of activations, one for each token, by a matrix of weights. It takes `TILE` rows (a
+ * tile) and `PANEL` columns of the weights (a panel) at a time, so that their sums can stay in registers. These sizes
+ * and the following ones are also compiled into the kernels, and must be changed in both places.
+ */
 export const TILE = 4;
 export const PANEL = 16;
-/** So many quantized values share one scale. */
+/** Integer products quantize their inputs to 8 bits in blocks of so many values. Each block has its own scale. */
 export const BLOCK = 128;
 /**
  * Bytes of a block in a quantized row of activations: one for each value, and 16 for the scale and the initial values
- * of its dot products. Those cancel the offset of 64 with which weights are stored.
+ * of its dot products. The SIMD instruction needs weights from 0 to 127, so they are stored plus 64. To cancel that, a
+ * dot product starts at -64 times the sum of its activations.
  */
 export const ROW_BLOCK = BLOCK + 16;
 /** Bytes of a block in a panel: the weights and a float32 scale for each column. */
 export const PANEL_BLOCK = PANEL * (BLOCK + 4);
 
-/** 8 or 16 is the number of columns whose sums stay in registers. Integers are added in 16 bits, or `In32Bits`. */
+/**
+ * The names of the products' variants. 8 or 16 is the number of columns whose sums stay in registers. Integers are
+ * added in 16 bits, unless the name ends in `In32Bits`. Which variant is the fastest depends on the processor.
+ */
 export const INTEGER_PRODUCTS = ['integers8', 'integers16', 'integers8In32Bits', 'integers16In32Bits'] as const;
 export const FLOAT_PRODUCTS = ['floats8', 'floats16'] as const;
 
@@ -34,9 +42,15 @@ export interface Variants {
   readonly floats: readonly Products['floats'][];
 }
 
-/** Add the product of quantized rows and a panel of weights to the rows at `out`. */
+/**
+ * Add the product of quantized rows and a panel of weights to float32 rows that are `stride` bytes apart. `rows`,
+ * `panel` and `out` are addresses. There are `tiles * TILE` rows of `blocks` blocks, stored as [blocks, rows].
+ */
 type Integers = (rows: number, tiles: number, blocks: number, panel: number, out: number, stride: number) => void;
-/** Write the product of float32 rows with `inputs` values and a float32 panel to the rows at `out`. */
+/**
+ * Write the product of `tiles * TILE` float32 rows with `inputs` values and a float32 panel [inputs, PANEL] to the rows
+ * at `out`. `rows`, `panel` and `out` are addresses.
+ */
 type Floats = (
   rows: number,
   stride: number,
@@ -47,20 +61,29 @@ type Floats = (
   outStride: number,
 ) => void;
 
-/** The functions that `kernels/index.ts` exports. A row has `width` bytes, and a stride leads to the next row. */
+/**
+ * The functions that `kernels/index.ts` exports. Most read float32 rows at the address `from`, and write to the address
+ * `to`. There are `count` rows of `width` bytes, and a stride is the number of bytes from one row to the next.
+ */
 export interface Kernels extends Record<Products['integers'], Integers>, Record<Products['floats'], Floats> {
   /** Add one row to each of `count` others. */
   addRows(from: number, count: number, width: number, to: number, stride: number): void;
+  /** Copy rows. With a `fromStride` of 0, the same row is copied to each target. */
   copyRows(from: number, fromStride: number, count: number, width: number, to: number, stride: number): void;
-  /** Compute the softmax of each row's first `used` values without its division, and write 1 / sum to `factors`. */
+  /**
+   * Replace the first `used` values of each row by the numerators of the softmax of `scale` times these values. Write
+   * each row's 1 / sum to the address `factors`, with which `scaleRows` does the division later.
+   */
   exponentials(rows: number, count: number, width: number, used: number, scale: number, factors: number): void;
+  /** Apply GELU in place to so many bytes at the address `values`. */
   gelu(values: number, bytes: number): void;
   /** Write the layer norm of one row. Its offsets follow the `gains` in memory. */
   normalize(from: number, width: number, gains: number, epsilon: number, to: number): void;
+  /** Convert consecutive blocks of float32 into quantized ones of `ROW_BLOCK` bytes, written `stride` bytes apart. */
   quantize(from: number, blocks: number, to: number, stride: number): void;
   /** Copy consecutive rows, each multiplied by its factor. */
   scaleRows(from: number, factors: number, count: number, width: number, to: number, stride: number): void;
-  /** Make rows the columns of panels. */
+  /** Write rows as the columns of panels at the address `panels`, so that a product multiplies by their transpose. */
   transposeToPanels(from: number, stride: number, count: number, width: number, panels: number): void;
 }
 
