@@ -142,6 +142,8 @@ class _FollowedRun:
                 await self._act()
             else:
                 self._fold(item.stored, item.size)
+                # Work becomes due when a round closes, and when a helper has checked its seals. Earlier events get
+                # no reaction while the feed catches up, because the helper's reaction may follow in the feed.
                 if self._is_caught_up and isinstance(item.stored.event.data, RoundClosed | SealsChecked):
                     await self._act()
         except (GatewayUnreachableError, OSError):
@@ -220,8 +222,11 @@ class _FollowedRun:
         while (action := await asyncio.to_thread(rules.decide)) is not None:
             match action:
                 case ReadSpec():
+                    # The rules need the settings that the round's clients got. Events only refer to that document.
                     rules.read_spec(action.spec, await self._gateway.spec(action.spec))
                 case SealsChecked():
+                    # The first step after a round has closed: report which users' seals are unusable (``bad``), or
+                    # why this helper refuses the whole round.
                     await self._gateway.send(action)
                     crash_point("helper.checked")
                     if action.refusal:
@@ -230,14 +235,18 @@ class _FollowedRun:
                         users = f"{number_of(len(action.bad), 'users')}, such as {action.bad[0]}"
                         self._log(logging.WARNING, f"left out {users}: the seal does not open or count", action.round)
                 case NewAnswer(record):
+                    # The second step: send the sum of the masks. It must be in the journal first, so that a crash
+                    # cannot lead to a second sum with other noise.
                     await asyncio.to_thread(stored.write, action)
                     await self._gateway.send_sum(run, record, action.sum)
                     crash_point("helper.sent")
                     self._log(logging.INFO, f"answered for {number_of(len(record.tasks), 'users')}", record.round)
                 case SendAgain(record):
+                    # The journal has an answer that the events lack. Repeat its bytes instead of drawing new noise.
                     await self._gateway.send_sum(run, record, await asyncio.to_thread(stored.sum_of, record.round))
                     self._log(logging.INFO, "sent the stored answer again", record.round)
                 case Refusal():
+                    # The helper sends nothing for this round. Only its own log gets the reason.
                     self._log(logging.WARNING, f"refused: {action.reason}", action.round)
 
     def _log(self, level: int, text: str, number: int | None = None) -> None:
@@ -245,7 +254,7 @@ class _FollowedRun:
 
 
 def _describe_terms(promised: Statement) -> str:
-    """Return what a helper has promised, in words."""
+    """Describe a helper's *terms*: the limits that it signs when it joins a run, and enforces in each round."""
     sums = f"sums of at least {promised.min_users} users, each user in at most {promised.max_participations} of them"
     if promised.epsilon is None:
         return f"{sums}, without noise and without a privacy budget"

@@ -3,6 +3,10 @@
 An agent calls ``crash_point(name)`` of ``fedbus.bus.process.crash_points``, which kills the process if the variable
 ``FEDBUS_CRASH_AT`` names that point. A name consists of the agent's role and the step that it has reached. The name of
 each new call must be added here.
+
+Most points lie just after a step. One that ends in ``_put`` follows the storing of an object that no event refers to
+yet. One with the type of an event, such as ``round.closed``, follows its publication. ``planning``, ``closing`` and
+``failing`` lie just before that decision is published.
 """
 
 from __future__ import annotations
@@ -29,6 +33,8 @@ AGGREGATOR = (
     "aggregator.model.published",
 )
 EVALUATOR = ("evaluator.received", "evaluator.evaluated", "evaluator.details_put", "evaluator.published")
+# The gateway fetches a task from the broker (delivered), and gives it to a client (leased). When the client declares
+# its upload complete (committed), the gateway checks and stores the update, and publishes its event (submitted).
 GATEWAY = (
     "gateway.delivered",
     "gateway.leased",

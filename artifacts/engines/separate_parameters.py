@@ -100,16 +100,21 @@ class _Separation:
         output = node.output[0]
         vectors = [self._vectors[name] for name in node.input if name in self._vectors]
         if node.kind == "Concat" and self._shapes[output] == (sum(self._sizes),):
+            # This node would assemble the gradient. Drop it, and remember its inputs as the parts.
             self._vectors[output] = _Vector(node.input)
         elif not vectors:
             self._makers[output] = node
         elif node.kind == "Slice":
+            # This node cuts out one tensor, which is now an input of its own.
             self._renamed[output] = self._sliced(node)
         elif node.kind == "ReduceSum" and prod(self._shapes[output]) == 1:
+            # A sum over a whole vector, as for the gradient's norm, becomes the sum of the parts' sums.
             self._makers[output] = Node("Sum", tuple(self._sums(vectors[0])), node.output, {})
         elif node.kind in ("Add", "Sub", "Mul") and len(vectors) == 2:
+            # An elementwise operation on two vectors is repeated for each pair of parts.
             self._vectors[output] = _Vector(tuple(self._combined(node.kind, *vectors)))
         elif node.kind == "Mul":
+            # A scalar, such as the learning rate, is only noted here, and applied when the values are needed.
             self._vectors[output] = self._scaled(node, vectors[0])
         else:
             raise _NeedsVectorError

@@ -38,11 +38,12 @@ _HOST_BYTES = 1 << 30
 class TorchEngine:
     """Predicts with a model, and trains a copy of it for each of several users. It is not thread-safe.
 
-    The methods are those of ``ManyUsersEngine``. They raise EngineError for arrays that do not fit the model, and
-    DeviceError if the device's memory is too small for a single user or example.
+    Call ``begin`` for a group of users, then ``train_step`` for each of their batches, and read ``parameters`` at last.
+    The methods raise EngineError for arrays that do not fit the model, and DeviceError if the device's memory is too
+    small for a single user or example.
 
     Args:
-        files: the paths of the files of the engine ``step``, by role.
+        files: the paths of the ONNX graphs and of their shared weights, by role.
 
     Raises:
         OperatorUnknownError: a graph has an operator that this engine does not have.
@@ -86,6 +87,7 @@ class TorchEngine:
         # A step has several copies of the parameters and of the optimizer's state at once. Four is an estimate.
         vectors = 4 * (1 + self._spec.state)
         user_bytes = self._manifest.memory.step_per_image * batch + vectors * vector_bytes
+        # Three limits apply: the one learned from running out of memory, the device's memory, and the main memory.
         return max(1, min(self._most["step"], self._bytes // user_bytes, _HOST_BYTES // vector_bytes))
 
     def begin(self, base: Floats, learning_rate: float | None, users: int) -> None:

@@ -86,6 +86,8 @@ def _neighbours_in_time(survey: Survey, times: list[Column], persons: Column | N
     meant to fill gaps within the recorded period.
     """
     series = persons or _series_column(survey)
+    # A column of times is reported if its neighbours pass three tests. They explain more than the best ordinary input
+    # (`to_beat`). They explain clearly more than knowing the series alone does (`baseline`). And a model can find them.
     other_inputs = [column.explained for column in survey.inputs if not column.is_time]
     to_beat = min(_ALWAYS_FLATTERING, max(other_inputs, default=0))
     finest_dates_first = sorted(times, key=lambda column: (not column.is_date, -column.distinct))
@@ -153,6 +155,7 @@ def _neighbours_in_file(survey: Survey, times: list[Column], file_order: Indices
     pairs = _pairs_across_split(survey, file_order)
     explained = survey.explained(pairs)
     if explained <= _NOTICEABLE + chance_margin(len(pairs) + 1):
+        # Adjacent rows hardly share their labels, or so few pairs may do so by chance.
         return None
     # Many files are sorted by their label, which harms nothing. So the pairs to compare with have similar labels too.
     control_pairs = adjacent(survey.by_label(survey.sample))

@@ -154,6 +154,7 @@ class _Collector:
 
     def __init__(self, path: Path) -> None:
         self.arrays: Arrays = {}
+        # A file may unpack to `MAX_RATIO` times its size, but always to `HARMLESS_BYTES`, and never beyond `MAX_BYTES`.
         self.limit = min(MAX_BYTES, max(HARMLESS_BYTES, MAX_RATIO * path.stat().st_size))
         self._path = path
         self._bytes = 0
@@ -207,8 +208,10 @@ class _Collector:
         # A small file can refer to one large value many times, so every use counts.
         self._spend(_OVERHEAD_BYTES)
         if isinstance(value, PickledArray):
+            # The safe unpickler returns this placeholder instead of an array of numpy.
             value = value.restore()
         if isinstance(value, np.ndarray) and value.dtype == object:
+            # Python objects can be of any size, so they are counted one by one, like the items of a list.
             value = value.tolist()
         if isinstance(value, list | tuple):
             # Each item takes a pointer or a 64-bit number.
@@ -223,8 +226,10 @@ class _Collector:
                 raise ValueError("its examples have different lengths")
             return np.stack(items)
         if not hasattr(value, "shape"):
+            # This is a single value. Anything but a text or a number becomes None.
             plain = value.decode("utf-8", "replace") if isinstance(value, bytes) else value
             return np.array(plain if isinstance(plain, str | int | float) else None, object)
+        # What remains is an array, a tensor, a sparse matrix or a dataset of HDF5. Count it before it is expanded.
         self._spend(math.prod(value.shape) * value.dtype.itemsize)
         array = np.asarray(dense(value))
         # The kinds S, U and O are bytes, texts and Python objects.
@@ -381,10 +386,12 @@ def _matlab_value(item: Any, collector: _Collector) -> Any:
     collector.check(item.nbytes)
     array = _stored_here(item)[()].T
     if kind == b"char":
+        # Each row of a character matrix is a text in UTF-16.
         texts = [row.astype("<u2").tobytes().decode("utf-16-le", "replace") for row in array]
         return texts[0] if len(texts) == 1 else texts
     if kind != b"cell":
         return array
+    # A cell array contains references to values that are stored elsewhere in the file.
     cells = [_matlab_value(item.file[reference], collector) for reference in array.flat]
     cells = [cell.squeeze() if isinstance(cell, np.ndarray) else cell for cell in cells]
     if len({np.shape(cell) for cell in cells}) > 1:

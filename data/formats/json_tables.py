@@ -28,19 +28,24 @@ def read_json(source: str, text: str) -> Table:
     try:
         content: Any = json.loads(text)
     except (ValueError, RecursionError) as error:
+        # The text is not a single JSON value, so try JSON Lines.
         lines = _lines(source, text, error)
         return _records(source, list(lines.values()), list(lines))
     match content:
         case {"users": [*users], "user_data": {}}:
+            # LEAF lists its users, and has the inputs and labels of each. The pattern {} matches any object.
             return _leaf(source, users, content["user_data"])
         case {"columns": [*names], "data": [*rows]}:
             # This is pandas' layout "split". Its header is no row of the file, so the rows count from 1 again.
             return replace(_rows(source, [names, *rows]), numbers=())
         case [[*_], *_]:
+            # This is a list of rows, such as [["age", "label"], [30, "a"]].
             return _rows(source, content)
         case [{}, *_]:
+            # This is a list of records, such as [{"age": 30, "label": "a"}].
             return _records(source, content)
         case {} if content:
+            # Any other object may have columns, such as {"age": [30], "label": ["a"]}, or wrap a list of records.
             return _fields(source, content)
     raise TableError(f"{source} has no table", hint=_LAYOUT_HINT)
 

@@ -1,6 +1,7 @@
 """Estimate sums and frequent values from noisy summaries, so that `merging.py` can treat them like exact ones.
 
-A site with a privacy budget sends only noisy counts: of words, or of numbers in a histogram with the bins `POINTS`. One
+A site, such as a hospital, sends the server a summary of each column, from which `merging.py` makes a common schema.
+With a privacy budget, it sends only noisy counts: of words, or of numbers in a histogram with the bins `POINTS`. One
 site's counts are mostly noise, so all such sites get the same estimate, from the sum of their counts.
 
 A `ColumnSummary` describes one column at one site. `count` is its number of filled cells, `frequent` counts its
@@ -31,6 +32,7 @@ def with_estimates(columns: BySite) -> BySite:
     has_exact_sums = any(column.sums for column in columns.values())
     estimated = dict(columns)
     noisy = {site: column for site, column in columns.items() if column.noise}
+    # Sites can disagree about a column's type. Only the counts of those that agree can be added.
     for kind in {column.type for column in noisy.values()}:
         alike = {site: column for site, column in noisy.items() if column.type == kind}
         pool = _pooled_words if kind in ("words", "yes-no") else _pooled_numbers

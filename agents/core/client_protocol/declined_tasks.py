@@ -41,7 +41,11 @@ class DeclinedTasks:
 
     Three conditions must hold: the task was declined ``MIN_DECLINES`` times, ``MIN_OPEN_S`` seconds have passed since
     the first time, and every client that can probably do the task has declined it. So a client that declines
-    everything, even under many names, does not prevent other clients from doing a task."""
+    everything, even under many names, does not prevent other clients from doing a task.
+
+    For example, a single client that always declines at once does so after 0, 1, 3, 7 and 15 seconds. That is often
+    enough, but too early. So the task returns after 23 and 30 seconds, and is then abandoned.
+    """
 
     def __init__(self) -> None:
         self._tasks: dict[TaskKey, _DeclinedTask] = {}
@@ -51,7 +55,10 @@ class DeclinedTasks:
         return key in self._tasks and client in self._tasks[key].clients
 
     def enough_for_s(self, key: TaskKey, now: float) -> float:
-        """Return the seconds since the task was declined ``MIN_DECLINES`` times; negative infinity before that."""
+        """Return the seconds since the task was declined ``MIN_DECLINES`` times; negative infinity before that.
+
+        Once this reaches the task's timeout, the scheduler counts only clients with a recent update as ``able``.
+        """
         return now - self._tasks[key].enough_at if key in self._tasks else -inf
 
     def decline(self, key: TaskKey, client: str, able: Set[str], now: float) -> float | None:

@@ -7,12 +7,8 @@ At its start, the gateway skips the events before the oldest open run. It reads 
 in the background (``recall``). Until that is complete, only the objects that open runs need are known not to be secret.
 
 Besides ordinary clients, there are *sites*, which are invited institutions with their own examples, and *visitors*, the
-browsers on a website. In some runs, clients send *class sums*, the summed features of each class, instead of training.
-In a *protected* run, clients mask their updates, and separate parties, the *helpers*, unmask only the sum.
-
-A *user* owns some examples, and a *client* is the program that trains a user's task. A ``TaskKey`` is the run, round
-and user of a task. Each run is kept in up to three forms: a ``RunSummary`` with its status and scores, ``RunFacts``
-with what never changes, and until it finishes an ``OpenRunState`` with the ``RoundUpdates`` of each round.
+browsers on a website. A *user* owns some examples, and a *client* is the program that trains a user's task.
+A ``TaskKey`` is the run, round and user of a task.
 """
 
 from __future__ import annotations
@@ -64,7 +60,8 @@ class Runs:
         knows_all: True once finished runs have been read, too.
         of_sites: the runs that name each site, open or finished.
         site_data: which events and objects have data of sites.
-        secret_sums: which objects have class sums.
+        secret_sums: which objects have *class sums*, the summed features of each class. In some runs, clients send
+            these instead of training.
         attendance: for each open run with sites, which messages of the sites are still missing.
         models: for each open run, the model that web pages get for their predictions.
     """
@@ -72,7 +69,10 @@ class Runs:
     def __init__(self) -> None:
         self.sequence = self.after = 0
         self._summaries = defaultdict[str, RunSummary](RunSummary)
-        """A run's end may be read before ``recall`` adds its start. Until then, its summary is not listed."""
+        """The status and scores of each run, for the list of runs.
+
+        A run's end may be read before ``recall`` adds its start. Until then, its summary is not listed."""
+        # The settings of each unfinished run, and the plan and the updates of each of its rounds.
         self._open: dict[str, OpenRunState] = {}
         self.of_sites = defaultdict[str, list[str]](list)
         self.site_data = SiteDataIndex()
@@ -82,6 +82,7 @@ class Runs:
         self.attendance: dict[str, Attendance] = {}
         self.models: dict[str, ModelInUse] = {}
         self._deleted: set[str] = set()
+        # What never changes about a run, such as whether it takes visitors. It stays after the run's end.
         self._facts: dict[str, RunFacts] = {}
         self._secret: set[str] = set()
         """Digests that at least one run keeps from clients. Clients of another run may still need them."""
@@ -113,6 +114,7 @@ class Runs:
             self._start_run(data, dataset, manifest)
         if isinstance(data, RunDeleted):
             self._deleted.add(data.run)
+        # Each of these trackers picks the events that concern it. The first two exist only while the run is open.
         if data.run in self.models:
             self.models[data.run].fold(data)
         if data.run in self.attendance:
@@ -240,7 +242,7 @@ class Runs:
         return bool(closed) and not any(run.has_open_round for run in others)
 
     def with_helper(self, helper: str) -> tuple[str, ...]:
-        """Return the open protected runs that name this helper, oldest first."""
+        """Return the open runs, oldest first, in which this party helps to unmask the sum of masked updates."""
         return tuple(name for name, run in self._open.items() if helper in run.protection.helpers)
 
     def with_site(self, site: str) -> tuple[str, ...]:

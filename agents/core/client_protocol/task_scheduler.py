@@ -184,7 +184,11 @@ class TaskScheduler:
         return [(client, eligibility[client]) for client in self._queue.values() if client in eligibility]
 
     def fetch_count(self) -> int:
-        """Return how many tasks the waiting clients may get now. After ``MAX_FETCH``, no further client is counted."""
+        """Return how many tasks the waiting clients may get now. After ``MAX_FETCH``, no further client is counted.
+
+        Three limits apply to each client: the tasks that it has asked for, its own free capacity, and that of its
+        token. A token is the credential with which clients join, and all clients with one token share its capacity.
+        """
         count = 0
         free_of_token = dict[str, int]()
         for client, tickets in self._tickets.items():
@@ -266,11 +270,15 @@ class TaskScheduler:
         """Return what the task requires of a client that does not have it yet."""
         holders = self._leases.holders(key)
         if any(lease.committing or not lease.shareable for lease in holders):
+            # An update is being stored, or a client began so recently that a backup would waste work.
             return Eligibility.NONE
         if all(lease.overdue for lease in holders):
+            # Nobody has the task, or no result is expected from those who have it.
             return Eligibility.ANY
         if len(holders) < MOST_HOLDERS:
+            # One client is slow, and there is room for a backup.
             return Eligibility.IDLE
+        # Two clients are slow. A third one can only take the place of one of them.
         return Eligibility.PROVEN if self._replaceable(holders) is not None else Eligibility.NONE
 
     def _takes_task(self, client: str, task: TaskAssigned) -> bool:

@@ -177,6 +177,7 @@ def run_task(
     trainer = method.trainer(engine)
     losses: list[float] = []
     trained = 0
+    # Ditto later repeats the planned steps by their number, so its steps must not be joined.
     may_sum = inputs.spec.corrections == "fast" and not inputs.spec.ditto
     train_summed = getattr(trainer, "train_summed", None) if may_sum else None
     planned = training_steps(inputs, predicted, task_type)
@@ -184,6 +185,7 @@ def run_task(
         planned = _with_joined_repetitions(planned)
     for features, targets, counted in planned:
         if train_summed and not counted:
+            # This step only repeats examples that the model predicted correctly.
             losses.append(train_summed(features, targets))
         else:
             losses.append(trainer.train_step(features, targets))
@@ -269,6 +271,7 @@ def predict_tasks(tasks: Sequence[TaskInputs], task_type: TaskType, engine: Pred
     features = [UserFeatures(task_type, engine, task.examples) for task in tasks]
     no_predictions = np.zeros(0, np.int64)
     if not any(task.predicts or task.spec.select != "all" for task in tasks):
+        # No task reports predictions or needs them to choose its examples, so the forward pass is skipped.
         return [
             Predicted(
                 own_features, no_predictions, mismatched=0, chosen=choose(no_predictions, task.task.labels, "all")

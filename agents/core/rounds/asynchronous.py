@@ -77,6 +77,7 @@ class AsynchronousRound(RoundState):
             return "stale", f"the update is too old: its staleness is above {self.max_staleness}"
         if staleness == 0:
             return super()._find_rejection(update)
+        # The task is from an earlier round, so the base class cannot check it against this round's plan.
         if not self.open:
             return "stale", "the round had ended"
         if self._has(update.user):
@@ -133,6 +134,7 @@ class AsynchronousRound(RoundState):
         fewest = self._fewest
         is_assigned = len(self.tasks) >= self.plan.users
         if is_assigned and counted + len(self.excluded) >= possible_updates:
+            # Every task has an update or can no longer get one, so waiting would add nothing.
             if counted < fewest:
                 return self._fail(counted, needed=fewest)
             return self._close("all", self._last_counted)
@@ -144,6 +146,7 @@ class AsynchronousRound(RoundState):
             return self._close("period", self._last_counted)
         if now < self.deadline:
             return None
+        # The deadline has passed. Extend it if that is allowed, and otherwise end the round with what it has.
         if (extended := self._extended(now)) is not None:
             return extended
         if counted < fewest:

@@ -23,7 +23,7 @@ STANDARD_ERRORS = 1.645
 
 
 def deciding_criterion(evaluated: ModelEvaluated) -> Criterion:
-    """Return the measure by which the run compares its models.
+    """Return the run's *criterion*: the score by which it compares its models, such as accuracy, F1 or the loss.
 
     A model of a numeric label (a *quantity*) is compared by its loss, because the interval does not apply to R².
     """
@@ -39,6 +39,7 @@ def lowest_merit(best: float, criterion: Criterion, examples: int) -> float:
     if best == -math.inf:
         return best
     if criterion.is_more_better:
+        # Such scores, like accuracy, recall and AUC, are treated as shares from 0 to 1. The others are like a loss.
         return _wilson_lower_bound(best, examples)
     # This relative standard error is exact for a mean of squared normal errors, and a rule of thumb for a
     # cross-entropy. ``best`` is a negated loss here, so a factor above 1 lowers it.

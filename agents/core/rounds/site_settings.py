@@ -32,6 +32,7 @@ def site_conflicts(config: RunConfig) -> Iterator[Conflict]:
     simulated = "it is an experiment with simulated users"
     labels = "sites have their own labels"
     shared = "all sites score and export the shared model"
+    # Each row has a setting, whether the run uses it, and why that cannot work at sites.
     for key, is_set, why in (
         ("`users`", config.users != len(set(config.sites)), "each site is one user"),
         ("`asynchronous.buffer` or `asynchronous.period_s`", config.asynchronous, waits),
@@ -63,9 +64,11 @@ def _code_conflicts(config: RunConfig) -> Iterator[Conflict]:
     }.items():
         if is_set:
             yield f"own code would ignore {key}", "apply it in the code, and pass its value with `params`"
-    # With the task type ``OWN_CODE``, the code also defines the model and its scores, so fedbus knows neither the
-    # layers nor the classes.
+    # FedNova needs each user's number of steps, which no own code reveals. With the task type ``OWN_CODE``, the code
+    # also defines the model and its scores. fedbus then knows neither the layers, which ``Whitened`` needs, nor the
+    # classes.
     if config.strategy == FEDNOVA or (config.kind == OWN_CODE and config.strategy == Whitened.NAME):
         yield f"`strategy={config.strategy}` has to know how users train, and own code hides it", "use another one"
+    # The criterion is the score that selects the best round. It can name one class, as in ``recall:fraud``.
     if config.kind == OWN_CODE and config.criterion.class_name:
         yield f"`best_by={config.best_by}` needs counts by class, and own code reports means", "omit the class"

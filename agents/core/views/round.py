@@ -241,8 +241,10 @@ class RoundView:
         verdict = self.rules.fold(stored)
         match data:
             case RoundStarted():
+                # The round was asked for, and has no tasks yet.
                 self.started_at = self.started_at or time
             case RoundPlanned():
+                # The dispatcher has fixed the number of tasks, the quorum and the deadline.
                 self.planned_at = self.planned_at or time
             case TaskAssigned():
                 task = self._task(data.user)
@@ -253,13 +255,16 @@ class RoundView:
             case UpdateRejected():
                 self._rejected(data, time)
             case RoundExtended():
+                # The deadline has moved. Keep one time for each extension that the rules have counted.
                 if self.rules.extensions > len(self.extended_at):
                     self.extended_at.append(time)
             case RoundClosed():
+                # No further update can count from now on.
                 if self.rules.closed is data:
                     self.ended_at = time
                     self._accept(time)
             case SealsChecked() | MasksSummed():
+                # These are the two answers of each helper to a closed round with masked updates.
                 self._answered(data, time)
             case RoundFailed():
                 if self.rules.failed is data:
@@ -336,6 +341,7 @@ class RoundView:
         if data.code not in HARMLESS_REJECTIONS and data.attempt != EXCUSED:
             self.rejections += 1
         if data.round != self.number and data.user not in self.tasks:
+            # The rejection concerns a task of an earlier asynchronous round, which this view has never shown.
             return
         task = self._task(data.user)
         if not is_attempt_of_stream(data.attempt):

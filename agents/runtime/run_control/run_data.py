@@ -83,6 +83,7 @@ def read_sources(config: RunConfig, sources: RunSources, manifest: ArtifactManif
         knows_classes = is_pretrained and not manifest.base.get("fresh_head")
     if manifest.kind != config.kind:
         raise DataMismatchError(f"{sources.artifacts} is for the task type {manifest.kind}, not {config.kind}")
+    # The model must suit any secure aggregation, and its optimizer must suit methods such as FedProx or SCAFFOLD.
     check_protected_start(config, manifest.trainable_count, has_edges=bool(sources.edges))
     check_methods(config, manifest)
     data = read_data(config, sources, manifest, knows_classes=knows_classes)
@@ -165,6 +166,8 @@ def _load_held_out(sources: RunSources) -> Dataset:
 def _check_alike(sources: RunSources, users: Dataset, held_out: Dataset, manifest: ArtifactManifest | None) -> None:
     """Check that both datasets and any model agree on inputs, classes and scaling."""
     evaluated_on = sources.evaluated_on
+    # ``check_fit`` compares a dataset's form and classes with the model's. Without a model, the two datasets are
+    # compared with each other.
     if manifest:
         check_fit(manifest, users, sources.users)
     check_schema(evaluated_on, held_out.manifest.table, sources.users, users.manifest.table)

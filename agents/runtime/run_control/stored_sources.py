@@ -5,18 +5,8 @@ model's files (its artifacts), its first weights, and a ``RunDataset``. That doc
 reference to a *shard* with their examples. Only simulated users have shards. *Real users* keep their examples: they are
 sites, such as hospitals, or the visitors of a website.
 
-The kinds of sources are:
-
-- ``RunSources``: local folders with data and a model, for simulated users.
-- ``SiteSources``: a local model for real users. Its ``fields`` describe their data's format, as fields of
-  ``RunDataset``.
-- ``RunObjects``: the names of the three objects, which are in the store already.
-- ``DataForModel``: local data for a stored model.
-- ``StoredSources``: the result, with references to the three objects. It also names the ``partition``, the rule that
-  has divided the examples among the users, and carries the warnings of the data check (``findings``).
-
-A manifest lists the first weights as its file ``TRAINABLE``. ``check_protected_start`` concerns only runs with secure
-aggregation.
+A manifest lists the first weights as its file ``TRAINABLE``. Before a model is stored, ``check_methods`` checks that
+its optimizer suits methods such as SCAFFOLD, and ``check_protected_start`` that it suits any secure aggregation.
 """
 
 from __future__ import annotations
@@ -70,6 +60,9 @@ _GROUP_SIZE = 50
 async def store_sources(bus: EventBus, config: RunConfig, sources: AnySources | StoredSources) -> StoredSources:
     """Check that data and model suit a run, and store what the object store lacks.
 
+    The result refers to the three objects. It also names the ``partition``, the rule that has divided the examples
+    among the users, and carries the warnings of the data check (``findings``).
+
     Raises:
         DataMismatchError: the data do not suit the model or the settings.
         ObjectMissingError: the sources name an object that this bus does not have.
@@ -78,10 +71,13 @@ async def store_sources(bus: EventBus, config: RunConfig, sources: AnySources | 
     if isinstance(sources, StoredSources):
         return sources
     if isinstance(sources, RunObjects):
+        # These name the three objects of an earlier run, which are in the store already.
         return await _find_objects(bus, config, sources)
     if isinstance(sources, DataForModel):
+        # These are local data for a stored model.
         return await _put_data_for_model(bus, config, sources)
     if isinstance(sources, SiteSources):
+        # This is a local model for real users. Its ``fields`` describe their data's format for the ``RunDataset``.
         return await _put_site_sources(bus, config, sources)
     # What remains are local files for simulated users. A fit is a statistical model, such as a regression, and own
     # code is the operator's training code. Neither comes with artifacts, so their first model is created here.
@@ -167,6 +163,7 @@ async def _earlier_dataset(bus: EventBus, config: RunConfig, ref: Ref) -> RunDat
             f"the run's dataset {ref.name} is malformed: {describe_error(error)}",
             hint="replace [objects] by files under [sources]",
         ) from None
+    # Sites keep their held-out examples too. So a stored held-out part shows whether the data are on the server.
     has_held_out = dataset.held_out is not None
     if has_held_out == config.has_held_out:
         return dataset

@@ -37,12 +37,16 @@ class TogetherError(FedbusError):
 class ManyUsersLearner(EngineLearner):
     """Trains many users in one call. That is faster for small models, but changes the floating-point rounding.
 
+    A learner does the work of all clients in a simulation. Its *engine* computes the training steps. The base class
+    has an engine for one user at a time, evaluates models, and decodes the examples of a task (``_inputs``).
+
     Raises:
         TogetherError: the model's artifacts lack the training step.
     """
 
     def __init__(self, data: RunData) -> None:
         super().__init__(data)
+        # ``offered`` lists the engines for which the model's exported files (its artifacts) have graphs.
         if STEP not in data.graph.offered:
             raise TogetherError(
                 f"the artifacts in {data.folder} cannot train users together",
@@ -71,7 +75,10 @@ class ManyUsersLearner(EngineLearner):
         return self.arithmetic.timed_engine(ManyUsersEngine(self._manifest, self._data.paths_of(STEP)))
 
     def train(self, tasks: Sequence[TaskAssigned], shared: RoundInputs) -> Iterator[TrainedUpdate]:
-        """Train the tasks of a round, and yield their updates in the same order."""
+        """Train the tasks of a round, and yield their updates in the same order.
+
+        ``shared`` has the round's settings and base model. An error in one call fails the tasks of all its users.
+        """
         size = self.at_once(shared.spec)
         if shared.spec.has_personal_models or shared.spec.sums:
             yield from super().train(tasks, shared)

@@ -208,16 +208,20 @@ def _learner(
 ) -> SimulatedLearner:
     """Return the learner for the run's way of training. On a cluster, each worker calls this."""
     if config.fit:
+        # The users send the sums from which the server solves a regression.
         return SimulatedOwners(data, config.fit)
     if code:
+        # A file or Flower app trains in a child process.
         return SimulatedCodeLearner(data, code, config)
     if train is not None:
+        # In an asynchronous run, a user's next task can begin before the last one counts, so no state is kept.
         return CustomLearner(data, train, keeps_states=config.asynchronous is None)
     if opened := torch_device(None, device):
         # Imported here, because torch is optional and loads slowly.
         from fedbus.agents.tools.simulation.torch_learner import TorchLearner
 
         return TorchLearner(data, opened)
+    # Both use onnxruntime. The first trains many users in one call, and the second one user at a time.
     return ManyUsersLearner(data) if together else EngineLearner(data)
 
 
@@ -282,9 +286,11 @@ async def _start(
 ) -> RunStarted:
     """Publish the start of the run, and the labels of its examples if the users' datasets have any examples."""
     if options.own_data:
+        # The users have no examples here, because the training function brings its own.
         return await start_population(bus, run, config, _files(sources), simulated)
     code_reads_data = isinstance(sources, RunSources) and not sources.datasets
     if options.pooled is not None or code_reads_data:
+        # There is nothing to label: a central baseline brings its labels, and own code reads them with its data.
         return await begin_run(bus, run, config, sources, awaits_labeller=False, simulated=simulated)
     return await start_and_label(bus, run, config, sources, simulated, options.labels)
 

@@ -1,6 +1,7 @@
 """Find the doubts that a site reports when it joins a run: codes that warn the coordinator about its scores.
 
-A doubt such as ``leak`` names only the kind of a finding of the data checks. The evidence stays at the site.
+A *site* is an institution that keeps its data, and the *coordinator* runs the server. A *finding* is a warning from
+the checks of the site's data. A doubt names only its kind, and the evidence stays at the site.
 """
 
 from __future__ import annotations
@@ -20,10 +21,14 @@ _CHANGED = "changed"
 
 The doubt must stay even if the change is undone, because the rounds with the other data remain in the model."""
 _DOUBT_BY_FINDING: dict[str, Doubt] = {
+    # These two mean that the same persons are in the training data and in the held-out data.
     "persons": "persons",
     "users": "persons",
+    # The held-out data contain copies of training examples.
     "copies": "copies",
+    # Held-out examples lie between training examples in time.
     "time": "time",
+    # An input gives the label away.
     "leak": "leak",
 }
 
@@ -54,6 +59,7 @@ def doubts_of(setup: SiteSetup, run: SiteRun) -> tuple[Doubt, ...]:
         reading = Reading.model_validate_json(path.read_bytes())
         fingerprint = str(reading.fingerprint)
         if not reading.trains:
+            # Every class has fewer examples than the site's ``--min-count``, so its updates are empty.
             doubts.append("no_full_class")
         # Findings only qualify scores, so a site that sends none (``--keep-scores``) does not report them.
         if not setup.keeps_scores:

@@ -1,8 +1,9 @@
 """Define the interface of a site's learners, the objects that train and evaluate on its data.
 
+A *site* is an institution, such as a hospital, that keeps its data. The *coordinator* runs the server.
+
 A learner is made from the options of ``fedbus site join`` (``SiteSetup``) and from what one run asks for (``SiteRun``).
-``opening.py`` chooses it. There is one for ONNX models, one for the site's own code, one for statistical models of a
-table (fits), and one for a linear head that the coordinator solves from the sums of each class's features.
+``opening.py`` chooses its class, for example the one for ONNX models or the one for the site's own Python code.
 """
 
 from __future__ import annotations
@@ -103,7 +104,10 @@ class SiteRun:
 
     @property
     def own_schema(self) -> Path:
-        """The file with the run's schema in the notation of the site's table, once fedbus has read that table."""
+        """The file with the run's description of the columns, in the site's own way of writing numbers and dates.
+
+        It exists once fedbus has read the site's table.
+        """
         return self.folder / "own-schema.json"
 
     @property
@@ -113,7 +117,7 @@ class SiteRun:
 
     @property
     def own_findings(self) -> Path:
-        """The file with a line for each finding that makes the site's scores doubtful. It never leaves the site."""
+        """The file with the data checks' warnings that make the site's scores doubtful. It never leaves the site."""
         return self.folder / "own-findings.txt"
 
 

@@ -1,7 +1,7 @@
 """Remember each run's *split* of a site's examples into training and held-out ones.
 
-A run that continues another one must use the same split. Otherwise, the site would score a model on examples that it
-has trained on in the earlier run.
+A site is an institution that trains and scores models on its own data. A run that continues another one must use the
+same split. Otherwise, the site would score a model on examples that it has trained on in the earlier run.
 
 The site finds that earlier run without help from the server: its log of sent messages names each model that it has
 scored. Older versions of fedbus kept no records, and split the examples by their position instead of their content. So
@@ -57,8 +57,10 @@ def choose_split(sent_log: Path, work: Path, started: RunStarted, untrained: str
         # Only an earlier version makes a work folder without a record.
         split = Split(by_position=True)
     elif origin := _origin([*_scored_models(sent_log)], started, untrained):
+        # The run continues an earlier one, and inherits its split.
         split = _split_of(origin, path.parent)
     else:
+        # The run continues none that the site knows, so the examples will be split anew by their content.
         split = Split()
     # `since` is compared with times in the log, which has only whole seconds.
     record = _Record(run=started.run, since=datetime.now(UTC).replace(microsecond=0), split=split)
@@ -68,7 +70,10 @@ def choose_split(sent_log: Path, work: Path, started: RunStarted, untrained: str
 
 
 def read_split(run: SiteRun) -> Split:
-    """Return the recorded split of a run. A new split lacks its details until ``keep_split`` has stored them."""
+    """Return the recorded split of a run, or a new one for a simulated site, which has no record.
+
+    A new split is empty. Once the site has read its data, ``keep_split`` stores the hashes of each side's examples.
+    """
     return _read(run.split_file).split if run.split_file else Split()
 
 

@@ -114,6 +114,8 @@ def refined(histogram: Histogram, noise: float, most_knots: int) -> Histogram:
     if len(histogram.knots) < 2 or histogram.knots == _COMMON_VALUES:
         # A constant, or a number that is only 0 or 1, has no further quantiles.
         return Histogram(knots=histogram.knots)
+    # Each count gets the same noise, so few rows afford only few knots. The caller's ``most_knots`` overrules even
+    # ``_FEWEST_KNOTS``. Knots beyond the ends get only the room that the quantiles leave within that limit.
     affordable = int(math.fsum(histogram.counts[:-1]) / (_ROWS_PER_KNOT * noise))
     count = min(max(affordable, _FEWEST_KNOTS), _MOST_QUANTILES, most_knots)
     even = np.arange(count) / (count - 1)

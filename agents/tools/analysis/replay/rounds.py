@@ -12,9 +12,6 @@ with ``fold``: the round's ``plan``, the updates that are ``counted``, and the e
 the text of an error, and keeps all ``events`` instead of publishing them. ``without_waiting`` runs it without an event
 loop. ``outcome.expect`` and ``outcome.compare`` record a difference unless the two values are equal.
 
-In a *protected* run, updates are masked. Parties called *helpers* send the sums of their masks, which ``state.answers``
-collects. A round fails with ``went_back`` if the operator returns to an earlier model, which the dispatcher handles.
-
 Models are aggregated again only if their updates are at hand. A recording may omit all updates (``has_updates``), and
 an endless run has deleted those before ``outcome.first_round``. Only the events of such rounds are checked.
 """
@@ -99,6 +96,7 @@ class AggregatorReplay:
             case ModelPublished():
                 return self._check_model(data, aggregation, stored, outcome)
             case RoundClosed():
+                # Updates may have arrived while the aggregator was closing the round, so decide without these.
                 state = self._as_read(aggregation, data)
                 # Versions differ in whether they leave out outliers: the oldest never did, and some later ones even did
                 # in runs with sites or own code. So the filter is replayed only if the event lists outliers.
@@ -107,14 +105,17 @@ class AggregatorReplay:
                 state.rejects_outliers = was_filtered and bool(data.outliers)
                 expected = state.decide(self._driver.time)
             case RoundFailed(code="went_back"):
+                # The operator has returned to an earlier model. That is no decision of the aggregator.
                 return data
             case RoundFailed(code=None | "too_few") if aggregation.state.plan is None:
                 # If a round could not be planned, the dispatcher has published round.failed.
                 return data
             case RoundFailed() if data.code is not None:
+                # The code blames a lost object, the removal of masks, or the strategy.
                 what = f"the failure of round {data.round}"
                 expected = self._failure(data, aggregation, outcome)
             case _:
+                # What remains is an extended deadline, or a failure for lack of updates, which has no code.
                 # Clients' reports of progress are not recorded, so trust an extension that says that there were some.
                 aggregation.state.has_progress = isinstance(data, RoundExtended) and data.progress
                 # The first part of a reason has the numbers. Other versions of fedbus word the rest differently.
@@ -168,6 +169,7 @@ class AggregatorReplay:
     def _failure_of_helpers(self, aggregation: RoundAggregation) -> str | None:
         """Return the code of the failure that the helpers' answers explain, if any.
 
+        If updates are masked, parties called *helpers* send the sums of their masks, which ``state.answers`` collects.
         A sum can arrive after the deadline, while the aggregator is already failing the round. It does not count.
         """
         if (answers := aggregation.state.answers) is None:
@@ -221,6 +223,7 @@ class AggregatorReplay:
         expected = expected.model_copy(update={"privacy": data.privacy, "head": data.head})
         compare("the inputs", data.inputs_digest, expected.inputs_digest)
         compare("the event", data, expected.model_copy(update={"inputs_digest": data.inputs_digest}))
+        # The operator has discarded such a round by returning to an earlier model.
         is_dropped = aggregation.state.failed is not None and aggregation.state.failed.code == "went_back"
         if not self._has_updates or data.round < outcome.first_round or is_dropped:
             return expected

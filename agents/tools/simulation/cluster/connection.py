@@ -253,6 +253,7 @@ class Cluster:
         self._workers[address] = worker
         if difference := self._compare_software(about["software"]):
             return f"worker {worker.name} {difference}"
+        # "has" lists the parcels on the worker's disk. A GPU runs one job at a time, and a CPU one in each thread.
         worker.has_gpu = about["has_gpu"]
         worker.parcels = set(about["has"])
         worker.places = 1 if worker.has_gpu else threads
@@ -288,6 +289,7 @@ class Cluster:
             return False
         self._lacking.add(worker.address)
         if self._lacking.issuperset(other.address for other in self._usable(needs_gpu)):
+            # All workers fail alike, so the job is at fault. From now on, no worker is excluded for such an error.
             self._lacking = None
             return False
         self._warn_once(f"other workers take the work of {worker.name}, which reports {lack[0]}")
@@ -328,7 +330,11 @@ class Cluster:
         return worker, attempt.result()
 
     async def _repeat(self, job: bytes, parcels: Parcels, needs_gpu: bool, watch: Callable[[Any], object]) -> Any:
-        """Return the result of a job, after up to ``TRIES`` attempts."""
+        """Return the result of a job, after up to ``TRIES`` attempts.
+
+        Only a lost worker or process uses up an attempt. A retry after a missing package or file is free. Such retries
+        end too, because each excludes a worker. Any other error of the job is raised at once.
+        """
         left = TRIES
         while left:
             worker, answer = await self._on_free_worker(job, parcels, needs_gpu, watch)
