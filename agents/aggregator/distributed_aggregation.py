@@ -130,14 +130,18 @@ class DistributedAggregation:
             await self._report(split)
             match split.next_step(self._alive(), datetime.now(UTC)):
                 case "decide":
+                    # No update is awaited: each is in this sum or, while the round is open, in another aggregator's.
                     return True
                 case "wait":
+                    # Another aggregator still has time for its share. Its report or ``next_check_at`` ends the wait.
                     return False
                 case "store_sum":
-                    # The next report refers to the stored sum, so that another aggregator can merge it.
+                    # The round has closed, and another aggregator is first in line to merge. The next report refers to
+                    # the stored sum, so that the other one can fetch it.
                     split.sum_stored(await self._bus.objects.put(aggregation.sum.total()))
                     crash_point("aggregator.sum_put")
                 case Merge() as merge:
+                    # It is this aggregator's turn to merge, and another one has reported a stored sum.
                     await self._merge(aggregation, split, merge)
         return False
 

@@ -48,7 +48,7 @@ from fedbus.bus.schemas.values import MAX_SHORT_TEXT, Ref
 from fedbus.bus.workers.worker import work
 
 MODELS_KEPT = 2
-"""Engines kept in memory, each with its held-out examples. Two runs can then alternate without loading them again."""
+"""Loaded models kept in memory, each with its held-out examples. Two runs can then alternate without reloading."""
 RUNS_KEPT = 16
 """Runs whose start event and base scores are kept in memory."""
 ACK_WAIT_S = 10.0
@@ -87,6 +87,7 @@ class Evaluator:
         crash_point("evaluator.received")
         match stored.event.data:
             case RunStarted() as started:
+                # A new run: its base model is scored as round 0.
                 number = 0
                 model = started.base_model
             case ModelPublished() as published:
@@ -94,11 +95,13 @@ class Evaluator:
                 number = published.round
                 model = published.model
             case UserEvaluated() as answer:
+                # A site has scored a model itself, so only the pooling is left to do.
                 await self._pool(await self._start_of(answer.run), answer.round, stored)
                 return
             case _:
                 return
         if not started.config.has_held_out:
+            # The server has no examples to score on. Either the sites answer later, or the run is not evaluated.
             return
         evaluated = await self._evaluate(started, number, model)
         crash_point("evaluator.details_put")
@@ -240,6 +243,8 @@ class Evaluator:
         except ValidationError as error:
             raise EvaluationError(f"the run's manifest or dataset is malformed: {describe_error(error)}") from None
         try:
+            # The task type decodes the examples. An engine is a runtime for the model's ONNX files, and ``choose``
+            # picks one that this machine has, among those for which the manifest offers files.
             task_type = open_task_type(started.config.kind, manifest.model)
             choice = choose(offered=manifest.offered)
         except (TaskTypeUnknownError, EngineUnavailableError) as error:

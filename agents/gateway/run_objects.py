@@ -118,15 +118,19 @@ class ObjectsByRun:
                 # A dataset that refers to held-out examples is listed too. ``ObjectVisibility`` hides it as a secret.
                 return [data.dataset, data.artifacts, data.base_model, *await self._files_of(data.artifacts)]
             case ImagesLabelled():
+                # A client needs the examples of the simulated user that it trains for.
                 return [data.shard]
             case RoundPlanned():
+                # Clients need the server state for methods such as SCAFFOLD, unless it could reveal examples.
                 return [data.base_model, data.spec, None if index.has_secret_state else data.server_state]
             case TaskAssigned():
+                # The task's ``state`` belongs to one user, so ``_read`` records it separately.
                 return [data.shard, data.spec]
             case ModelPublished():
                 # A statistical model also has a document with its estimates.
                 return [data.model, data.fit.result if data.fit else None]
             case ModelEvaluated():
+                # The details are a document with the model's results by class.
                 return [data.details]
         return []
 

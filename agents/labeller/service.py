@@ -210,14 +210,17 @@ class Labeller:
         """Open the provider that the run's settings name."""
         spec = started.config.labelling
         if spec.provider == "truth":
+            # The dataset's true labels, of which a share is made wrong on purpose.
             truth = await self._truth(dataset)
             seed = started.config.seed
             classes = len(dataset.classes)
             yield truth_provider(SimulatedLabeller(truth, classes=classes, error_rate=spec.error_rate, seed=seed))
         elif spec.provider == "recorded":
+            # Texts from a file of earlier answers. The matcher turns each text into one of the run's classes.
             matcher = LabelMatcher(dataset.classes, threshold=self._settings.match_threshold)
             yield recorded_provider(self._settings.labels_file, self._images, matcher)
         elif spec.provider == "model":
+            # A vision model on this machine answers for each image.
             matcher = LabelMatcher(dataset.classes, threshold=self._settings.match_threshold)
             async with model_labeller(dataset.classes, spec, self._settings) as labeller:
                 # Users share the cores, so labelling several at once is not faster.
@@ -225,6 +228,7 @@ class Labeller:
                     labels_from(labeller.answers, self._images, matcher), users_at_once=1, notice=labeller.notice
                 )
         else:
+            # The remaining provider is OpenAI's paid API.
             # Report a missing key before the import, which takes seconds on a busy machine. In a thread, it does not
             # stop the heartbeats.
             check_provider(spec.provider, self._settings)

@@ -16,7 +16,7 @@ from fedbus.bus.schemas.subjects import (
 )
 
 _ADDED_ROLES = (EDGE, GC)
-"""Roles that the first version did not have. Its brokers refuse their logins."""
+"""The logins of edge sites (remote brokers) and of the garbage collector. Brokers of the first version refuse them."""
 
 
 def outdated_error(address: str) -> BrokerOutdatedError:

@@ -49,6 +49,8 @@ def find_copies(survey: Survey) -> Iterator[Finding]:
         gaps = [np.isinf(column.values[probes]) for column in survey.inputs if column.content.kind != "words"]
         is_equal &= ~np.any(gaps, axis=0)
     is_copy = is_equal & (survey.labels[probes] == survey.labels[twins])
+    # All three limits must be met: enough copies in number, as a share of the probes, and among the equal inputs.
+    # Inputs that are equal by chance would often have different labels.
     if is_copy.sum() < max(_MIN_COPIES, _MIN_SHARE * len(probes), _MIN_SAME_LABEL * is_equal.sum()):
         return
     if survey.inputs and not _exceed_chance(survey, probes, is_copy):
@@ -75,6 +77,7 @@ def _exceed_chance(survey: Survey, probes: Indices, is_copy: Mask) -> bool:
     log_likelihood = np.zeros(len(probes))
     for column in survey.inputs:
         if column.distinct:
+            # The column is not empty. Its `tally` has the distinct values in ascending order, and their counts.
             values, counts = column.tally
             indices = np.searchsorted(values, column.values[probes]).clip(max=len(counts) - 1)
             log_likelihood += np.log(counts[indices] / counts.sum())

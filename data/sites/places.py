@@ -36,18 +36,22 @@ def names_places(name: str, columns: BySite) -> bool:
     if has_place_name(name):
         return True
     if all(map(_is_constant_number, columns.values())):
+        # Each site has the same number in all its rows, such as the hospital's code.
         return True
     value_counts = [len(column.frequent or ()) for column in columns.values()]
     if 0 in value_counts:
         # A site lists no values, so there is nothing to compare.
         return False
     if max(value_counts) == 1:
+        # Each site lists a single value, such as its own name.
         return True
+    # `sites_by_value` lists the sites that have each value. With `category_key`, differences in case do not count.
     are_disjoint = all(len(sites) == 1 for sites in sites_by_value(columns, category_key).values())
     # Spellings of the same categories would be equally many at each site.
     return are_disjoint and len(columns) >= _FEWEST_REGIONS and len({*value_counts}) > 1
 
 
 def _is_constant_number(column: ColumnSummary) -> bool:
+    """Return whether a site's column is numeric and does not vary. Its summary has `sums` instead of the numbers."""
     _, deviation = moments(column.sums)
     return bool(column.sums) and not deviation

@@ -74,10 +74,12 @@ class Attendance:
         """Apply the run's next event."""
         match data:
             case UserJoined():
+                # The site reports whether it can take part. Once it can, a later problem gets a new waiting time.
                 self.problems[data.user] = data.problem
                 if data.problem is None:
                     self._waiting_since.pop(data.user, None)
             case RoundPlanned():
+                # A new round begins. Its tasks follow, and name the sites that owe an update.
                 self._plan = data
                 self._updates = _Awaited(data.quorum)
             case TaskAssigned() if data.user in self._config.sites:
@@ -88,8 +90,10 @@ class Attendance:
                 # The task is abandoned. The site is no longer awaited, but does not count towards the quorum.
                 self._updates.sites.discard(data.user)
             case ModelPublished():
+                # Every site owes scores of each new model, even if it had no task in that round.
                 self._await_scores(data.round, data.model.sha256)
             case UserEvaluated() if awaited := self._scores.get((data.round, data.model)):
+                # The site has sent its scores, or was excused from them.
                 awaited.arrived(data.user)
                 if not awaited.sites:
                     del self._scores[data.round, data.model]
@@ -125,6 +129,7 @@ class Attendance:
     ) -> Iterator[tuple[str, Problem]]:
         """Yield the awaited sites without which the run can go on, each with the reason."""
         if awaited.needed > 0:
+            # Nobody is excused before the quorum is reached, however long that takes.
             return
         for site in sorted(awaited.sites):
             problem = self._reported_problem(site, deadline_s, now) or why_absent(site, deadline_s)

@@ -74,27 +74,40 @@ class ErrorCode(NamedTuple):
 
 
 ERRORS: dict[str, ErrorCode] = {
+    # The connection began with another message than ``hello``.
     "hello": ErrorCode("Reconnect, and send `hello` first.", fatal=True),
     "token": ErrorCode("Stop. The token is wrong, expired or revoked.", fatal=True),
     "role": ErrorCode("Stop. The token does not allow training.", fatal=True),
+    # The token has its maximum of connected clients, in all or at this address.
     "token_full": ErrorCode("Reconnect later.", fatal=True),
+    # Too many wrong tokens were tried.
     "too_many_failures": ErrorCode("Reconnect after a minute.", fatal=True),
+    # A client with another token has this name.
     "name_taken": ErrorCode("Reconnect with another name.", fatal=True),
     "version": ErrorCode("Stop. Client and gateway have incompatible versions.", fatal=True),
+    # The gateway has its maximum of connected clients.
     "full": ErrorCode("Reconnect later.", fatal=True),
+    # Another active connection has this name, or the leases cannot be verified because the broker does not answer.
     "away": ErrorCode("Reconnect after some seconds, with the same `resume`.", fatal=True),
+    # The client is banned after too many rejected updates.
     "shut_out": ErrorCode("Find out why updates were rejected. Reconnect after a minute.", fatal=True),
     "twice": ErrorCode("Continue, but do not send `hello` again."),
+    # Each ``ready`` asks for a task, and the client already holds or awaits its maximum of tasks.
     "too_many": ErrorCode("Continue, and send `ready` after a task has ended."),
     "bad_message": ErrorCode("Continue. The invalid message had no effect."),
     "too_large": ErrorCode("Continue. The message or chunk was ignored, and the upload's offset is unchanged."),
     "bad_chunk": ErrorCode("Continue. The frame was ignored, and the upload's offset is unchanged."),
     "bad_offset": ErrorCode("Continue the upload at the offset of its last `upload.offset`."),
+    # The lease has ended, or belongs to another client.
     "unknown_lease": ErrorCode("Drop the task.", counts=False),
+    # A client numbers its uploads. No upload in progress has the number that it has sent.
     "unknown_upload": ErrorCode("Send `upload.begin` again with another number.", counts=False),
+    # A new upload has the number of one that is still in progress.
     "upload_number": ErrorCode("Send `upload.begin` with another number."),
     "incomplete": ErrorCode("Send the missing chunks, then `upload.commit` again."),
+    # The folder for unfinished uploads is full, or cannot be written.
     "spool": ErrorCode("Wait some seconds, then send `upload.begin` again with another number."),
+    # The gateway has not yet read the plan of the task's round.
     "busy": ErrorCode("Wait some seconds, then send `upload.begin` again with another number.", counts=False),
 }
 

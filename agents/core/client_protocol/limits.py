@@ -1,4 +1,7 @@
-"""Limits that the gateway core enforces. ``GatewaySettings`` reads them from the environment."""
+"""Declare the limits that protect the gateway, the server to which training clients connect by WebSocket.
+
+``GatewaySettings`` reads them from the environment. A *token* is an access key, which many clients can share.
+"""
 
 from __future__ import annotations
 
@@ -15,6 +18,8 @@ class Limits(BaseModel):
 
     model_config = ConfigDict(frozen=True)
 
+    # A lease is a client's right to submit the update of one task. With the defaults, a silent client is disconnected
+    # after 15 s. Another client may get its task 3 s later, but the first one can resume its lease for 75 s.
     lease_s: float = Field(
         default=75.0,
         gt=0,
@@ -29,9 +34,12 @@ class Limits(BaseModel):
         description="seconds between a client's pings. A client that is silent for three times as long is disconnected",
     )
     max_clients: int = Field(default=1_000, ge=1, le=100_000, description="connected clients")
+    # A token for one run can stand in a public web page. This keeps one person from taking all its connections.
     max_address_clients: int = Field(
         default=32, ge=1, le=100_000, description="connected clients at one IP address that share a token for one run"
     )
+    # A large update arrives in chunks, which the gateway collects in a folder (the spool). All uploads share that
+    # folder, so ``max_spool_bytes`` needs room for at least one update.
     max_upload_bytes: int = Field(default=1 << 30, ge=1, description="size of an update")
     chunk_bytes: int = Field(
         default=MAX_CHUNK_BYTES,
@@ -43,6 +51,8 @@ class Limits(BaseModel):
     max_errors: int = Field(
         default=10, ge=1, le=1_000, description="invalid messages after which a connection is closed"
     )
+    # Each rejected update is counted twice: for the client's name, and for its token and address, so that a new name
+    # does not evade a ban. Reaching either limit bans the client until ``ban_s`` after the latest rejection.
     max_rejections: int = Field(
         default=5, ge=1, le=1_000, description="rejected updates in a row after which a client is banned"
     )

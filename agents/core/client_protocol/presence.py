@@ -108,13 +108,14 @@ class Presence:
     def refuse_unable(self, now: float) -> None:
         """Disconnect the clients that are too old for a run's training method, and give their tasks to others."""
         for name, connection in self._clients:
+            # ``why_unable`` gives a reason if the ``hello`` shows that the client lacks methods such as FedProx.
             reason = why_unable(connection.hello) if connection.hello else None
             if reason is not None:
                 self.refuse(connection, self._outdated(name, reason), now)
                 self._pool.take_back(name)
 
     def refuse_without_class_sums(self, connection: ClientSession, now: float) -> None:
-        """Disconnect a client that is too old to send class sums, if all its runs need them instead of trained updates.
+        """Disconnect a client that is too old for all its runs, which need summed features instead of trained updates.
 
         The client would otherwise wait for a task for ever, without any message.
         """
@@ -164,6 +165,8 @@ class Presence:
         If it is welcomed, it replaces an older connection with its name.
 
         Args:
+            grant: the rights of the client's checked token. ``grant.name`` identifies the token, and ``grant.site``
+                names the institution, such as a hospital, if the token was issued to one.
             brought: verified leases in ``hello`` that another gateway or an earlier process granted.
         """
         connection.busy = False
@@ -209,6 +212,8 @@ class Presence:
 
         A client that returns from another address usually was silent at the old one, or names one of its leases.
         """
+        # A working client pings once per heartbeat. Half of the timeout counts as silent here, so that a client whose
+        # network has changed can return before its old connection times out.
         silent = now - older.last_frame_at > SILENT_HEARTBEATS / 2 * self._limits.heartbeat_s
         held = {lease.id for lease in self._pool.leases.of_client(hello.client)}
         return older.address != connection.address and not silent and held.isdisjoint(hello.resume)

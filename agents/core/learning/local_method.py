@@ -56,13 +56,17 @@ class StepCorrection:
         if self._momentum:
             step += self._momentum * self._velocity
             self._velocity = step
+        # SCAFFOLD's shift is added last, so that it does not accumulate in the velocity.
         corrected = before - (step if self._shift is None else step + self._shift)
         corrected[..., self._statistics] = after[..., self._statistics]
         return corrected
 
 
 class CorrectedEngine:
-    """An engine whose steps are corrected. The caller must already have loaded ``start`` with ``engine.begin``."""
+    """Wraps an engine, the runtime that holds the model and takes SGD steps, and corrects each of its steps.
+
+    The caller must already have loaded ``start`` with ``engine.begin``, which sets the parameters and learning rate.
+    """
 
     def __init__(self, engine: Engine, spec: TaskSpec, start: Vector, correction: StepCorrection) -> None:
         self._engine = engine
@@ -130,6 +134,7 @@ class LocalMethod:
         self.drift = None
         if vectors.personal is not None and vectors.state is not None:
             self.start = np.where(vectors.personal, vectors.state, base)
+        # ``has_control`` is true with SCAFFOLD. Both control variates are zero until they are first computed.
         if spec.has_control:
             zeros = np.zeros_like(base)
             self._control = zeros if vectors.control is None else vectors.control[: len(base)]
@@ -161,6 +166,7 @@ class LocalMethod:
         """Return the user's new control variate: option II in algorithm 1 of SCAFFOLD (arXiv 1910.06378)."""
         if not steps:
             return self._own_control
+        # The distance travelled, divided by steps times learning rate, is the mean corrected gradient of the task.
         duration = np.float32(steps * self._spec.learning_rate)
         control = (self._own_control - self._control) + (self.start - end) / duration
         # The running statistics at the end have no gradient to correct.

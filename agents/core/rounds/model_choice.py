@@ -97,18 +97,23 @@ class ModelChoice:
         """Apply the run's next event."""
         match data:
             case RoundStarted() if data.base_model:
+                # The operator asks to go back to a model. That takes effect when this round is planned.
                 self._requested.add(data.round)
             case RoundPlanned() if data.round > max(self.planned, self._ended):
+                # The guard ignores a repeated plan, and the plan of a round that has already ended.
                 self._fold_plan(data)
             case RoundFailed():
+                # The pages keep their model. If a model of this round still arrives, the next case ignores it.
                 self._ended = max(self._ended, data.round)
             case ModelPublished() if data.round > self._ended:
                 self._fold_model(data)
             case ModelEvaluated():
                 self._fold_score(data)
             case EvaluationFailed() if self.held_back.get(data.round) == "unevaluated":
+                # The model stays held back, unless a repeated evaluation gives it a score.
                 self.held_back[data.round] = "failed"
             case RunFinished():
+                # The choice is now final: no later model or score changes it.
                 self._ended = self._decided = math.inf
 
     def round_of(self, weights: Ref) -> int:
@@ -145,6 +150,7 @@ class ModelChoice:
         if plan.without:
             self.taken_out[plan.round] = plan.without
         origin = self.round_of(plan.base_model)
+        # Naming the newest model is a choice too, because it shares that model even if it was held back.
         if plan.round in self._requested or origin != self.newest:
             self.went_back[plan.round] = origin
             self.newest = origin
@@ -173,7 +179,8 @@ class ModelChoice:
     def _fold_score(self, evaluated: ModelEvaluated) -> None:
         """Record a score, and share its model if that was held back and is not clearly worse than the best."""
         number = evaluated.round
-        # The event has the scores of the base model and of this round's (``updated``), on ``images`` examples.
+        # The event has the scores of the base model and of this round's (``updated``), on ``images`` examples. The
+        # criterion is the measure that compares them, such as the accuracy. Its merit is that value, or a negated loss.
         criterion = deciding_criterion(evaluated)
         self._merits[0] = criterion.merit(evaluated.base)
         merit = criterion.merit(evaluated.updated)
@@ -182,6 +189,7 @@ class ModelChoice:
             return
         # The operator can choose a model without a score. The base model always has one.
         best = self._merits.get(self._best, self._merits[0])
+        # ``lowest_merit`` is the lower end of a confidence interval around the best score.
         is_clearly_worse = merit < lowest_merit(best, criterion, examples=evaluated.images)
         if is_clearly_worse:
             self.held_back[number] = "worse"
@@ -192,7 +200,11 @@ class ModelChoice:
             self._follow_removals()
 
     def _follow_removals(self) -> None:
-        """Share the models that differ from the shared one only by what the operator has taken out."""
+        """Share the models that differ from the shared one only by what the operator has taken out.
+
+        They need no score, because the operator wants those answers gone. The rounds ascend, so one pass follows a
+        whole chain of removals.
+        """
         for number in self.taken_out:
             model = self.models.get(number)
             if model and model.parent == self.round and number > self._decided:

@@ -64,7 +64,10 @@ class StopRule:
                 self._count(data.round, data.users, data.updated, data.updated_halves)
 
     def _count(self, number: int, sites: tuple[str, ...], score: Score, halves: Halves | None) -> None:
-        """Record the score of round ``number`` as a gain, or as one more round without one."""
+        """Record the score of round ``number`` as a gain, or as one more round without one.
+
+        ``score`` was measured on all held-out examples, and ``halves`` on each half of them, if they were divided.
+        """
         # On the server, only a selection half may decide. Sites that run their own training code have no halves, so
         # their score on all held-out examples counts.
         if not (halves or sites):
@@ -80,7 +83,9 @@ class StopRule:
 
     @property
     def _criterion(self) -> Criterion:
-        # With own code, only the sites know which measures exist, so their evaluation names the one that decides.
+        """The parsed ``best_by``, which picks one value from a model's scores and knows whether more is better."""
+        # If sites run their own training code, only they know which measures exist. So their evaluation names the one
+        # that decides.
         if self._latest and self._latest.users:
             return Criterion.parse(self._latest.best_by)
         return self.config.criterion
@@ -129,6 +134,7 @@ class StopRule:
 
     @property
     def _best(self) -> _Gain | None:
+        """The last gain among the models that were scored by the same sites as the newest one."""
         return self._gains.get(self._latest.users) if self._latest else None
 
     @property
@@ -159,6 +165,7 @@ class StopRule:
 
     @property
     def _has_lost_a_site(self) -> bool:
+        """Whether a site that has scored an earlier model is missing from the newest score."""
         return any(not self._scorers.issuperset(sites) for sites in self._gains)
 
     @property

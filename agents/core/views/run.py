@@ -73,7 +73,7 @@ class ClientView:
     """One client of a run.
 
     Attributes:
-        engine, kind: known from the client's first update on.
+        engine, kind: the software that trains, and its sort, such as native. Both are known from the first update on.
         trained_images, train_s: sums over all its updates.
         progress: its latest live message, until the round has its model or has failed.
     """
@@ -164,7 +164,10 @@ class RunView(RunPhase):
 
     @property
     def criterion(self) -> Criterion:
-        """The criterion that selects the best round. For own code without an accuracy, it is the loss."""
+        """The measure that selects the best round, such as the accuracy or the recall of one class.
+
+        The training code of sites may report no accuracy. Their evaluation then names the loss, despite the settings.
+        """
         if self.real_users and (newest := self.newest_evaluation):
             return Criterion.parse(newest.best_by)
         return self.started.config.criterion if self.started else Criterion()
@@ -304,15 +307,20 @@ class RunView(RunPhase):
                 self._hostile = frozenset(data.attackers)
                 self.real_users = {name: RealUserView(name) for name in data.config.sites}
             case UserJoined() | UserEvaluated():
+                # A site reports whether it can take part, or its scores of a model. No round's view needs these.
                 if user := self.real_users.get(data.user):
                     user.fold(data)
             case SiteWithdrawn():
+                # The operator has removed a site and its data.
                 self.real_users[data.user].is_withdrawn = True
             case ImagesLabelled():
+                # The server has labelled the examples of one simulated user.
                 self._count_labels(stored, data)
             case HelperJoined():
+                # A party of secure aggregation announces its public key. Its first one counts.
                 self.helper_keys.setdefault(data.helper, data.signed.key)
             case RoundPayload():
+                # All other events with a round number: plans, tasks, updates, models and evaluations.
                 self._in_round(stored, data)
         return True
 
@@ -377,6 +385,7 @@ class RunView(RunPhase):
                 self.base_evaluation = self.base_evaluation or data
                 return
         assert self._router is not None
+        # ``event`` is a stored event with its sequence, and ``event.event.data`` is its payload.
         for number, event in self._router.deliveries(stored):
             self._round(number).fold(event)
             if isinstance(event.event.data, UpdateSubmitted):
@@ -389,12 +398,14 @@ class RunView(RunPhase):
                 if data.attempt == EXCUSED and not self.rounds[data.round].tasks[data.user].counts:
                     user.excused[data.round] = data.reason
             case RoundClosed():
+                # In an asynchronous run, the updates that the closed round has not used move on to the next round.
                 self._forget_postponed_updates()
             case ModelPublished() | RoundFailed():
                 next_round = self.rounds.get(data.round + 1)
                 if next_round is not None and next_round.started_at is not None and next_round.planned_at is None:
                     # The next round was requested while this one was running, and begins now.
                     next_round.started_at = stored.time
+                # The round is over, so the clients' live progress is outdated.
                 for client in self.clients.values():
                     client.progress = None
             case _:

@@ -170,14 +170,18 @@ class GatewayBus:
         """Ask the gateway to start a run or a round, or to cancel a run. Return the event that the gateway writes."""
         match data:
             case RunStarted():
+                # A new run is uploaded together with its objects, which so far exist only in this process.
                 created = await self._start(data)
             case RoundStarted():
+                # The path names the run. The request has no base model, so a researcher cannot choose one for a round.
                 fields = data.model_dump(exclude={"run", "base_model"})
                 created = await self._requests.order(f"/research/runs/{data.run}/rounds", fields)
             case RunFinished(status="cancelled"):
                 created = await self._requests.order(f"/research/runs/{data.run}/cancel", {"reason": data.reason})
             case _:
+                # All other events are written by the server's agents, or by its operator.
                 raise NotForResearchersError(f"a researcher cannot publish {data.TYPE}")
+        # The response says only whether the event is new, so read the event back for its sequence.
         if (stored := await self.find(event_subject(data))) is None:
             raise GatewayUnreachableError("the request has not reached the gateway", hint="try again")
         return Published(stored.sequence, stored.event, created)

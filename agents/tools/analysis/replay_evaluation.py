@@ -1,4 +1,8 @@
-"""Run recorded models on recorded held-out examples, for the replay of the evaluator."""
+"""Run recorded models on recorded held-out examples, so that a replay can check the run's scores.
+
+A *recording* is a file with a run's events and stored objects. ``HeldOut`` is a function that takes a model's trained
+parameters, and returns its scores on the held-out examples.
+"""
 
 from __future__ import annotations
 
@@ -35,6 +39,7 @@ def recorded_held_out(recording: RecordingContent) -> Iterator[HeldOut | None]:
         FedbusError: see ``opened_held_out``.
     """
     started = first_start(recording.events)
+    # ``contents_of(…).held_out`` is false if the server has no test set. ``code_digest`` is set if a user's code runs.
     if started is None or recording.include != "all" or not contents_of(started).held_out or started.config.code_digest:
         yield None
         return
@@ -56,7 +61,7 @@ def opened_held_out(started: RunStarted, objects: Objects) -> Iterator[HeldOut]:
     """
     dataset = RunDataset.model_validate_json(find_object(objects, started.dataset))
     if started.config.fit:
-        # A fit is a linear or additive model of a table. Unlike a neural network, it needs no engine to run a graph.
+        # A fit is a linear or additive model of a table. Unlike a neural network, it has no ONNX graph to run.
         of_fit = FitManifest.model_validate_json(find_object(objects, started.artifacts))
         yield FitScorer(of_fit, dataset, find_object(objects, on_server(dataset.held_out))).scores_now
         return
@@ -67,6 +72,7 @@ def opened_held_out(started: RunStarted, objects: Objects) -> Iterator[HeldOut]:
             f"another version of fedbus wrote the recorded model's manifest: {describe_error(error)}",
             hint="replay only the other agents with --agent, or use the version that recorded the run",
         ) from None
+    # The task type, such as image classification, knows how the stored examples are encoded.
     task_type = open_task_type(started.config.kind, manifest.model)
     examples, labels = task_type.decode(find_object(objects, on_server(dataset.held_out)))
     if labels is None:
@@ -75,7 +81,8 @@ def opened_held_out(started: RunStarted, objects: Objects) -> Iterator[HeldOut]:
         )
     with temporary_folder("replay") as folder:
         paths = {}
-        # An engine opens files, so write those that this machine's engine needs.
+        # An engine is a runtime for the model's ONNX files. ``choose`` picks one that this machine has, among those for
+        # which the manifest offers files. It opens them by path, so they are written out of the recording first.
         choice = choose(offered=manifest.offered)
         for role, file in choice.files(manifest).items():
             paths[role] = folder / file.sha256

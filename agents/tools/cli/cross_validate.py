@@ -1,4 +1,8 @@
-"""``fedbus cross-validate``: simulate a run for each fold of users, and print the mean and the spread."""
+"""``fedbus cross-validate``: simulate a run for each fold of users, and print the mean and the spread.
+
+Each fold trains without some users, and is scored on their examples. With ``--central``, it also gets a baseline that
+trains on the same examples in one place.
+"""
 
 from __future__ import annotations
 
@@ -29,6 +33,7 @@ from fedbus.agents.tools.experiments.sides import EXPERIMENTS, RUNS
 from fedbus.bus.process.temporary_folders import temporary_folder
 
 
+# ``with_settings`` adds an option for each setting of a run. Their values arrive in ``options``.
 @with_settings(has_code=True, without=["sources.sites"])
 def cross_validate(
     folds: Annotated[
@@ -56,7 +61,10 @@ def cross_validate(
 
     The folds have the users of --data and of its held-out part. Exit with 1 if a run failed.
     """
+    # A measure reduces a run to one number. Without --metric, it is ``FINAL``: the last model's accuracy or R².
     wanted = measures_of(metric)
+    # These say how this machine computes: many users at once or not, with which runtime, and on which processor. In
+    # contrast, ``devices`` describes the simulated devices of the users.
     speed = Speed(together, engine, device)
     prepared = prepare_in_terminal(request_of(options, config_file))
     # Fail before the simulations if the results would overwrite files that fedbus did not write.
@@ -72,6 +80,8 @@ def cross_validate(
         runs = runs_of(planned)
         # This only checks that the runs will have the wanted measures.
         choose_measure(wanted or [FINAL], [runs], print_progress)
+        # ``state`` has the scores of the finished runs, and the problems of the failed ones. The lambda words the
+        # result so far for the progress display.
         state, interrupted = simulate_and_show(
             runs,
             RunRecordings(out / RUNS),

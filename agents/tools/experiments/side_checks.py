@@ -32,6 +32,7 @@ def check_sides(first: Side, second: Side) -> str:
         raise RunFileError(OTHER_EXAMPLES, hint="use the same held_out under [sources]")
     if first.runs and second.runs:
         return _note_on_settings(first.runs[0], second.runs[0])
+    # At least one side was simulated earlier. Only its scores are at hand, and not all its settings.
     return _note_on_sizes(first, second)
 
 

@@ -94,24 +94,33 @@ class LessonRoutes:
         return await self._next_view(request, lambda now: self._room.teacher_view(addresses, now))
 
     async def _order(self, request: Request) -> Response:
+        """Carry out one command from the teacher's page. Only the one that opens the lesson works before it is open."""
         order = (await read_body(request, RootModel[messages.Order])).root
         room = self._room
         if not isinstance(order, messages.OpenLesson):
             room.check_open()
         match order:
             case messages.OpenLesson():
+                # The teacher names the classes. Repeating this order corrects the names.
                 await self._lesson.open(order.things)
             case messages.GoToStep():
+                # The projector and all phones show another step of the lesson's guide.
                 room.go_to(order.step)
             case messages.SetTraining():
+                # Training starts or stops. A round that has begun is completed.
                 room.training = order.training
             case messages.SetCheating():
+                # Randomly chosen phones become saboteurs, or honest again. With ``is_forced``, they make their loud
+                # attack without a pupil pressing a button.
                 room.set_cheating(order.cheating, time.monotonic(), self._choice, is_forced=order.is_forced)
             case messages.SetDefence():
+                # From the next round on, a robust strategy replaces the average, or the reverse.
                 room.is_defended = order.is_defended
             case messages.RemovePhoto():
+                # The teacher deletes one of the test photos.
                 self._lesson.remove_photo(order.photo)
             case messages.EndLesson():
+                # This signals the server to end the lesson and delete all its data.
                 self._lesson.ended.set()
             case _:
                 assert_never(order)
@@ -167,6 +176,7 @@ class LessonRoutes:
         return await self._next_view(request, lambda now: self._room.phone_view(phone, now))
 
     async def _report(self, request: Request) -> Response:
+        """Store a phone's status, such as its number of photos of each class and whether it has loaded the model."""
         report = await read_body(request, messages.PhoneReport)
         if (phone := self._room.phones.get(request.scope[GRANT].name)) is None:
             return _no_seat()
@@ -196,6 +206,7 @@ class LessonRoutes:
 
 
 def _serves_clients(route: BaseRoute) -> bool:
+    """Return whether phones need this usual route of the gateway. A ``Mount`` serves the static files of the page."""
     return isinstance(route, Mount) or getattr(route, "path", "") in _OF_CLIENTS
 
 

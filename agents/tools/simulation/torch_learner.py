@@ -3,9 +3,8 @@
 ``TorchEngine`` executes the model's ONNX training step. *Features* are the outputs of the model's frozen layers (the
 file ``prefix``). They are the same in each round, so they are cached.
 
-``data.graph`` is the model's manifest. It lists a set of files for each engine that it has ``offered``, and ``STEP``
-names the set with the training step. The base class provides ``arithmetic``, a stopwatch for the time inside the
-engine.
+An *engine* is a runtime that computes features, predictions and training steps. A *learner* uses one to carry out the
+tasks and evaluations of a simulation.
 """
 
 from __future__ import annotations
@@ -42,6 +41,7 @@ class TorchLearner(ManyUsersLearner):
     """Most input values in one batch of an evaluation. A GPU needs large ones: about 100 images of 224 x 224."""
 
     def __init__(self, data: RunData, device: str) -> None:
+        # ``data.graph`` is the model's manifest, which offers sets of files. The set ``STEP`` has the training step.
         if STEP not in data.graph.offered:
             raise EngineUnavailableError(
                 f"the artifacts in {data.folder} have no training step, which the engine torch runs",
@@ -49,6 +49,7 @@ class TorchLearner(ManyUsersLearner):
             )
         super().__init__(data)
         self._label = describe(torch.device(device))[:MAX_ENGINE_NAME]
+        # ``arithmetic`` is the base class's stopwatch. The wrapper adds the time of the engine's calls to it.
         self._torch = self.arithmetic.timed_engine(TorchEngine(data.graph, data.paths_of(STEP), torch.device(device)))
 
     @property
@@ -118,7 +119,10 @@ class _Remembering(RememberedFeatures):
         return self.recall(Copies(key, lambda: inputs))
 
     def recall(self, copies: Copies, /) -> Tensor:
-        """Return the features of the batch with ``copies.key``. Call ``copies.make`` only if the cache lacks them."""
+        """Return the features of a batch, such as an example's augmented copies, which ``copies.key`` identifies.
+
+        ``copies.make`` creates the batch's inputs. It is called only if the cache lacks their features.
+        """
         if not self._store:
             return self._engine.features(copies.make())
         key = self._digest + copies.key

@@ -44,8 +44,16 @@ START_METHOD = "fork" if sys.platform == "linux" else "spawn"
 class Elastic:
     """Trains tasks and evaluates models: in this process at first, and in worker processes when there is much to do.
 
-    A training function that does not work in workers stays in this process. Use it as a context manager, which ends the
-    workers.
+    The work moves in these steps:
+
+    1. Training begins in this process. Once a round has taken ``ALONE_S``, workers get its remaining tasks and the
+       next rounds. A learner that cannot be forked also waits until all its training here has taken longer than
+       ``FRESH_AFTER_S`` plus its own time to start.
+    2. If the workers of a forkable learner had less than half of ``ALONE_S`` to do, the next round begins here again.
+    3. Slow evaluations can start the workers too. Once started, the workers stay, and do all further evaluations.
+    4. If the user's training function fails in a worker or cannot be copied to one, training stays here for good.
+
+    Use it as a context manager, which ends the workers.
 
     Args:
         most: the largest number of workers. With 1, all work stays in this process.
@@ -93,6 +101,8 @@ class Elastic:
 
     def train(self, tasks: Sequence[TaskAssigned], shared: RoundInputs) -> Iterator[TrainedUpdate]:
         """Begin to train the tasks. The result yields their updates in the same order, and waits for them."""
+        # ``shared`` has what all tasks of the round have in common. Some learners train several users in one call, and
+        # ``at_once`` returns how many for these settings.
         users_per_call = self._jobs.timed(self._learner.at_once)(shared.spec)
         if self._forks and self._workers and self._workers.new_seconds() < ALONE_S / 2:
             # The workers have had little to do since the last call, so train here again. The round that started them

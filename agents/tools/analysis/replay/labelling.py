@@ -1,4 +1,8 @@
-"""Replay the labeller: derive each user's labels again, and compare them with the recorded event."""
+"""Replay the labeller: derive each user's labels again, and compare them with the recorded event.
+
+The labeller is the server process that labels the examples of simulated users, with one event for each user. Its
+*provider* is the source of these labels. A replay passes every recorded event to ``check``.
+"""
 
 from __future__ import annotations
 
@@ -42,6 +46,7 @@ class LabellerReplay:
         user = self._users.get(data.user)
         what = f"the labels of {data.user}"
         if user is None:
+            # The dataset has no such user. ``differ`` takes the recorded value, and then the replayed one.
             outcome.differ(stored.sequence, "labeller", what, data, None)
             return
         try:
@@ -49,6 +54,7 @@ class LabellerReplay:
         except LabellingError as error:
             outcome.differ(stored.sequence, "labeller", what, data, error.message)
             return
+        # The prompt's version and the notice come from the provider, which is not called, so they are taken over.
         expected = images_labelled(self._started, user, labels, prompt_version=data.prompt_version, notice=data.notice)
         for field in ImagesLabelled.model_fields:
             recorded = getattr(data, field)

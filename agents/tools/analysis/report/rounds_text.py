@@ -90,7 +90,11 @@ def _last_headings(report: RunReport) -> tuple[str, ...]:
 
 
 def _further(report: RunReport) -> Criterion | None:
-    """Return the criterion that gets a column besides the accuracy and the loss, if any."""
+    """Return the measure that gets a column besides the accuracy and the loss, if any.
+
+    That is the measure that selects the best round, such as F1, unless it has a column anyway. Otherwise, it is the
+    mean recall if that lies far below the accuracy, because the model then fails on some classes.
+    """
     return further_criterion(
         Criterion.parse(report.best_by), report.kind, report.final.accuracy or 0, report.final.recall
     )
@@ -116,6 +120,7 @@ def model_rows(report: RunReport, time_text: Callable[[float], str], *, with_bac
 
     def cell(criterion: Criterion, number: int, model: ModelFigures) -> str:
         """Format one score of the model of round ``number``. Mark it if that score makes the round the best."""
+        # A criterion's ``value`` picks its score from the model's, and its ``metric`` knows how to format that score.
         text = criterion.metric(metric).text(criterion.value(model), NONE)
         is_best = criterion == best_by and number == best_round
         return BEST_MARK + text if is_best else text
