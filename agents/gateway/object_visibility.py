@@ -34,6 +34,7 @@ class ObjectVisibility:
         Raises:
             TimeoutError, FedbusError: the gateway cannot read the runs on which the answer depends.
         """
+        # A restricted token first has to find the object in its lists. ``LAG_S`` limits the seconds for reading them.
         if grant.researcher is not None and not await self._is_for_researcher(sha256, grant.researcher):
             return True
         if grant.site is not None and not await self._is_of_site(sha256, grant.site):
@@ -42,6 +43,7 @@ class ObjectVisibility:
             async with asyncio.timeout(LAG_S):
                 if not await self._of_runs.has(grant.run, sha256):
                     return True
+        # Being listed is not enough, because secret objects stay hidden from every token.
         if self._driver.runs.is_secret(sha256) is None:
             # None means undecided: no open run needs the object, and a finished run that is unread may make it secret.
             await self._driver.wait_for_recall()
@@ -50,7 +52,10 @@ class ObjectVisibility:
         return await self._is_secret_sum(sha256, grant)
 
     async def _is_for_researcher(self, sha256: str, researcher: str) -> bool:
-        """Return whether the object is a site's offered summary, or is shared by one of the researcher's runs."""
+        """Return whether the object is a site's offered summary, or is shared by one of the researcher's runs.
+
+        A run shares objects such as its models and evaluations, but not the state that it keeps for a single user.
+        """
         for site in self._presence.states():
             # A site no longer offers its summary if its token was revoked, or if it has declined to send a new one.
             is_offered = site.state != "revoked" and site.withheld != "declined"

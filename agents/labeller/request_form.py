@@ -45,7 +45,10 @@ class RequestForm:
     def __init__(self, *, own: Mapping[str, Any], reasoning_effort: str | None) -> None:
         self._most_images: int | None = None
         self._trial_limit: int | None = None
-        """Limit for images in a request, tried after an unexplained refusal and lifted if an image was the cause."""
+        """Limit for images in a request, which overrides the confirmed limit ``_most_images``.
+
+        A refusal without a reason can be due to the number of images, or to one bad image. So the caller first sets
+        this limit with ``try_fewer_images``, and lifts it again if one image was the cause."""
         self._overrides = own
         # Without ``store``, OpenAI keeps the requests of projects that log by default, with their images.
         self._parameters: dict[str, Any] = {"temperature": 0, STORE: False}
@@ -55,7 +58,9 @@ class RequestForm:
         self._explains = False
         self._limit_name: str | None = _LIMITS[0]
         self._reserve = 0
+        """Tokens for reasoning in the next request. They never exceed ``_most_reserve``."""
         self._most_reserve = MOST_RESERVE
+        """This ceiling only falls, so that the reserve cannot grow back to a size that the server has refused."""
 
     def parameters(self, prompt: Prompt, images: int) -> dict[str, Any]:
         """Return all arguments of a chat completion except the model and the messages."""
@@ -119,6 +124,7 @@ class RequestForm:
             # Take the format after the refused one, unless a parallel request has already moved further.
             self._format = _FORMATS[max(_FORMATS.index(tried) + 1, _FORMATS.index(self._format))]
         elif name in _LIMITS:
+            # Try the older name next, and after that send no limit at all.
             if self._limit_name == name:
                 self._limit_name = "max_tokens" if name == _LIMITS[0] else None
         else:
@@ -132,6 +138,7 @@ class RequestForm:
         reserve = self._sent_reserve(sent, answer_tokens)
         if reserve is None or reserve >= self._most_reserve:
             return False
+        # Grow from what this request had, so that parallel requests that fail alike raise the reserve only once.
         self._reserve = max(self._reserve, min(self._most_reserve, max(FIRST_RESERVE, reserve * _RESERVE_GROWTH)))
         return True
 

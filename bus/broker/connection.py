@@ -73,6 +73,10 @@ class Wakeable(Protocol):
 class BrokerConnection:
     """A NATS client with reconnects and repeated requests.
 
+    An outage takes this course. nats-py calls ``_on_lost``, after which requests wait in ``persist``. Once nats-py has
+    reconnected, ``_resume`` checks that the broker still has the same event stream, and lets them continue. If the
+    stream differs or the connection is closed for good, ``_fail`` makes all requests raise an error.
+
     Attributes:
         nc: the nats-py client. It is connected once ``connected()`` returns.
         js: its JetStream context.

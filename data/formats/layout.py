@@ -174,6 +174,8 @@ def _are_numbered(columns: Sequence[tuple[str, Sequence[str]]]) -> bool:
     below = numbers_in([cells[0] for _, cells in columns], decimal=".")
     steps = np.diff(names)
     next_steps = np.diff(below)
+    # Three patterns count: ascending years, consecutive numbers such as 0, 1, 2, and a long monotonic series such as
+    # wavelengths. A long row of consecutive numbers is a header even if the next row is consecutive too.
     if _are_years(names):
         return bool(np.all(steps > 0)) and not _are_years(below)
     are_consecutive = len(steps) > 0 and np.all(steps == 1) and np.all(names % 1 == 0)

@@ -79,10 +79,13 @@ class ArrayUnpickler(pickle.Unpickler):
         # loads. Each call therefore creates a new function. numpy 2 has renamed `core` to `_core`.
         match module.replace("numpy._core", "numpy.core"), name:
             case ("numpy.core.multiarray", "_reconstruct") | ("numpy", "ndarray"):
+                # Before protocol 5, an array starts empty, and gets its content through `__setstate__`.
                 return lambda *_: PickledArray()
             case "numpy.core.multiarray", "scalar":
+                # A single number of numpy becomes an array without axes.
                 return lambda dtype, content: PickledArray((), dtype, False, content)
             case "numpy.core.numeric", "_frombuffer":
+                # Protocol 5 passes the whole array in one call.
                 return lambda data, dtype, shape, order, axes=None: PickledArray(shape, dtype, order == "F", data, axes)
             case "numpy", "dtype":
                 return lambda name, *_: _PickledType(name)
@@ -90,6 +93,7 @@ class ArrayUnpickler(pickle.Unpickler):
                 # Protocol 2 stores bytes as text. `_as_bytes` converts the content of arrays.
                 return lambda text, _: text
             case "collections", "OrderedDict":
+                # A plain dict keeps the order too. The pickle adds the items afterwards.
                 return lambda: {}
         raise ForeignObjectError(f"{module}.{name}")
 

@@ -84,6 +84,16 @@ make the same signature."""
 class TaskPool:
     """Leases tasks to waiting clients, and returns tasks to the broker if a lease ends without an accepted update.
 
+    A lease without an accepted update passes through these stages, which ``tick`` detects:
+
+    1. At first, only its client may do the task.
+    2. Once the task takes unusually long, the lease is shareable with a client that has nothing else to do.
+    3. After the task's timeout, or a short absence of its client, it is *overdue* and shareable with any client.
+    4. If its client stays disconnected, the lease expires. Without another holder, the task goes back to the broker.
+
+    The broker waits for an answer to each delivery in ``_deliveries`` and ``_kept``. So the pool keeps reporting these
+    tasks as in progress, except those in ``_offered``, which it has already returned.
+
     Attributes:
         leases: all leases of this gateway.
         reputation: counts of faults, such as timeouts, by client and by token.
@@ -124,6 +134,7 @@ class TaskPool:
         self._deliveries: dict[TaskKey, TaskDelivery] = {}
         """The broker's latest delivery of each leased task, with which the task is acknowledged or returned."""
         self._kept = KeptTasks()
+        """Fetched tasks without a client, which the pool holds so that the broker delivers the tasks behind them."""
         self._offered: set[TaskKey] = set()
         """Tasks that have a client and went back to the broker for another one."""
         self._shareable: dict[str, Lease] = {}
@@ -344,6 +355,7 @@ class TaskPool:
                 break
             delivery = self._deliveries.get(key)
             required = self.scheduler.required(key)
+            # Skip a task that this process cannot return, that is already offered, or that admits no second client.
             if delivery is None or key in self._offered or required is Eligibility.NONE:
                 continue
             suitable = (
@@ -401,6 +413,7 @@ class TaskPool:
             if needs_later_tasks and task.run in self._runs and task.holder is None:
                 self._kept.add(key_of(task), delivery, now)
             else:
+                # The delay keeps the broker from delivering this task again before the ones that clients wait for.
                 self._effects.add(ReturnTask(delivery, RETURN_EVERY_S if needs_later_tasks else 0.0))
 
     def _assign_kept(self, now: float) -> None:

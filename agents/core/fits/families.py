@@ -56,6 +56,7 @@ def _logistic_derivatives(rows: Rows, basis: Basis, coefficients: Floats, suppor
         support.add(variances, predictors)
         total.deviance -= 2 * float((logs * is_label).sum())
         total.gradient += ((is_label[1:] - probabilities) @ design.T).ravel()
+        # A row's weight is p(1 - p) in the block of one class, and -p q in that of two classes with p and q.
         for first, second in combinations_with_replacement(range(outputs), 2):
             if first == second:
                 by_classes[first, :, first] += _weighted_squares(design, variances[first])
@@ -88,8 +89,9 @@ class Family(NamedTuple):
 
     Attributes:
         derivatives: returns the sums of rows at some coefficients, and adds the rows to a ``Support``.
-        ratio: the name of the exponential of a coefficient.
+        ratio: what reports call the exponential of a coefficient, such as "odds ratio"; empty for least squares.
         is_least_squares: whether one step is exact, and the residuals decide the standard errors.
+        has_intercept: False for Cox's model, whose baseline hazard takes the place of an intercept.
     """
 
     derivatives: Callable[[Rows, Basis, Floats, Support], Derivatives]

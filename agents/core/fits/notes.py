@@ -34,6 +34,7 @@ def notes_on(model: TableModel, description: Description) -> Iterator[str]:
     if empty := list(_empty_categories(description)):
         yield f"No row of the fit has {some_of(empty, _SHOWN_NAMES)}. That is too rare, or the schema misspells it."
     yield from _rules_in_words(model, description)
+    # Each term of the model makes the design matrix's columns for one input, and ``term.input`` is that input's index.
     used = {term.input for term in model.basis.terms}
     unused = [variable.name for index, variable in enumerate(model.study.inputs) if index not in used]
     if unused:
@@ -49,7 +50,12 @@ def _empty_categories(description: Description) -> Iterator[str]:
 
 
 def _rules_in_words(model: TableModel, description: Description) -> Iterator[str]:
-    """Yield a note for each rule that was applied. ``abstaining``, ``coarsening`` and ``merging`` count sites."""
+    """Yield a note for each privacy rule that a site has applied to protect groups of fewer than ``--min-count`` rows.
+
+    Each figure counts sites. ``abstaining`` ones sent no sums at all. ``coarsening`` ones skipped knots, the points
+    through which a column's piecewise linear curve runs. ``merging`` ones replaced an input's rare values by a frequent
+    one, or dropped the rows of the label's rare classes.
+    """
     totals = description.totals
     changed = "The sites' rules have changed the result:"
     if totals.abstaining:

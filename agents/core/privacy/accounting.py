@@ -95,6 +95,7 @@ def _terms(spec: ProtectionSpec, rounds: int, needed: int, sensitivity: int = 1)
     """
     most = spec.max_participations or (rounds if spec.noise == 0 else needed)
     if spec.noise is None:
+        # If there is a budget, choose the smallest noise with which ``most`` participations stay within it.
         noise = DEFAULT_NOISE if spec.epsilon is None else sensitivity * noise_for(spec.epsilon, most, spec.delta)
     else:
         noise = spec.noise
@@ -107,6 +108,7 @@ def _needed_participations(config: RunConfig) -> int:
     """Return how often each user has to take part, so that all rounds have their users."""
     if config.asynchronous is None:
         return math.ceil(config.rounds * config.selected_users / config.users)
+    # Fast users of an asynchronous run send more than their equal share of the updates, but at most one in each round.
     return min(config.rounds, _FAST_USERS * math.ceil(config.rounds * config.round_updates / config.users))
 
 
@@ -136,7 +138,11 @@ def is_within(epsilon: float, delta: float, noise: float, participations: int) -
 
 
 def noise_share(config: RunConfig, parameters: int) -> float:
-    """Return the L2 norm of all noise of a protected run, divided by how far its users can move the model at most."""
+    """Return the L2 norm of all noise of a protected run, divided by how far its users can move the model at most.
+
+    Near or above 1, the noise drowns what the model can learn. Only the rounds count that the users can fill before
+    they reach ``max_participations``. New visitors keep coming, so their run is judged by its first rounds.
+    """
     terms = terms_of(config)
     if config.visitors:
         possible_rounds = _VISITED_ROUNDS

@@ -35,7 +35,17 @@ PROGRESS_EVENTS = (
 
 @dataclass
 class RoundProgress:
-    """The events of one round so far. ``since`` is the time of the first one."""
+    """The events of one round so far, in the order in which they usually occur.
+
+    Attributes:
+        since: the time of the round's first event.
+        started: the request for the round. The dispatcher, the agent that hands out tasks, answers it with a plan.
+        planned: the plan, which fixes the base model, the quorum and the deadline.
+        assigned: the users whose tasks have been published.
+        closed: whether the round has stopped taking updates.
+        failed, published: the round's end, either without a model or with one. At most one of them is set.
+        evaluated, evaluation_failed: whether that model has scores, or else why it could not get any.
+    """
 
     since: datetime
     started: RoundStarted | None = None

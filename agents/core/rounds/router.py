@@ -32,6 +32,10 @@ class RoundRouter:
     includes, and later updates are delivered again to the next round. So the events alone decide, and every reader of
     the stream gets the same result.
 
+    For example, round 1 decides to close through sequence 10, while another update arrives at sequence 11. That update
+    first goes to round 1, which is still collecting, and is also kept in ``_undecided``. ``RoundClosed`` removes only
+    the entries up to 10 from that list. So the plan of round 2 is followed by a second delivery of update 11.
+
     Pass every event of the run once to ``deliveries``, in stream order.
     """
 
@@ -103,6 +107,7 @@ class RoundRouter:
         return self._waiting
 
     def _plan(self, data: RoundPlanned) -> None:
+        """Let a newly planned round collect updates, beginning with those that no closed round includes."""
         if data.round not in self._bases:
             self._bases[data.round] = data.base_model.sha256
             self._collecting = data.round
@@ -138,6 +143,7 @@ class RoundRouter:
             return
         self._collecting = None
         if isinstance(data, RoundFailed) or data.round >= self._last:
+            # No further round will be planned, so this one receives all later updates.
             self._final = data.round
             self._undecided = []
             return

@@ -186,6 +186,7 @@ class RoundState:
         return data.round == self.round
 
     def _fold_extension(self, extended: RoundExtended) -> None:
+        """Move the deadline. Extensions are numbered, so that a repeated event does not move it again."""
         if not self.open or extended.extension != self.extensions + 1:
             return
         self.extensions = extended.extension
@@ -194,6 +195,7 @@ class RoundState:
         self.has_progress = False
 
     def _fold_closing(self, closed: RoundClosed, time: datetime) -> None:
+        """Close the round, reject its late updates and its outliers, and start the wait for any helpers."""
         if not self.open:
             return
         self.closed = closed
@@ -203,6 +205,7 @@ class RoundState:
             self.answers.closed_at = time
 
     def _fold_helper_answer(self, answer: SealsChecked | MasksSummed) -> None:
+        """Record a helper's answer. Drop the updates whose seals it refuses, because their masks cannot be removed."""
         if self.answers is None or self.failed is not None:
             return
         is_new = self.answers.fold(answer)
@@ -310,8 +313,10 @@ class RoundState:
             return self._failure_of_helpers(now)
         counted = len(self.counted)
         quorum = self.plan.quorum
+        # Fail at once if abandoned tasks have put the quorum out of reach.
         if self.undoable and self.plan.users - len(self.excluded) < quorum:
             return self._fail(counted)
+        # If every user is counted or excluded, waiting cannot bring another update.
         if counted + len(self.excluded) >= self.plan.users:
             return self._close("all") if counted >= quorum else self._fail(counted)
         if self.waits_for_all:
@@ -349,6 +354,7 @@ class RoundState:
         assert self.deadline is not None
         progress = self._may_continue
         period_s = self.plan.deadline_s
+        # The run's own limit counts only consecutive extensions without progress. ``MAX_EXTENSIONS`` counts all.
         may_extend = progress or self.idle_extensions < self.quorum_spec.extensions
         if self.extensions >= MAX_EXTENSIONS or not may_extend:
             return None

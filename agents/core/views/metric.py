@@ -101,7 +101,8 @@ def further_criterion(
 
     That is the run's criterion, or else the mean recall if the accuracy hides classes on which the model fails.
     """
-    # Such a criterion is not shown yet. It is a measure such as F1, or one of the user's code, as in "min:rmse".
+    # Accuracy and loss are shown anyway. Any other criterion is either computed by class, such as F1, or is a figure of
+    # the user's own code, which states its ``direction`` as in "min:rmse".
     if criterion.needs_classes or criterion.direction:
         return criterion
     # The tokens of a language model are not ``named_classes``. Most are rare, so their mean recall is no warning.

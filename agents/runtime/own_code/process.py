@@ -120,7 +120,11 @@ class CodeProcess:
         return self._child.poll() is None
 
     def import_code(self, run: RunFacts | None = None, seeds: Seeds | None = None, check: Check = lambda: None) -> None:
-        """Import the code, as it was when its ``Source`` was read. Without ``run``, it cannot load or train."""
+        """Import the code, as it was when its ``Source`` was read. Without ``run``, it cannot load or train.
+
+        ``source.app`` is set if the code is an app of the framework Flower. The files travel as Latin-1 text, which
+        represents any bytes without loss.
+        """
         source = self._source
         folder = source.folder.absolute()
         call = Import(
@@ -172,17 +176,21 @@ class CodeProcess:
     def _error_for(self, failure: Failure, what: str) -> OwnCodeError:
         match failure:
             case WroteOutside():
-                # Only the child in which a site trains alone, for comparison, is confined to a folder.
+                # For comparison, a site also trains a model on only its own data, in a second child. That child may
+                # write only to its own folder, so that it cannot change files that the real training uses.
                 return OwnCodeError(f"{what} writes {failure.path}, which the real training would share")
             case ReturnedWrongResult():
+                # The user's function has returned, but its result has the wrong form.
                 return OwnCodeError(f"{self._source.name}: {failure.message}", hint=failure.hint, problem="wrong_shape")
             case Raised():
+                # The user's code has raised an exception.
                 return OwnCodeError(f"{what} failed:\n{failure.traceback}", hint=self._hint_for(failure))
 
     def _hint_for(self, raised: Raised) -> str:
         if raised.lacks_package:
             return _PACKAGE_HINT
         if self._source.app and raised.lacks_key:
+            # A Flower app usually gets its config from its ServerApp, so a missing key probably belongs to that config.
             return _CONFIG_HINT
         return GUIDE
 

@@ -80,6 +80,8 @@ class SiteBudgets:
                 f"the privacy budget of {listed(self._budgets)} allows only a linear or an additive model",
                 hint="add `sources.model=additive`, or choose other `sites`",
             )
+        # By default, the run spends all that the poorest budget has left. If that is below the smallest allowed ε, the
+        # check below refuses the run and names the site.
         epsilon = config.row_epsilon or max(self._left, MIN_ROW_EPSILON)
         lacking = [f"{site} ({budget.left:g})" for site, budget in self._budgets.items() if budget.left < epsilon]
         if lacking:
@@ -115,6 +117,7 @@ class SiteBudgets:
             yield Notice("No site has sent a summary, so the cost of the noise is unknown.", is_warning=True)
             return
         forecast = cost_in_words(fit, study, self._all_rows)
+        # Refuse a fit whose training rows are so few that the noise would drown them.
         if self._all_rows * (1 - HELD_OUT_SHARE) < fit.fewest_rows(study):
             raise WrongUsageError(forecast, hint="use fewer columns, a larger `row_epsilon`, or shared noise")
         yield Notice(f"About {forecast}.")

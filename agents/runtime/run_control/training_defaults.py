@@ -51,11 +51,13 @@ def describe_defaults(manifest: ArtifactManifest, defaults: Draft) -> str:
         phrases_by_key[fields.TRAIN_ON.key] = f"on all {noun_for_examples(manifest.kind)}"
     if fields.EPOCHS in defaults:
         phrases_by_key[fields.EPOCHS.key] = f"for {manifest.epochs} epochs"
+    # The sentence explains why clients train on all examples, so it does not fit a model that selects only some.
     if not phrases_by_key or defaults.get(fields.TRAIN_ON) == "mismatched":
         return ""
     if manifest.has_new_head:
         reason = "the model has a new head"
     elif SUGGESTED_KEY in manifest.base:
+        # This key marks a model that fedbus has chosen and built for the data, without any pretraining.
         reason = "the model has random weights"
     else:
         reason = "the model may not know these classes yet"

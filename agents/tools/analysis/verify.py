@@ -304,11 +304,14 @@ def _contradictions(stored: Stored, replayed: object) -> Iterator[Problem]:
                 what = text.format(event=data, recorded=value(data), replayed=value(replayed))
                 yield Problem(code, where + what, stored.sequence)
         return
+    # The rules give no event of this type here. What that means depends on the recorded event.
     match data:
         case UpdateSubmitted():
+            # The gateway has accepted an update that its checks refuse, and ``replayed`` is their reason.
             code = "decision"
             what = f"the update of {data.user}: {replayed}"
         case RoundFailed() if data.code is not None and isinstance(replayed, str):
+            # The round claims a specific cause for its failure, which the replay refutes.
             code = "failure"
             what = replayed
         case ModelPublished():
@@ -322,6 +325,7 @@ def _contradictions(stored: Stored, replayed: object) -> Iterator[Problem]:
             code = _FACTS[type(data)][0].code
             what = f"{data.TYPE} does not follow from the events before it"
         case _:
+            # Any other event can be due to timing or to the operator, as a cancelled run is.
             return
     yield Problem(code, where + what, stored.sequence)
 

@@ -88,10 +88,13 @@ def awaited(view: RunView) -> tuple[str, ...]:
             evaluator = ("evaluator",) if _waits_for_scores(view, max(view.rounds) - 1) else ()
             return (*labeller, "dispatcher", *evaluator)
         case "open":
+            # The gateway publishes the clients' updates, and the aggregator closes the round.
             return ("gateway", "aggregator")
         case "closed":
+            # The aggregator has to compute the model.
             return ("aggregator",)
         case "published" if view.has.evaluations:
+            # The evaluator scores the new model, while the dispatcher continues or ends the run.
             return ("dispatcher", "evaluator")
         case _:
             return ("dispatcher",)
@@ -325,12 +328,14 @@ class StallDiagnosis:
         if view.started is None:
             return False
         if view.real_users:
+            # A run at sites has started unless a site has a problem, or a helper has not joined.
             has_joined = not any(user.problem for user in view.real_users.values()) and not view.absent_helpers
             return has_joined or view.finished is not None
         if view.has.places:
             # Website visitors come when they like, so it is enough that tasks are on offer.
             return view.finished is not None or any(round_.tasks for round_ in view.rounds.values())
         if not view.rounds:
+            # Before the first round, the run needs only its labels.
             return bool(view.labelled) or self.present("labeller") > 0
         if "gateway" not in awaited(view):
             # No round is open, so only an earlier update shows that clients work.

@@ -77,6 +77,7 @@ def _phase_line(view: RunView, round_: RoundView, *, has_stop_rule: bool) -> str
             # The round has a fixed number of places, which any visitors of the website can fill.
             return f"round {round_.number}: waiting for {view.wording.users}: {round_.counted} of {round_.users}"
         case "open" if not round_.counted and not view.has.named_users:
+            # Until the first update arrives, only the clients' progress shows that they work.
             return _first_tasks_line(view, round_)
         case "open" if round_.counted < round_.quorum:
             return f"waiting for {number_of(round_.quorum - round_.counted, 'more updates')} of round {round_.number}"
@@ -85,8 +86,10 @@ def _phase_line(view: RunView, round_: RoundView, *, has_stop_rule: bool) -> str
         case "closed":
             return f"waiting for the model of round {round_.number}"
         case _ if round_.number < view.rounds_planned and not needs_scores:
+            # This round is over, and the next one need not wait for its evaluation.
             return f"waiting for round {round_.number + 1}"
         case "published" if view.has.evaluations:
+            # The scores are needed either to end the last round, or to decide on early stopping.
             return f"waiting for the evaluation of round {round_.number}"
         case _:
             return "waiting for its end"

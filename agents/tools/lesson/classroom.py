@@ -269,7 +269,14 @@ class Classroom:
             self.models[report.score.round].own_scores[phone.token] = report.score
 
     def state_of(self, phone: Phone, now: float) -> PhoneState:
-        """Return what a phone is doing."""
+        """Return what a phone is doing. The first state that applies counts.
+
+        - "away": its page is hidden, or has stopped sending requests.
+        - "blocked": its page reaches the server, but the WebSocket that it needs for training does not.
+        - "photos": it lacks a photo of some thing, or is still loading the model.
+        - "learning" or "sent": it takes part in the latest round, before or after sending its update.
+        - "ready": it can take part in the next round.
+        """
         report = phone.report
         if report.is_away or now - phone.seen > SILENT_S:
             return "away"

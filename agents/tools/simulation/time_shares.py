@@ -1,6 +1,7 @@
 """Measure what the cores do during a simulation.
 
-All times are CPU times. A process that waits for a core inside an engine's call would otherwise count as computing.
+The *engine* is the library that runs the model, such as onnxruntime. All times are CPU times. A process that waits for
+a core inside an engine's call would otherwise count as computing.
 """
 
 from __future__ import annotations

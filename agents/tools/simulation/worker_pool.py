@@ -87,6 +87,9 @@ class EvaluationJob(NamedTuple):
 class _Worker:
     """A worker process. Jobs and their results pass through its mailboxes in turn, and the connection announces them.
 
+    It has ``JOBS_AHEAD`` mailboxes and at most that many jobs, which it does in order. A result replaces its job in the
+    same mailbox, so the next mailbox in the cycle is always free when the worker may get another job.
+
     Attributes:
         held: the numbers of its unfinished jobs, each with its mailbox.
         shared: the round's inputs that were last sent to it.
@@ -206,7 +209,7 @@ class WorkerPool:
     def train(self, tasks: Sequence[TaskAssigned], shared: RoundInputs, at_once: int) -> Iterator[TrainedUpdate]:
         """Begin to train the tasks. Return an iterator that waits for their updates, and yields them in order.
 
-        ``at_once`` is the number of users that the engine trains in one call.
+        ``at_once`` is the number of users that the engine, such as onnxruntime or torch, trains in one call.
         """
         most_users = JOB_BYTES // shared.base.nbytes
         if shared.summing:

@@ -79,6 +79,7 @@ class SiteGateway(GatewayConnection):
 
     async def send(self, message: UserJoined | SiteEvaluation, check: Check = lambda: None) -> None:
         """Send a message about a run, and repeat that until the gateway has it or does not need it any more."""
+        # ``WAITING`` has the reasons for which a site is not joining yet, such as a missing approval of its operator.
         reports_waiting = isinstance(message, UserJoined) and message.problem in WAITING
         if reports_waiting and not self._supports_waiting:
             # An older gateway would take this report for an error, and fail a run that no site has approved yet.

@@ -42,8 +42,10 @@ def simplify_graph(graph: GraphModule) -> None:
         elif node.target is aten.max_pool2d.default:
             _pool_before_relu(node)
         elif node.target in _CASTS and node.meta["val"].dtype == node.args[0].meta["val"].dtype:
+            # A cast to the same type does nothing. Without readers, it is removed as dead code below.
             node.replace_all_uses_with(node.args[0])
         elif node.target is aten._assert_tensor_metadata.default:
+            # torch's exporter inserts these checks, which compute nothing.
             graph.graph.erase_node(node)
     graph.graph.eliminate_dead_code()
     prune_positions(graph.graph)

@@ -78,6 +78,7 @@ class _HelpersReplay:
             case HelperJoined():
                 findings = self._statement(data)
             case RoundPlanned():
+                # Every helper must have signed the run's privacy settings before any round is planned.
                 missing = ", ".join(name for name in self._terms.helpers if name not in self._joined)
                 findings = [(f"helpers without a statement before round {data.round}", missing or None, None)]
             case SealsChecked() | MasksSummed():
@@ -88,6 +89,7 @@ class _HelpersReplay:
                 pass
         for finding in findings:
             outcome.compare(stored.sequence, "helper", *finding)
+        # Apply the event only now, so that the checks above have seen the round as it was before.
         self._run.fold(stored)
 
     @property

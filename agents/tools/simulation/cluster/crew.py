@@ -65,6 +65,7 @@ class ClusterCrew:
         self._learner = folder_on_workers / "learner"
         """The path of the pickled function ``opened`` on a worker."""
         self.engine = ""
+        """The name of the library with which the workers train, such as onnxruntime or torch."""
         self._users_per_call = 0
         """How many users the engine trains in one call. A worker reports this and ``engine`` in the first round."""
         self._user_s = SHORTEST_S
@@ -105,6 +106,7 @@ class ClusterCrew:
             # The job cannot return the sum of its updates, so its result has a model's size for each user.
             most_users = min(MOST_USERS, _RESULT_BYTES // shared.base.nbytes)
         most_calls = max(1, most_users // per_call)
+        # A job should last long enough to be worth sending. If that conflicts with the upper limit, the limit wins.
         shortest_s = SHORTEST_S + shared.base.nbytes / MODEL_BYTES_S
         fewest_calls = min(most_calls, math.ceil(shortest_s / self._user_s / per_call))
         all_calls = math.ceil(len(tasks) / per_call)
