@@ -149,6 +149,7 @@ class CrossOrigin:
         if scope["type"] != "http" or scope["method"] == "POST":
             return self._app
         preflight = is_preflight(scope)
+        # Outside ``CLIENT_PATHS``, only preflights are handled here, and only those for public files succeed.
         if not CLIENT_PATHS.fullmatch(scope["path"]):
             if not preflight:
                 return self._app
@@ -157,6 +158,7 @@ class CrossOrigin:
             return _refusal("this path is not for other origins")
         headers = Headers(scope=scope)
         if self._rule.allows(headers):
+            # If only tokens name this origin, the later check of the request's token must find the origin in it.
             scope[TOKEN_ORIGIN] = self._rule.unlisted_origin(headers)
             return self._allowed
         if preflight:

@@ -131,6 +131,7 @@ class StoredRun:
             journal.truncate()
             journal.flush()
             os.fsync(journal.fileno())
+        # A crash point does nothing, unless a test has asked to kill the process there.
         crash_point("helper.before_sync")
         self._size += len(text)
         self._digest.update(text)

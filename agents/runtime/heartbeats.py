@@ -42,6 +42,7 @@ def heartbeat_values() -> dict[str, int | str]:
             counts[name] += value
         else:
             counts.update({f"{name} {run}": count for run, count in value.items()})
+    # A silence is sent under the key of a delay too. If a run has both, the delay's reason is sent.
     delays = {f"{DELAY} {run}": reason for run, reason in (_silences | _reasons).items()}
     return {**counts, **delays}
 

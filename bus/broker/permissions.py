@@ -52,6 +52,7 @@ _SHARED_SUBJECTS = (
     # The consumer's name is either a reader's random one (``fedbus.bus.stream.event_reader``) or that of the role.
     f"{_API}.CONSUMER.CREATE.{EVENT_STREAM}.>",
     f"{_API}.CONSUMER.MSG.NEXT.{EVENT_STREAM}.*",
+    # These two kinds of request read single messages without a consumer.
     *(
         f"{_API}.DIRECT.GET.{stream}{rest}"
         for stream in (EVENT_STREAM, OBJECT_STREAM, DLQ_STREAM)
@@ -60,6 +61,7 @@ _SHARED_SUBJECTS = (
     *(f"{_API}.STREAM.MSG.GET.{stream}" for stream in (EVENT_STREAM, OBJECT_STREAM, DLQ_STREAM, DELETION_STREAM)),
     # New metadata of an object does not replace older metadata. Readers use the one that matches the bytes.
     f"$O.{BUCKET}.M.>",
+    # Any role may report a malformed message. If one sender causes many, their reports share one "flood" subject.
     dlq_filter("malformed"),
     flood_subject(),
 )
@@ -96,6 +98,7 @@ _TOKEN_READING = (
 )
 """Requests that read the records of join tokens, with which clients get access to the gateway."""
 _OPERATOR_SUBJECTS = (
+    # The operator writes and reads the records of tokens and the audit trail, and manages the streams.
     ALL_TOKENS,
     *_TOKEN_READING,
     ALL_AUDIT_ENTRIES,
@@ -118,6 +121,7 @@ _COLLECTOR_SUBJECTS = (
 
 def writable_subjects(role: str) -> list[str]:
     """Return the subjects, with wildcards, that ``role`` may publish on, except those in ``denied_subjects``."""
+    # The last subject lets the role upload chunks of objects, but only under its own name.
     subjects = [*_own_messages(role), *_SHARED_SUBJECTS, *_own_consumers(role), f"$O.{BUCKET}.C.{role}.>"]
     if role == GATEWAY:
         subjects += [*_TOKEN_READING, *map(audit_filter, GATEWAY_ACTIONS)]
@@ -173,6 +177,7 @@ def _own_consumers(role: str) -> list[str]:
             for verb in ("DURABLE.CREATE", "MSG.NEXT", "INFO")
         ),
         *(f"$JS.ACK.{stream}.{name}.>" for stream in (EVENT_STREAM, DLQ_STREAM)),
+        # These record that the consumer has given up on an event, and that it has handled one after a retry.
         dlq_filter("given_up", name),
         dlq_filter("handled", name),
     ]

@@ -61,7 +61,11 @@ def remove_left_behind() -> int:
 
 @contextlib.contextmanager
 def _locked(folder: Path, *, required: bool = False) -> Iterator[bool]:
-    """Try to lock a folder for the block, and yield whether that worked. Raise OSError if it is missing or a link."""
+    """Try to lock a folder for the block, and yield whether that worked. Raise OSError if it is missing or a link.
+
+    On a file system without locks, every attempt succeeds. With ``required``, it raises OSError there instead, so that
+    the cleanup does not delete folders that are still in use.
+    """
     handle = os.open(folder, os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW | os.O_CLOEXEC)
     try:
         yield try_lock(handle, required=required)

@@ -55,6 +55,7 @@ def check_examples(
     if is_running_text or sum(map(len, parts)) < MIN_PAIRS:
         return ()
     survey = Survey(parts, options)
+    # This is the column that seems to identify persons, such as a patient's number, or None.
     persons = person_column(survey)
     masks = list(find_masks(survey))
     wrong_labels = list(find_wrong_labels(survey))
@@ -81,6 +82,7 @@ def _check_split(survey: Survey, persons: Column | None, *, are_files: bool) -> 
     if not len(survey.held_out_sample):
         return []
     named_persons: list[Finding] = []
+    # ``survey.schema`` is set if the inputs are the columns of a table.
     if persons is None and (are_files or survey.schema):
         named_persons += find_named_persons(survey)
 

@@ -93,6 +93,7 @@ def _sheet_table(source: str, rows: list[list[Any]]) -> Table:
         raise incomplete_table_error(source)
     columns = [object_column([row[index] for row in rows[layout.first :]]) for index in range(len(layout.names))]
     table = tidy_table(source, columns, layout)
+    # So far, the cells are Python objects. Give each column a numpy type if its cells allow one.
     return table.with_columns({name: as_column(cells.tolist()) for name, cells in table.columns.items()})
 
 

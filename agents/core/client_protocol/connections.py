@@ -138,8 +138,9 @@ class Upload:
         data: the whole update if it came in one frame.
         void: the lease has ended, or the upload was stopped. Chunks that still arrive for an ended lease are
             acknowledged but not written.
-        at_work: the connection waits for this upload. An upload in chunks sets it during an operation on its file. An
-            upload in one frame sets it until its commit ends if too many such updates are in memory.
+        at_work: an operation on the upload's file is running, so the file must not be closed yet. For an upload in one
+            frame, it means that the upload has made its connection ``busy``, because too many updates are in memory.
+            The connection then resumes when the gateway has finished storing this update.
     """
 
     connection: ClientSession

@@ -126,6 +126,7 @@ class Grant:
 
     def allows(self, role: Required) -> bool:
         """Return whether the token's role includes ``role``. A gateway that needs no tokens allows everything."""
+        # Without tokens, everybody has the grant ``OPEN``. Below, a role outside the ranks includes no other role.
         if role in ("any", self.role) or self.name == OPEN:
             return True
         if role == "work":

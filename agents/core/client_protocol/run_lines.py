@@ -110,11 +110,13 @@ def line_as_json(
         opened: what the gateway keeps only while the run is open, or None after its end.
     """
     best: dict[str, Any] = best_json(run.best)
+    # ``run.best`` is the best round so far, with the measure that chose it. ``further`` is a second measure to show
+    # beside the accuracy, or None if the accuracy is enough.
     criterion = run.best.criterion if run.best else Criterion()
     score = run.score
     further = further_criterion(criterion, run.kind, score.accuracy, score.recall) if score else None
-    # A model without an accuracy shows its loss instead. ``score.loss`` is None for a negative loss, so ask
-    # ``declared``.
+    # A model without an accuracy shows its loss instead. ``declared`` also finds a negative loss, for which
+    # ``score.loss`` is None.
     if score and score.accuracy is None and score.declared("loss") is not None:
         further = further or Criterion("loss")
     # A run of visitors may have no held-out examples, and so no evaluations.

@@ -65,6 +65,13 @@ class TaskDeadlines:
     A task's timeout doubles each time a client exceeds it, up to the length of the round. So even slow clients can
     complete it.
 
+    For example, take a round of 600 s whose tasks have all taken 10 s, and a device of usual speed. Counted from the
+    grant, a lease without progress becomes shareable at 20 s (``backup_s``), and overdue at 40 s (``timeout_s``). The
+    task's next lease then gets 80 s. If the client reports progress instead, the lease becomes overdue 40 s after the
+    latest report (``silence_s``), but no later than at 2,400 s (``longest_s``).
+
+    A report usually only sets ``active_at``. When a deadline comes, ``_extend`` first checks whether it has to move.
+
     Args:
         runs: the open runs. Its ``deadline_s`` is the length of a task's round, from the plan to the first deadline.
         declined: the clients that have given each task back because they cannot do it.
@@ -149,8 +156,9 @@ class TaskDeadlines:
     def backup_s(self, key: TaskKey, halvings: int = 0, *, advances: bool = False) -> float:
         """Return the seconds until an idle client may back the task up.
 
-        For a slow device, they are halved ``halvings`` times, but not below ``MIN_BACKUP_S``. They never exceed the
-        task's first timeout, unless the task ``advances``: its client makes progress with it.
+        They are halved ``halvings`` times, but not below ``MIN_BACKUP_S``. That is once for a device of at most half
+        the usual speed, and twice for a quarter. They never exceed the task's first timeout, unless the task
+        ``advances``: its client makes progress with it.
         """
         run, _, _ = key
         durations = self._durations.get(run)
@@ -193,6 +201,7 @@ class TaskDeadlines:
         """Continue the lease of a client that has returned; it is only shareable afterwards if the task timed out."""
         lease.expires_at = lease.away_at = None
         lease.since = now if lease.since is None else lease.since
+        # A reconnection never postpones the timeout. If only the absence made the lease overdue, that is undone.
         lease.due_at = min(lease.due_at, now + self.timeout_s(lease.key))
         if lease.due_at > now:
             self._leases.set_overdue(lease, overdue=False)
@@ -221,6 +230,7 @@ class TaskDeadlines:
                 self._extend(lease)
                 if lease.overdue_at <= now:
                     self._leases.set_overdue(lease)
+                    # Only a real timeout doubles the next one. A disconnection says nothing about the task's length.
                     if lease.due_at <= now:
                         self._timeouts[lease.key] += 1
                     yield lease

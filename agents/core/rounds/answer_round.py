@@ -68,6 +68,9 @@ class AnswerRound(VisitorRound):
     the rejected ones in ``refused``, by their position in the stream (``sequence``). ``excluded`` holds the places that
     are used up without a valid update.
 
+    A visitor has at most one update in ``counted``. If it sends A and then B, A moves to ``replaced``. If B is then
+    rejected, A moves back, and B's place leaves ``excluded``. So each visitor occupies only one place in these two.
+
     Attributes:
         replaced: the updates that a newer one of their visitor has replaced, by place. If that one is rejected or too
             late, the one before it counts again.

@@ -254,6 +254,8 @@ class HelperRun:
         if not needs_check and not state.answers.are_checked:
             return None
         if record is not None:
+            # This helper has answered already, but the stream lacks the answer. A second sum for other updates is
+            # refused, because the difference of the two sums could unmask a single user.
             self._finish(number)
             if record.inputs != state.inputs_digest():
                 return Refusal(number, "this helper has answered for the round before, for other updates")
@@ -279,6 +281,7 @@ class HelperRun:
             return Refusal(number, problem)
         if len(updates) < self._statement.min_users:
             return Refusal(number, f"the round has {len(updates)} of {self._statement.min_users} users")
+        # All seeds are valid here. The filter drops only the empty ones of simulations without masks.
         return self._answer(state, updates, [seed for seed in seeds.values() if seed])
 
     def _check(self, number: int, bad: tuple[str, ...], good: Iterable[UpdateSubmitted]) -> SealsChecked:

@@ -157,22 +157,27 @@ class RunState:
 
     def fold(self, stored: Stored) -> None:
         """Apply one event of this run. Applying it twice changes nothing."""
+        # Three trackers pick their own events: open tasks, the users' stored vectors, and returning visitors.
         if self._busy is not None:
             self._busy.fold(stored)
         self.states.fold(stored)
         data = stored.event.data
         self.further_places.fold(data)
         if isinstance(data, ImagesLabelled):
+            # The labeller has finished a simulated user, who can now get tasks. Only the first labels count.
             if data.user not in self.labelled:
                 self.labelled[data.user] = with_task_labels(self.started, data)
         elif isinstance(data, UserJoined) and data.user in self._real:
-            # A problem that the site's operator can end at any moment, such as a missing approval, fails no run.
+            # A site takes part (its reason is empty), or says why it cannot. A problem that its operator can end at any
+            # moment, such as a missing approval, is not recorded, so that it fails no run.
             self._real[data.user] = "" if data.problem in WAITING else data.reason
         elif isinstance(data, HelperJoined):
+            # A party of secure aggregation is ready. ``_plan`` waits until all are.
             self.budget.join(data)
         elif isinstance(data, RunFinished):
             self.finished = self.finished or data
         elif isinstance(data, PROGRESS_EVENTS):
+            # These are the steps of one round, from its request to its model's evaluation.
             self.rounds.setdefault(data.round, RoundProgress(stored.time)).fold(data)
             if isinstance(data, ModelEvaluated | EvaluationFailed):
                 self.stop.fold(data)
@@ -211,12 +216,18 @@ class RunState:
     def _is_dropped(self, progress: RoundProgress) -> bool:
         """Return whether a round has failed, and the run goes on from the model before it.
 
-        Only a run with visitors does that, and only for some causes. Any other failed round ends its run.
+        Only a run with visitors does that, for causes such as too few valid updates or a spoilt masked sum. Otherwise,
+        one hostile visitor could end the run. Any other failed round ends its run.
         """
         return self._has_places and progress.failed is not None and progress.failed.code in SURVIVED_FAILURES
 
     def decide(self) -> Intent | None:
-        """Return the next action, or None until another event arrives."""
+        """Return the next action, or None until another event arrives.
+
+        The reasons to end the run are checked first. Without one, the current round goes through these actions, one
+        for each call: it is requested, it is planned, and its tasks are assigned. The aggregator then closes it and
+        publishes its model, which makes the next round the current one.
+        """
         if self.finished is not None:
             return None
         if self.problem:
@@ -271,6 +282,7 @@ class RunState:
     @property
     def _fit(self) -> FitProgress | None:
         """The number of sums in the next round's updates, or a fit's result. It is None if users train weights."""
+        # Class sums have the same size in all rounds. A regression states the next size with each of its models.
         if self.started.config.has_class_sums:
             return self.started.fit
         return (self._last_model or self.started).fit
@@ -324,6 +336,7 @@ class RunState:
         users = tuple(user for user in picked if self._usable(user))
         busy = self._busy_at(number)
         tasks = len(users) + len(busy)
+        # These are the round's settings for secure aggregation, or the failure if the budget does not allow the round.
         privacy_terms = budget.plan(number, users, tasks, self._last_model)
         if isinstance(privacy_terms, RoundFailed):
             return privacy_terms

@@ -65,7 +65,8 @@ def check_settings(config: RunConfig) -> None:
         SettingsConflictError, ProtectionConflictError: two settings contradict each other.
         FedbusError: the task type, strategy or encoding does not exist, or the strategy cannot be created.
     """
-    # ``kind`` is the name of the task type. These two have no class of their own that ``check_task_type`` could find.
+    # ``kind`` names the task type, such as image classification, which normally has a class that scores the model. Own
+    # code and survival regressions compute their own scores, so ``check_task_type`` would find no class for them.
     is_scored_by_code = config.kind == OWN_CODE and config.code_digest
     is_scored_by_fit = config.kind == SURVIVAL and config.fit
     if not (is_scored_by_code or is_scored_by_fit):
@@ -245,7 +246,7 @@ def uses_methods(config: RunConfig) -> bool:
 
 
 def depends_on_model(config: RunConfig) -> bool:
-    """Return whether ``check_methods`` can refuse such a run. It checks only models with a graph for an engine."""
+    """Return whether ``check_methods`` can refuse such a run. It checks only models that clients train with ONNX."""
     return config.has_graph and (config.strategy in (CLASS_SUMS, FEDNOVA, Whitened.NAME) or uses_methods(config))
 
 
@@ -276,7 +277,8 @@ def check_methods(config: RunConfig, manifest: ArtifactManifest) -> None:
         head_shape(config, manifest)
     if config.strategy == Whitened.NAME:
         _check_head(Whitened.model_validate(config.strategy_settings), manifest)
-    # Fast corrections need the file ``VIT_PREFIX``: a ViT's frozen layers in int8, for the browser's own kernels.
+    # With "fast" corrections, browsers train with fedbus's own kernels. These read a ViT's frozen layers in int8 from
+    # the file ``VIT_PREFIX``.
     if training.corrections == "fast" and VIT_PREFIX not in manifest.files:
         raise SettingsConflictError(
             f"`training.corrections=fast` needs a ViT whose frozen layers are int8, and {manifest.name} is "

@@ -25,6 +25,9 @@ WEIGHT_FACTOR = 2
 class VisitorRound(RoundState):
     """A round that closes when all places are taken, or with its quorum after the grace period and ``period_s``.
 
+    The *quorum* is the number of valid updates that the round needs, and ``quorum_at`` the time at which it had them.
+    While places are free, the round stays open until ``grace_s`` after that time, and at least for ``period_s`` in all.
+
     ``plan.users`` is the number of places. The inherited ``counted`` holds the valid update of each place, and
     ``excluded`` the places that are *lost*, because they are used up without a valid update.
 
@@ -43,6 +46,7 @@ class VisitorRound(RoundState):
         return verdict
 
     def _cap_weights(self) -> None:
+        """Limit the weights, so that a visitor cannot dominate the model by claiming many examples."""
         limit = WEIGHT_FACTOR * statistics.median_low(pending.weight for pending in self.counted.values())
         for user, pending in self.counted.items():
             if pending.weight > limit:

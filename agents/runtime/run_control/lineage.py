@@ -78,6 +78,7 @@ class Lineage:
         run = self.runs.get(data.run)
         match data:
             case RunStarted():
+                # The new run continues the run that produced its base model, if there is one.
                 parent, number = self._makers.get(data.base_model.sha256, (None, 0))
                 self.runs[data.run] = RunHistory(data, parent, number)
             case ModelPublished() if run:
@@ -86,6 +87,7 @@ class Lineage:
                 if data.model != data.parent:
                     self._makers.setdefault(data.model.sha256, (run, data.round))
             case UpdateSubmitted() if run:
+                # All models from this round on contain the site.
                 run.first_rounds.setdefault(data.user, data.round)
             case SiteWithdrawn():
                 # A site can be invited again. Only the runs up to now have the data that it has withdrawn.

@@ -26,10 +26,13 @@ def summarised_round(view: RunView) -> int | None:
     config = view.started.config
     measured_rounds = view.own_accuracy.keys()
     is_completed = view.finished is not None and view.finished.status == "completed"
+    # "mismatched" means that users train only on the photos that the model gets wrong.
     corrects_photos = view.has.images and config.steps.select == "mismatched"
     # A run with a stop rule has its result on half of the held-out photos, which only the long summary shows.
     if not (is_completed and corrects_photos and 0 in measured_rounds) or config.has_stop_rule:
         return None
+    # Each evaluation has the scores of the base model and of its own round. ``predicted_rounds`` lists the rounds that
+    # another round has followed, beginning with the one nearest to the best.
     scores = [trained for _base, trained in map(rounds_in, view.evaluations.values())]
     return next((number for number in predicted_rounds(view.evaluations, scores) if number in measured_rounds), None)
 

@@ -32,6 +32,7 @@ class PhotoPredictor:
         self.folder = folder
         self.manifest = load_manifest(folder)
         self._input = input_of(self.manifest)
+        # The task type converts images to inputs, and outputs to classes. The engine runs the ONNX model.
         self._task_type = open_task_type(self.manifest.kind, self.manifest.model)
         self._engine = open_engine(self.manifest, artifact_paths(self.manifest, folder))
         self._lock = threading.Lock()
@@ -45,6 +46,7 @@ class PhotoPredictor:
     def guesses(self, weights: bytes, features: Mapping[str, Tensor]) -> dict[str, int]:
         """Return the predicted class of each photo by its ID. ``weights`` are the trained parameters, as float32."""
         with self._lock:
+            # Load the weights. None takes the place of the learning rate, because nothing is trained.
             self._engine.begin(np.frombuffer(weights, np.float32), None)
             outputs = self._engine.predict(np.concatenate(list(features.values())))
         return dict(zip(features, self._task_type.predictions(outputs).tolist(), strict=True))

@@ -163,6 +163,7 @@ class EngineLearner(SimulatedLearner):
 
     @cached_property
     def _scorer(self) -> HeldOutScorer:
+        """The scorer of the held-out examples. ``on_server`` only asserts that the run has a reference to them."""
         encoded = find(self._data.contents, on_server(self._data.dataset.held_out))
         examples, labels = self._task_type.decode(encoded)
         assert labels is not None, "the run's start has checked the labels"
@@ -200,6 +201,7 @@ class EngineLearner(SimulatedLearner):
         if pooled is None or pooled.labels is None:
             examples = self._examples(task)
         else:
+            # This is a central baseline, whose only user trains on the examples of all.
             examples = pooled.examples
             task = task.model_copy(update={"labels": tuple(pooled.labels.tolist())})
         is_out_of_time = shared.end_of(task.user)

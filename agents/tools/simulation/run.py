@@ -286,6 +286,8 @@ class SimulatedRun(Driver):
         aggregation = self._aggregator.rounds[tasks[0].round]
         config = self._started.config
         plan = aggregation.required_plan()
+        # Single updates are needed to record them, to let each arrive at its own time, and to find their median norm.
+        # Otherwise, workers may send partial sums, if the strategy can add these up (``can_merge``).
         needs_each_update = self._keeps_updates or self._arrivals.is_virtual or config.clip_to_median is not None
         workers_may_sum = not needs_each_update and aggregation.sum.can_merge
         spec = TaskSpec.model_validate_json(self._objects.read(plan.spec))
@@ -322,6 +324,8 @@ class SimulatedRun(Driver):
             self._reject(arrival, attempt="aside-1", code="refused", reason=problem[:MAX_SHORT_TEXT])
             return
         if self._gateway:
+            # With virtual time, the round may have ended before the update arrives. ``sequence`` matters only for runs
+            # that the gateway has not read, so any value serves.
             reason = self._gateway.why_over((task.run, task.round, task.user), sequence=0)
             if reason:
                 self._reject(arrival, attempt="lease-1", code="stale", reason=reason)
@@ -394,6 +398,10 @@ class SimulatedRun(Driver):
 
     async def add_updates(self, aggregation: RoundAggregation) -> bool:
         """Add the waiting updates that count to the round's sum, and drop the others.
+
+        An update reaches the sum in one of three ways. If a worker has summed it, ``_submit`` merges that partial sum.
+        With ``_adds_early``, it waits in ``_updates`` until a batch is full or a decision is due. Otherwise, it waits
+        there until the round has closed.
 
         Return False, which postpones the decision on the round, while the updates are few and no decision is due.
         """

@@ -121,6 +121,9 @@ class Budget:
     A study calls ``reserve`` before it begins, ``pay`` for each answer, and ``release`` at its end. Their ``key``
     identifies its account. Reservations exist only in memory.
 
+    Each account claims the larger of its paid cost and its reservation. ``reserve`` and ``pay`` succeed only if all
+    claims together then stay within the budget. Both take an account's whole cost, and not an increase.
+
     Attributes:
         share_noise: the most sites that may add a study's noise together.
         random_bytes: the source of all noise. Only simulations replace it.

@@ -1,7 +1,8 @@
 """Do a site's work in a run with class sums, in which the coordinator solves a linear head without any training.
 
-A frozen encoder turns each example into a vector of features. The site sends the sum of these vectors for each class,
-and their Gram matrix. For comparison, it also solves the head that its own sums would give alone.
+A *site* is an institution that keeps its examples. A frozen encoder turns each of them into a vector of features. The
+site sends the sum of these vectors for each class, and their Gram matrix. For comparison, it also solves the head that
+its own sums would give alone.
 """
 
 from __future__ import annotations
@@ -28,7 +29,11 @@ _EXAMPLES_AT_ONCE = 32
 
 
 class HeadLearner(GraphLearner):
-    """A learner that computes its class sums once, and sends them for each task. So a second task reveals no more."""
+    """A learner that computes its class sums once, and sends them for each task. So a second task reveals no more.
+
+    ``GraphLearner`` reads ``_training_examples`` and their ``_labels``. It also provides ``_type``, which turns
+    examples into the encoder's inputs, ``_engine``, which runs the encoder, and ``_files``, the paths of its files.
+    """
 
     def __init__(self, setup: SiteSetup, run: SiteRun) -> None:
         if not isinstance(run.manifest, ArtifactManifest):
@@ -49,6 +54,7 @@ class HeadLearner(GraphLearner):
         if count > MAX_WEIGHT:
             message = f"this site has {count:,} training examples, and class sums take up to {MAX_WEIGHT:,}"
             raise SiteProblemError("too_large", message, hint="join with a sample of them")
+        # Begin with sums of zeros. Below, ``at(slice(None))`` returns the features of a whole batch.
         self._sums = ClassSums.read(np.zeros(self._shape.sums(with_gram=True)), self._shape)
         for start in range(0, count, _EXAMPLES_AT_ONCE):
             check()
@@ -62,6 +68,7 @@ class HeadLearner(GraphLearner):
         if task.spec.sums != self._shape.sums(with_gram=True):
             hint = "ask the coordinator whether your versions differ"
             raise SiteProblemError("failed", "the task does not ask for the sums of the run's head", hint=hint)
+        # Nothing is trained, so the update has no change of the weights.
         return Trained(NO_DELTA, len(self._labels), sums=self._sums.integers())
 
     def head_alone(self) -> Vector:

@@ -1,5 +1,7 @@
 """Keep a site's copy of the events of one run, which it reads from the gateway's feed.
 
+A *site* is an institution that trains on its own data, for a server called the *coordinator*.
+
 After a restore from a backup, the coordinator lacks the run's latest events, and reuses their sequence numbers. So the
 site cannot resume at a number. Each connection reads the feed from its start, and looks for the ID of the newest event
 that the site has read.
@@ -98,6 +100,7 @@ class RunFeed:
         if (number, code, reason) in self._rejections:
             return
         self._rejections.add((number, code, reason))
+        # "refused" means that the task was given up. A harmless rejection is that of a late or repeated update.
         if code == "refused":
             log.warning("%s: round %d went on without this site: %s", self._run, number, reason)
         elif code in HARMLESS_REJECTIONS:
@@ -131,6 +134,8 @@ class RunFeed:
         self.events.restore(stored)
         self._newest_id = stored.event.id
         data = stored.event.data
+        # The site has to score the base model and each new one. Its feed has no evaluations or rejections of other
+        # sites, so ``UserEvaluated`` means that the coordinator has this site's result for that round.
         match data:
             case RunStarted() if self.started is None:
                 self.started = data

@@ -28,7 +28,14 @@ log = logging.getLogger(__name__)
 
 
 class SummaryOffer:
-    """Sends the summary of each usable version of the data, and tells the gateway why it does not."""
+    """Sends the summary of each usable version of the data, and tells the gateway why it does not.
+
+    A summary passes four steps: it is recorded as a request, waits for any approval that it needs, is paid for if the
+    site has a privacy budget, and is sent. A new version of the data begins again at the first step.
+
+    Args:
+        listed: the gateway's reply with the SHA-256 of the summary that it has, and with the status that it has.
+    """
 
     def __init__(self, site: SiteContext, listed: SiteRuns) -> None:
         self._site = site
@@ -39,6 +46,7 @@ class SummaryOffer:
         """The SHA-256 of a summary that the gateway or the budget has refused, so that it is not tried again."""
         self._explained: Waiting | None = None
         """The latest reason to withhold the summary, so that it is logged only once."""
+        # After a restart, continue with the request that is stored on the disk.
         earlier = site.book.load(SUMMARY, Request)
         self._consent = Consent(site.book, earlier) if earlier else None
         self.compare_with(listed)

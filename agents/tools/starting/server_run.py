@@ -4,8 +4,9 @@ In the other kinds of run, the data belong to sites, such as hospitals, or to th
 be live, on a broker, or a simulation. Its users train a model from artifacts (its ONNX files), or run the requester's
 own code, or compute the sums from which the server solves a *fit*, which is a linear or additive model.
 
-A request's ``draft`` contains its settings before validation. Its ``conventions`` preserve small differences between
-the released ways to start a run. Data are *raw* if they have not been converted into a dataset folder yet.
+A request's ``draft`` contains its settings before validation. Commands, Python functions and run files read the same
+settings slightly differently, and the flags in ``request.conventions`` say how. Data are *raw* if they have not been
+converted into a dataset folder yet.
 
 ``fields`` has the keys of the settings. A *source* is a setting that names an input, such as the data or the model, and
 ``request.source`` returns its value or None. Among the resolved sources, ``users`` is the training dataset, and
@@ -62,6 +63,7 @@ class RunOnServer(RunKind):
             training_folder = sources_in(request.draft, request.folder).users
             request = with_task_type(request, manifest_in(training_folder))
         elif is_pretrained or request.conventions.always_recommends:
+            # Recommended training settings are defaults for a pretrained model, and in the demo for every model.
             request = self._with_recommendations(request)
 
         # Both validate the draft. The first also writes the default settings of the strategy into the run's config.
@@ -84,6 +86,7 @@ class RunOnServer(RunKind):
             check_sources(request)
             return self._with_data(request).draft
         draft = request.draft
+        # With ``converts_counts``, a quorum above 1 means a number of updates. Otherwise, it is a fraction already.
         if not request.conventions.converts_counts:
             return draft
         # A quorum that is a number of updates becomes a fraction of the users, whose number only a dataset can supply.
@@ -96,7 +99,8 @@ class RunOnServer(RunKind):
         request = self._data.with_datasets(request)
         request = self._data.with_artifacts_and_partition(request)
         if request.conventions.converts_counts:
-            # A run's config needs the quorum as a fraction, and counts the users of edge sites among ``users``.
+            # A run's config needs the quorum as a fraction. Its ``users`` must also include those whose examples are on
+            # a remote branch of the server (an edge site), which the requester does not count.
             return replace(request, draft=convert_counts(request.draft))
         return request
 

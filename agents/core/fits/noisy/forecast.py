@@ -29,9 +29,11 @@ def widening(fit: NoisyFit, study: Study, rows: float) -> float:
     # Count the intercept, one effect for a number, and one for each category except two: the reference, and the
     # catch-all "other" that every categorical input has.
     effects = study.outputs * (1 + sum(max(1, len(variable.levels) - 2) for variable in study.inputs))
-    # All effects share the bound of a row, and each of them gets the whole noise.
+    # A row's squared norm of at most 1 is spread over all effects, so each gets only a part of the rows' variance. The
+    # noise is added to each effect in full.
     sampling_variance = max(rows, 1) * _USUAL_VARIANCE / effects
-    # The result comes from the mean of the last gradients, so its noise follows from their share of the budget.
+    # The result is computed from the mean gradient of the last Newton steps. ``SHARES`` has their part of the privacy
+    # budget for each kind of model, and ``noise_in`` returns the standard deviation of the noise at that cost.
     budget_share = SHARES[fit.exact.name].late_steps
     noise_variance = fit.noise_in(budget_share) ** 2
     return _WEIGHTS_LOSS * math.sqrt(1 + noise_variance / sampling_variance)
