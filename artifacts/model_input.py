@@ -18,10 +18,9 @@ from pydantic import TypeAdapter, ValidationError
 
 from fedbus.artifacts.errors import ManifestError
 from fedbus.artifacts.manifest import MANIFEST_NAME, ArtifactManifest, load_manifest
-from fedbus.artifacts.model_specs import ImageSpec, ModelFacts, TextClassifierSpec, TextSpec, VectorSpec
+from fedbus.artifacts.model_specs import ImageSpec
 from fedbus.bus.schemas.problems import describe_error
 from fedbus.data.class_names import check_name_lengths, make_unique
-from fedbus.data.dataset import ExampleFormat
 from fedbus.data.encodings import read_text
 from fedbus.data.errors import PreparationError
 from fedbus.data.image_format import ImageFormat, Resizing, as_size
@@ -142,19 +141,6 @@ def _resizing(manifest: ArtifactManifest, image: ImageFormat) -> Resizing:
             if size == (image.height, image.width):
                 return steps.resizing
     return Resizing()
-
-
-def form_of(model: ModelFacts) -> ExampleFormat:
-    """Return the type and shape of a model's examples, as datasets store them."""
-    match model:
-        case ImageSpec():
-            return ExampleFormat("images", (model.height, model.width, model.channels))
-        case VectorSpec():
-            return ExampleFormat("vectors", (model.values,))
-        case TextSpec():
-            return ExampleFormat("tokens", (model.tokens,))
-        case TextClassifierSpec():
-            return ExampleFormat("tokens", (model.tokens,), model.vocabulary)
 
 
 def _classes(config: Mapping[str, Any], directory: Path) -> tuple[str, ...]:

@@ -7,11 +7,10 @@ The constants here are the settings that no option changes, and the models that 
 from __future__ import annotations
 
 import math
-import re
 from dataclasses import dataclass, replace
 from typing import Annotated, Literal
 
-from fedbus.artifacts.errors import ExportError, TrainModeError
+from fedbus.artifacts.errors import ExportError
 from fedbus.artifacts.manifest import ORT_TRAINING, STEP, STEP_HALF, OptimizerKind, ReducedAs
 from fedbus.artifacts.model_specs import ModelFacts, quantity_in
 
@@ -21,9 +20,6 @@ FEW_PHOTOS_MODEL = "timm/mobilenetv3_small_100.lamb_in1k"
 """Small image model on the Hugging Face hub whose new head learns from few photos. It needs no package timm."""
 LORA_SCALE = 2.0
 """LoRA adds the low-rank product B A, multiplied by this factor, to a weight. `peft` calls it alpha / rank."""
-
-_MODE_PATTERN = re.compile(r"^(?:(head|head-weight|full)|last-([1-9]\d{0,3})|lora:([1-9]\d{0,3}))$")
-_NAMES_PATTERN = re.compile(r"^(?=.*[.*?\[])[^\s]{1,200}$")
 STATE_ROWS: dict[OptimizerKind, int] = {"sgd": 0, "momentum": 1, "adamw": 2}
 """Number of vectors in the state of each optimizer."""
 MOMENTUM = 0.9
@@ -32,55 +28,6 @@ EPSILON = 1e-6
 """AdamW's constants in all engines."""
 NORM_EPSILON = 1e-6
 """Added to the gradient's norm so that clipping never divides by zero. onnxruntime's training build adds the same."""
-
-
-@dataclass(frozen=True)
-class TrainMode:
-    """A parsed training mode.
-
-    `size` is the number of blocks for "last" and the rank for "lora". `names` is a shell pattern for parameter names.
-    """
-
-    kind: Literal["head", "head-weight", "last", "lora", "full", "names"]
-    size: int = 0
-    names: str = ""
-
-    def __str__(self) -> str:
-        match self.kind:
-            case "last":
-                return f"last-{self.size}"
-            case "lora":
-                return f"lora:{self.size}"
-            case "names":
-                return self.names
-        return self.kind
-
-
-def parse_mode(text: str) -> TrainMode:
-    """Parse "head", "head-weight", "last-K", "lora:R", "full" or a shell pattern for parameter names, such as `*.bias`.
-
-    "head" trains the last layer that the outputs use, or everything outside the base model of a Hugging Face model.
-    "head-weight" trains only the last weight of this head. "last-K" trains the last K blocks, such as transformer
-    layers, and everything after them. "lora:R" trains LoRA matrices of rank R, and also the head unless it shares its
-    weights with another module. "full" trains all parameters. No mode trains parameters that the model freezes.
-
-    A pattern has at most 200 characters, no spaces, and a dot or one of `*?[`. Raises TrainModeError for other text.
-    """
-    match = _MODE_PATTERN.match(text)
-    if match is None:
-        if _NAMES_PATTERN.match(text):
-            return TrainMode("names", names=text)
-        raise TrainModeError(
-            f"unknown training mode {text!r}",
-            hint="use head, head-weight, last-K, lora:R or full, such as last-1 or lora:8, or a pattern for parameter "
-            "names, such as '*.bias'",
-        )
-    name, last, rank = match.groups()
-    if last:
-        return TrainMode("last", int(last))
-    if rank:
-        return TrainMode("lora", int(rank))
-    return TrainMode(name)  # type: ignore[arg-type]
 
 
 @dataclass(frozen=True)

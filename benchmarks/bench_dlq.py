@@ -12,8 +12,8 @@ import time
 from pathlib import Path
 
 from benchmarks.common import report
-from fedbus.bus.broker.direct_get import stream_state
 from fedbus.bus.broker.server import EmbeddedServer, embedded_server
+from fedbus.bus.broker.stream_contents import stream_state
 from fedbus.bus.broker.topology import DLQ_STREAM, MAX_DEAD_LETTER_BYTES, MAX_DEAD_LETTERS
 from fedbus.bus.client import Bus
 from fedbus.bus.stream.dead_letters import REASON

@@ -14,7 +14,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from benchmarks.common import report
-from fedbus.agents.core.labels.sources import simulated_labels
+from fedbus.agents.core.labels.simulated import simulated_labels
 from fedbus.agents.core.learning.augment import augmentation_for
 from fedbus.agents.core.learning.encodings import clipped_parts, encode_update
 from fedbus.agents.core.learning.fixed_point import FixedPointSum

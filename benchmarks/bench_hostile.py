@@ -19,7 +19,7 @@ from rich.console import Console
 from rich.table import Table
 
 from benchmarks.common import report
-from fedbus.agents.core.labels.sources import simulated_labels
+from fedbus.agents.core.labels.simulated import simulated_labels
 from fedbus.agents.core.learning.augment import augmentation_for
 from fedbus.agents.core.learning.fixed_point import FixedPointSum
 from fedbus.agents.core.learning.interfaces import Engine

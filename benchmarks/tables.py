@@ -29,8 +29,9 @@ from benchmarks.common import write
 from benchmarks.fits.studies import Fitted
 from fedbus.agents.core.schemas.events import ModelPublished
 from fedbus.agents.tools.analysis.fit_graph import graph_of
+from fedbus.agents.tools.sites.common_schema import merged_schema
 from fedbus.agents.tools.sites.learner import SiteProblemError, SiteSetup
-from fedbus.agents.tools.sites.summaries import merged_schema, summary_of
+from fedbus.agents.tools.sites.summaries import summary_of
 from fedbus.artifacts.engines.sessions import InferenceSession
 from fedbus.artifacts.graph_names import INPUTS
 from fedbus.artifacts.sources.suggested_models import suggest_model

@@ -20,16 +20,16 @@ import torch
 from numpy.typing import NDArray
 
 from benchmarks.torch_client import Engine, ModuleEngine, User, accuracy, seed_for, train_mismatches
-from fedbus.agents.core.labels.sources import simulated_labels
+from fedbus.agents.core.labels.simulated import simulated_labels
 from fedbus.agents.core.schemas.run_config import LEARNING_RATE, LEARNING_RATE_DECAY
 from fedbus.artifacts.building.trainable_model import TrainableModel
 from fedbus.artifacts.default_task import DEFAULT_DIRECTORY, HELD_OUT
 from fedbus.artifacts.manifest import ArtifactManifest, artifact_paths, load_manifest
-from fedbus.artifacts.options import parse_mode
 from fedbus.artifacts.ort_training.engine import NativeTrainer
 from fedbus.artifacts.ort_training.learning_rate import with_learning_rate
 from fedbus.artifacts.pixels import pixel_table, to_pixel_values
 from fedbus.artifacts.sources.image_classifier import load_base
+from fedbus.artifacts.train_mode import parse_mode
 from fedbus.data.dataset import load_dataset
 from fedbus.data.fashion_mnist import DEFAULT_SOURCE, USERS, load_split
 from fedbus.data.fashion_mnist import HELD_OUT as SHIPPED_HELD_OUT

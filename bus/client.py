@@ -17,9 +17,9 @@ from typing import TypeVar
 from nats.js.api import AckPolicy, ConsumerConfig
 
 from fedbus.bus.broker.connection import BrokerConnection, open_connection
-from fedbus.bus.broker.direct_get import stream_state
 from fedbus.bus.broker.pipelining import Pipeline
 from fedbus.bus.broker.settings import BusSettings
+from fedbus.bus.broker.stream_contents import stream_state
 from fedbus.bus.broker.stream_setup import prepare_streams
 from fedbus.bus.broker.tokens import TokenStore
 from fedbus.bus.errors import ConflictingEventError

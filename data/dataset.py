@@ -25,7 +25,8 @@ from safetensors import safe_open
 from safetensors.numpy import save
 
 from fedbus.bus.process.digests import sha256_of
-from fedbus.bus.process.files import check_output, write_atomically
+from fedbus.bus.process.files import write_atomically
+from fedbus.bus.process.outputs import check_output
 from fedbus.bus.schemas.problems import describe_error
 from fedbus.bus.schemas.values import ClassName, Frozen, Sha256
 from fedbus.data.errors import DatasetError, DatasetIntegrityError, reading

@@ -39,10 +39,11 @@ from benchmarks.rehearsal.steps import give_lesson
 from fedbus import simulate
 from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS, DEFAULT_USERS_DATA
 from fedbus.agents.runtime.web import listening, serving
-from fedbus.agents.tools.cli.terminal_layout import HOLD, SHOW
+from fedbus.agents.tools.cli.redrawing import HOLD, SHOW
 from fedbus.agents.tools.lesson.model_folder import default_folder
+from fedbus.agents.tools.sites.common_schema import merged_schema
 from fedbus.agents.tools.sites.learner import SiteSetup
-from fedbus.agents.tools.sites.summaries import merged_schema, summary_of
+from fedbus.agents.tools.sites.summaries import summary_of
 from fedbus.agents.tools.system.chromium import find_chromium
 from fedbus.data.dataset import load_dataset
 

@@ -43,8 +43,9 @@ from fedbus.agents.core.schemas.receipts import Receipt
 from fedbus.agents.core.schemas.results import LARGEST_LOSS, MAX_LOSSES
 from fedbus.agents.core.schemas.run_dataset import RunDataset
 from fedbus.agents.core.schemas.setting_list import all_settings
+from fedbus.agents.core.schemas.shared_model import SharedModel
 from fedbus.agents.core.schemas.task_spec import TaskSpec
-from fedbus.agents.core.schemas.visitors import NO_LAST_ROUND, SURVIVED_FAILURES, VISITOR_ROUNDS, SharedModel
+from fedbus.agents.core.schemas.visitors import NO_LAST_ROUND, SURVIVED_FAILURES, VISITOR_ROUNDS
 from fedbus.agents.core.views.classes import FEW_CLASS_EXAMPLES, RARE_SHARE, SHOWN_RARE_CLASSES
 from fedbus.agents.core.views.doubts import BETTER_RECALL, GUESSED_AUC, USEFUL_AUC
 from fedbus.agents.core.views.metric import HIDDEN_GAP

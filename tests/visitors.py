@@ -19,8 +19,8 @@ from fedbus.agents.core.privacy.client_rules import ClientPolicy, check_task
 from fedbus.agents.core.privacy.client_uploads import TaskUpload, uploads_for
 from fedbus.agents.core.schemas.events import RunStarted
 from fedbus.agents.core.schemas.results import UpdateMetrics
+from fedbus.agents.core.schemas.shared_model import SharedModel
 from fedbus.agents.core.schemas.task_spec import TaskSpec
-from fedbus.agents.core.schemas.visitors import SharedModel
 from fedbus.agents.runtime.run_control.run_commands import begin_run
 from fedbus.agents.tools.starting.preparer import RunPreparer
 from fedbus.bus.process.tasks import background

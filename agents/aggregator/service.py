@@ -37,7 +37,8 @@ from fedbus.agents.core.schemas.events import (
 from fedbus.agents.core.strategies.strategy import StrategyBrokenError
 from fedbus.agents.runtime.driver import FetchedUpdate
 from fedbus.agents.runtime.live_agent import LiveAgent
-from fedbus.agents.runtime.metric_values import MetricValue, RoundStatus, round_metrics
+from fedbus.agents.runtime.metric_values import MetricValue
+from fedbus.agents.runtime.round_gauges import RoundStatus, round_metrics
 from fedbus.agents.runtime.start_position import StartPosition
 from fedbus.bus.client import Bus
 from fedbus.bus.errors import FedbusError

@@ -17,7 +17,8 @@ from pathlib import Path
 
 import httpx
 
-from fedbus.agents.runtime.address import Address, GatewayUnreachableError, why_unreachable
+from fedbus.agents.runtime.address import Address, GatewayUnreachableError
+from fedbus.agents.runtime.connection_failures import why_unreachable
 from fedbus.agents.runtime.gateway_connection import ForeignAnswerError, RequestRefusedError, check_status
 from fedbus.agents.runtime.machine import cache_folder
 from fedbus.agents.runtime.network import uses_proxy

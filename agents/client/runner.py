@@ -51,7 +51,8 @@ from fedbus.agents.core.privacy.client_rules import ProtectionRefusedError
 from fedbus.agents.core.privacy.client_uploads import TaskUpload
 from fedbus.agents.core.privacy.seals import StatementError
 from fedbus.agents.core.schemas.events import HARMLESS_REJECTIONS, TaskAssigned
-from fedbus.agents.runtime.address import TRYING_AGAIN, Address, why_unreachable
+from fedbus.agents.runtime.address import Address
+from fedbus.agents.runtime.connection_failures import TRYING_AGAIN, why_unreachable
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.process.crash_points import crash_point
 from fedbus.bus.process.logs import without_login

@@ -24,9 +24,9 @@ from pydantic import BaseModel, ValidationError
 
 from fedbus.agents.client.objects import ClientObjects
 from fedbus.agents.core.learning.encodings import decode_control, decode_state
+from fedbus.agents.core.learning.example_counts import account
 from fedbus.agents.core.learning.features import RememberedFeatures
 from fedbus.agents.core.learning.local_method import NO_VECTORS, UserVectors, personal_parameters
-from fedbus.agents.core.learning.selection import account
 from fedbus.agents.core.learning.task import TaskInputs, TaskProgress, TaskResult, run_task
 from fedbus.agents.core.learning.task_types import check_task_type, open_task_type
 from fedbus.agents.core.privacy.client_rules import ClientPolicy, check_task

@@ -22,7 +22,8 @@ from fedbus.agents.core.schemas.task_spec import TaskSpec
 from fedbus.agents.dispatcher.round_requests import RoundRequests
 from fedbus.agents.dispatcher.store_damage import StoreDamage
 from fedbus.agents.runtime.live_agent import LiveAgent
-from fedbus.agents.runtime.metric_values import MetricValue, RoundStatus, round_metrics
+from fedbus.agents.runtime.metric_values import MetricValue
+from fedbus.agents.runtime.round_gauges import RoundStatus, round_metrics
 from fedbus.agents.runtime.start_position import StartPosition
 from fedbus.bus.client import Bus
 from fedbus.bus.errors import PermissionDeniedError

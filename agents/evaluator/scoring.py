@@ -20,7 +20,7 @@ from numpy.typing import NDArray
 from fedbus.agents.core.learning.interfaces import Engine, Tensor
 from fedbus.agents.core.learning.scores import ModelScores
 from fedbus.agents.core.learning.task_type import TaskType
-from fedbus.agents.core.rounds.attacks.hostile_users import with_patch
+from fedbus.agents.core.rounds.attacks.backdoor_patch import with_patch
 
 BATCH_VALUES = 1 << 17
 """Most values in a batch of examples. Larger batches are hardly faster, and need much memory for large images."""

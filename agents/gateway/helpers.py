@@ -36,8 +36,9 @@ from fedbus.agents.core.schemas.events import (
 from fedbus.agents.core.schemas.protection import MAX_LISTED_RUNS, HelpedRuns
 from fedbus.agents.gateway.access import GRANT, refusal
 from fedbus.agents.gateway.core_driver import CoreDriver
-from fedbus.agents.gateway.party_responses import HelperMessageError, error_response, when_changed
+from fedbus.agents.gateway.party_responses import HelperMessageError, error_response
 from fedbus.agents.gateway.request_body import read_bytes
+from fedbus.agents.gateway.run_polling import when_changed
 from fedbus.bus.client import Bus
 from fedbus.bus.errors import ConflictingEventError, FedbusError
 from fedbus.bus.interface import DEFAULT_TYPE, JSON_TYPE, reference_to

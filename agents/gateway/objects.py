@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import contextlib
 import logging
-import re
 from collections import OrderedDict
 from collections.abc import AsyncGenerator, AsyncIterator
 
@@ -18,6 +17,7 @@ from starlette.responses import PlainTextResponse, Response, StreamingResponse
 from fedbus.agents.core.client_protocol.grants import AccessRefusedError, Grant
 from fedbus.agents.core.client_protocol.site_data import SiteData
 from fedbus.agents.gateway.access import GRANT, refusal
+from fedbus.agents.gateway.byte_ranges import UnsatisfiableRangeError, parse_range
 from fedbus.agents.gateway.core_driver import CoreDriver
 from fedbus.agents.gateway.object_cache import MAX_OBJECT_BYTES
 from fedbus.agents.gateway.object_visibility import ObjectVisibility
@@ -26,44 +26,11 @@ from fedbus.bus.errors import FedbusError, ObjectMissingError
 from fedbus.bus.schemas.values import SHA256_PATTERN, Ref
 
 log = logging.getLogger(__name__)
-_RANGE = re.compile(r"bytes=(\d{0,18})-(\d{0,18})")
 _MAX_REFS = 4096
 """Number of objects whose size and media type are remembered. That saves a request to the broker when such an object is
 downloaded again."""
 DOCUMENT = "application/json"
 """Media type of the objects that the role ``watch`` may read. Models and examples have other types."""
-
-
-class UnsatisfiableRangeError(Exception):
-    """The requested range is outside the object."""
-
-
-def parse_range(header: str | None, size: int) -> tuple[int, int] | None:
-    """Return start and end (exclusive) of a ``Range`` header.
-
-    The result is None if the response should be the whole object: without a header, or if the header is invalid or
-    has several ranges.
-
-    Raises:
-        UnsatisfiableRangeError: the range contains no byte of the object.
-    """
-    match = _RANGE.fullmatch(header.replace(" ", "")) if header else None
-    if match is None or match.group(0) == "bytes=-":
-        return None
-    first, last = match.groups()
-    end = size
-    if not first:
-        # ``bytes=-N`` asks for the last N bytes.
-        start = max(0, size - int(last))
-    else:
-        start = int(first)
-        if last:
-            if int(last) < start:
-                return None
-            end = min(size, int(last) + 1)
-    if start >= end:
-        raise UnsatisfiableRangeError
-    return start, end
 
 
 class ObjectPaths:

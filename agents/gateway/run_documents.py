@@ -14,8 +14,8 @@ from fedbus.agents.core.client_protocol.runs import RECALLED_EVENTS, Runs
 from fedbus.agents.core.client_protocol.secret_sums import SUM_EVENTS, SecretSums
 from fedbus.agents.core.rounds.model_choice import CHOICE_EVENTS
 from fedbus.agents.core.schemas.events import RunStarted
+from fedbus.agents.core.schemas.manifest_files import ManifestFiles
 from fedbus.agents.core.schemas.run_dataset import RunDataset
-from fedbus.agents.core.schemas.task_spec import ManifestFiles
 from fedbus.agents.runtime.start_position import run_boundaries
 from fedbus.bus.client import Bus
 from fedbus.bus.errors import FedbusError

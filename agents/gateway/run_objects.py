@@ -23,7 +23,7 @@ from fedbus.agents.core.schemas.events import (
     RunStarted,
     TaskAssigned,
 )
-from fedbus.agents.core.schemas.task_spec import ManifestFiles
+from fedbus.agents.core.schemas.manifest_files import ManifestFiles
 from fedbus.bus.errors import ObjectMissingError
 from fedbus.bus.interface import EventBus, stored_events
 from fedbus.bus.schemas.object_references import references

@@ -33,9 +33,10 @@ from fedbus.agents.core.schemas.protection import MAX_LISTED_RUNS
 from fedbus.agents.core.schemas.real_users import MAX_SITE_BYTES, SiteRuns, SiteStatus
 from fedbus.agents.gateway.access import GRANT
 from fedbus.agents.gateway.core_driver import CoreDriver
-from fedbus.agents.gateway.party_responses import error_response, when_changed
+from fedbus.agents.gateway.party_responses import error_response
 from fedbus.agents.gateway.request_body import Handler, InvalidRequestError, read_body, read_bytes
 from fedbus.agents.gateway.revisions import has_first_revision
+from fedbus.agents.gateway.run_polling import when_changed
 from fedbus.agents.gateway.site_presence import SitePresence
 from fedbus.agents.runtime.pooling import scored_classes
 from fedbus.bus.errors import FedbusError

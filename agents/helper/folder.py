@@ -26,7 +26,8 @@ from pathlib import Path
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 from cryptography.hazmat.primitives.asymmetric.x25519 import X25519PrivateKey
 
-from fedbus.agents.core.privacy.seals import StatementError, from_text, public_key_of, sign, to_text, verified
+from fedbus.agents.core.privacy.seals import StatementError, from_text, public_key_of, to_text
+from fedbus.agents.core.privacy.signed_statements import sign, verified
 from fedbus.agents.core.rounds.helper_rules import AnsweredRound, NewAnswer, statement_for
 from fedbus.agents.core.schemas.events import RunStarted
 from fedbus.agents.core.schemas.protection import SignedStatement

@@ -15,7 +15,8 @@ from http import HTTPStatus
 from fedbus.agents.helper.folder import HelperFolder, stored_runs
 from fedbus.agents.helper.followed_run import NoiseSource, follow_run
 from fedbus.agents.helper.gateway import connected
-from fedbus.agents.runtime.address import Address, AuthorityUnusableError, GatewayUnreachableError, certificate_problem
+from fedbus.agents.runtime.address import Address, AuthorityUnusableError, GatewayUnreachableError
+from fedbus.agents.runtime.connection_failures import certificate_problem
 from fedbus.agents.runtime.gateway_connection import (
     FIRST_PAUSE_S,
     MAX_RUNS,

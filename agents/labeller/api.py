@@ -34,7 +34,6 @@ from tenacity import AsyncRetrying, RetryCallState, retry_if_exception
 from fedbus.agents.core.labels.errors import ApiRefusedError
 from fedbus.agents.labeller.api_errors import (
     MAX_RETRY_AFTER_S,
-    Messages,
     forbids_retry,
     has_no_tls,
     is_unconnected,
@@ -42,6 +41,7 @@ from fedbus.agents.labeller.api_errors import (
     most_images,
     wanted_wait_s,
 )
+from fedbus.agents.labeller.api_messages import Messages
 from fedbus.agents.labeller.command_context import CommandContext
 from fedbus.agents.labeller.completions import NoReply, Reply, read_reply
 from fedbus.agents.labeller.cost_budget import CostBudget, Hold

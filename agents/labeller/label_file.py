@@ -15,7 +15,8 @@ from pydantic import TypeAdapter, ValidationError
 
 from fedbus.agents.core.labels.errors import LabelsFileError
 from fedbus.agents.core.labels.label_file import LabelFile
-from fedbus.bus.process.files import check_output, write_atomically
+from fedbus.bus.process.files import write_atomically
+from fedbus.bus.process.outputs import check_output
 from fedbus.bus.schemas.problems import describe_error
 from fedbus.data.encodings import read_text
 

@@ -27,7 +27,7 @@ from fedbus.agents.core.labels.sources import Images, image_digest
 from fedbus.agents.core.schemas.run_config import LabellingSpec
 from fedbus.agents.core.schemas.run_dataset import UserShard
 from fedbus.agents.labeller.api import LabelApi, label_api
-from fedbus.agents.labeller.api_errors import THINK_LESS
+from fedbus.agents.labeller.api_messages import THINK_LESS
 from fedbus.agents.labeller.cache import AnswerCache, open_cache
 from fedbus.agents.labeller.command_context import FOR_RUNS, CommandContext
 from fedbus.agents.labeller.completions import Reply

@@ -24,7 +24,8 @@ from numpy.typing import NDArray
 from fedbus.agents.core.labels.errors import LabelModelError, LabelsFileError
 from fedbus.agents.core.labels.labels import Answer, UserLabels, settle
 from fedbus.agents.core.labels.matching import LabelMatcher
-from fedbus.agents.core.labels.sources import Images, RecordedAnswers, SimulatedLabeller, image_digest
+from fedbus.agents.core.labels.simulated import SimulatedLabeller
+from fedbus.agents.core.labels.sources import Images, RecordedAnswers, image_digest
 from fedbus.agents.core.schemas.run_config import LabellingSpec
 from fedbus.agents.core.schemas.run_dataset import UserShard
 from fedbus.agents.labeller.cache import AnswerCache, open_cache

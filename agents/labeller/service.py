@@ -29,7 +29,7 @@ from pydantic import ValidationError
 from fedbus.agents.core.labels.errors import ApiUnavailableError, LabellingError, TruthMissingError
 from fedbus.agents.core.labels.labels import UserLabels, fitting, images_labelled
 from fedbus.agents.core.labels.matching import LabelMatcher
-from fedbus.agents.core.labels.sources import SimulatedLabeller
+from fedbus.agents.core.labels.simulated import SimulatedLabeller
 from fedbus.agents.core.schemas.events import ImagesLabelled, RunFinished, RunStarted
 from fedbus.agents.core.schemas.run_dataset import RunDataset, UserShard
 from fedbus.agents.labeller.command_context import CommandContext

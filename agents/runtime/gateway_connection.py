@@ -26,7 +26,8 @@ import httpx
 from pydantic import BaseModel
 
 from fedbus.agents.core.client_protocol.vocabulary import REVISION, name_of, own_vocabulary
-from fedbus.agents.runtime.address import Address, GatewayUnreachableError, process_headers, why_unreachable
+from fedbus.agents.runtime.address import Address, GatewayUnreachableError, process_headers
+from fedbus.agents.runtime.connection_failures import why_unreachable
 from fedbus.agents.runtime.network import uses_proxy
 from fedbus.bus.errors import FedbusError, MalformedEventError
 from fedbus.bus.process.throttled_log import ThrottledLog

@@ -14,7 +14,7 @@ from pathlib import Path
 
 from pydantic import ValidationError
 
-from fedbus.agents.core.schemas.run_dataset import EdgeUsers
+from fedbus.agents.core.schemas.edge_users import EdgeUsers
 from fedbus.agents.runtime.settings import SiteSettings
 from fedbus.bus.errors import FedbusError, ObjectCorruptError, ObjectMissingError
 from fedbus.bus.interface import EventBus

@@ -63,10 +63,11 @@ from fedbus.artifacts.manifest import (
     training_roles,
 )
 from fedbus.artifacts.model_specs import ModelFacts, TextClassifierSpec, TextSpec, quantity_in
-from fedbus.artifacts.options import BuildOptions, check_options, options_for, parse_mode
+from fedbus.artifacts.options import BuildOptions, check_options, options_for
 from fedbus.artifacts.ort_training.building.files import wants_training_files, write_training_files
 from fedbus.artifacts.progress import Stage, repeating
 from fedbus.artifacts.quantities import standardised_levels
+from fedbus.artifacts.train_mode import parse_mode
 
 # Packages whose versions the manifest records, because they affect the result of a build.
 _RECORDED_PACKAGES = ("torch", "transformers", "peft", "onnx", "onnxruntime", "onnxruntime-training-cpu")

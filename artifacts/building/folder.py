@@ -18,7 +18,8 @@ from fedbus.artifacts.errors import ExportError
 from fedbus.artifacts.manifest import MANIFEST_NAME, TOKENIZER, TRAINABLE, VIT_PREFIX, WEIGHTS_FILE, ArtifactFile
 from fedbus.bus.process.digests import sha256_of
 from fedbus.bus.process.file_locks import try_lock
-from fedbus.bus.process.files import NO_CONTENT, check_output, write_atomically
+from fedbus.bus.process.files import write_atomically
+from fedbus.bus.process.outputs import NO_CONTENT, check_output
 from fedbus.data.dataset import JOURNAL_NAME, read_manifest
 from fedbus.data.errors import DatasetError
 from fedbus.data.tokens import TOKENIZER_NAME

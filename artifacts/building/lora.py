@@ -10,7 +10,8 @@ import torch
 
 from fedbus.artifacts.building.trained_parameters import outside_base
 from fedbus.artifacts.errors import TrainModeError
-from fedbus.artifacts.options import LORA_SCALE, TrainMode
+from fedbus.artifacts.options import LORA_SCALE
+from fedbus.artifacts.train_mode import TrainMode
 
 
 def add_lora(model: torch.nn.Module, mode: TrainMode, seed: int, head: Set[str]) -> torch.nn.Module:

@@ -20,7 +20,7 @@ from fedbus.artifacts.building.outputs import OutputForm, output_form
 from fedbus.artifacts.building.trained_parameters import order_of_use, outside_base, trained_names, unshared_head
 from fedbus.artifacts.graph_names import plain_name
 from fedbus.artifacts.manifest import FOLDED_PREFIX
-from fedbus.artifacts.options import TrainMode
+from fedbus.artifacts.train_mode import TrainMode
 
 _LEVELS_BUFFER = f"{FOLDED_PREFIX}levels"
 """Name of the buffer with the levels. Its prefix marks it as added by the build, so that exports leave it out."""

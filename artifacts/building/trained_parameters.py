@@ -17,7 +17,7 @@ from fnmatch import fnmatchcase
 import torch
 
 from fedbus.artifacts.errors import TrainModeError
-from fedbus.artifacts.options import TrainMode
+from fedbus.artifacts.train_mode import TrainMode
 from fedbus.data.wording import first_of
 
 

@@ -25,9 +25,9 @@ from fedbus.artifacts.building.step.parity_check import (
     TorchSteps,
     check_first_step,
     check_parity,
-    compare_reduced,
     find_weak_spots,
 )
+from fedbus.artifacts.building.step.reduced_check import compare_reduced
 from fedbus.artifacts.building.trainable_model import TrainableModel
 from fedbus.artifacts.engines.step import StepEngine
 from fedbus.artifacts.errors import EngineError, SelfCheckError

@@ -28,7 +28,8 @@ from fedbus.artifacts.exported.image_processor import processor_settings
 from fedbus.artifacts.lora_weights import OTHER_FORMATS_HINT, complete_weights, is_model_parameter, merge_lora
 from fedbus.artifacts.manifest import POOLING_KEY, TOKENIZER, ArtifactManifest
 from fedbus.artifacts.model_specs import TextClassifierSpec
-from fedbus.artifacts.options import LORA_SCALE, parse_mode
+from fedbus.artifacts.options import LORA_SCALE
+from fedbus.artifacts.train_mode import parse_mode
 from fedbus.artifacts.weights import Weights
 from fedbus.bus.process.files import write_atomically
 from fedbus.data.tokens import TOKENIZER_NAME

@@ -2,8 +2,7 @@
 
 The *head* is the last layers, which turn features into logits, and the *body* is the rest. `load_base` keeps, reorders
 or replaces the head. It also reads the settings of the model's *image processor* from the file `FILE_NAME`, so that
-images get the size and the pixel statistics that the model was trained on. Text classifiers share the functions for
-class names.
+images get the size and the pixel statistics that the model was trained on.
 """
 
 from __future__ import annotations
@@ -25,6 +24,7 @@ from fedbus.artifacts.errors import ExportError
 from fedbus.artifacts.model_input import RESIZING_KEY, SIZE_HINT, describe_resizing, image_steps
 from fedbus.artifacts.model_specs import ImageSpec
 from fedbus.artifacts.progress import Stage
+from fedbus.artifacts.sources.class_order import classes_of, has_classes, sort_head
 from fedbus.artifacts.sources.hub import fetch_json, fetch_licence, loading
 from fedbus.artifacts.task_type_names import DEFAULT_TASK_TYPE
 from fedbus.data.class_names import check_name_lengths, make_unique
@@ -35,7 +35,6 @@ from fedbus.data.wording import some_of
 
 _CLASS_NAMES = ("id2label", "label2id", "label_names")
 """Entries of a configuration with the class names. Models of timm have a list."""
-_LINEAR_LAYERS = (torch.nn.Linear, torch.nn.Conv2d)
 
 
 @dataclass(frozen=True)
@@ -222,33 +221,6 @@ def _check_size(model: PreTrainedModel, channels: int, size: tuple[int, int], so
             f"but the model takes {expected[0]} x {expected[1]}",
             hint=f"correct the size in {FILE_NAME}, or image_size in config.json",
         ) from error
-
-
-def has_classes(config: Any, classes: Sequence[str]) -> bool:
-    """Return whether a Hugging Face configuration has exactly these classes, in any order."""
-    return sorted(classes_of(config)) == sorted(make_unique(classes))
-
-
-def classes_of(config: Any) -> tuple[str, ...]:
-    """Return the class names of a Hugging Face configuration in the order of the logits, made unique."""
-    return make_unique(str(config.id2label[index]) for index in sorted(config.id2label))
-
-
-def sort_head(model: PreTrainedModel, classes: Sequence[str]) -> None:
-    """Reorder the head's outputs in place to match `classes`, which are the model's own classes in another order."""
-    index_of = {name: index for index, name in enumerate(classes_of(model.config))}
-    classes = make_unique(classes)
-    order = [index_of[name] for name in classes]
-    layers = dict.fromkeys(model.get_submodule(name.rpartition(".")[0]) for name in head_parameters(model))
-    linear = [layer for layer in layers if isinstance(layer, _LINEAR_LAYERS)]
-    outputs = [layer for layer in linear if len(layer.weight) == len(order)]
-    for layer in outputs:
-        # Several layers can have one output per class. A distilled model has two classifiers, and both are reordered.
-        # But an earlier square layer is a hidden one whose width only happens to equal the number of classes.
-        if layer is outputs[-1] or layer.weight.shape[1] != len(order):
-            for values in layer.parameters():
-                values.data = values.data[order]
-    model.config.update(class_settings(classes))
 
 
 def replace_head(base: ImageModel, classes: Sequence[str], *, seed: int) -> ImageModel:

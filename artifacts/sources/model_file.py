@@ -15,7 +15,8 @@ from fedbus.artifacts.errors import ExportError
 from fedbus.artifacts.model_specs import QuantitySpec
 from fedbus.artifacts.sources.declared_model import NO_NAME, Images, Model, Text, Vectors, declared_input, with_labels
 from fedbus.artifacts.sources.plain_module import make_plain
-from fedbus.artifacts.sources.user_program import program_error, run_program
+from fedbus.artifacts.sources.program_errors import program_error
+from fedbus.artifacts.sources.user_program import run_program
 from fedbus.data.dataset import ExampleFormat
 from fedbus.data.wording import some_of
 

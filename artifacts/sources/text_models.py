@@ -32,8 +32,9 @@ from fedbus.artifacts.class_texts import DESCRIPTIONS_KEY, texts_for
 from fedbus.artifacts.errors import ExportError
 from fedbus.artifacts.manifest import FROM_NAMES_KEY, POOLING_KEY
 from fedbus.artifacts.model_specs import TextClassifierSpec
+from fedbus.artifacts.sources.class_order import classes_of, has_classes, sort_head
 from fedbus.artifacts.sources.hub import fetch_licence, fetch_tokenizer, load_config, load_pretrained, loading
-from fedbus.artifacts.sources.image_classifier import classes_of, has_classes, saved_names, sort_head
+from fedbus.artifacts.sources.image_classifier import saved_names
 from fedbus.artifacts.sources.mean_pooling import MeanPoolingClassifier
 from fedbus.data.class_names import check_name_lengths, make_unique
 from fedbus.data.tokens import BYTES, MAX_TOKENS, TOKENIZER_NAME, Tokenizer, open_tokenizer

@@ -28,9 +28,9 @@ from fedbus.agents.core.fits.study import Rows, study_of
 from fedbus.agents.core.privacy.masks import RandomBytes
 from fedbus.agents.core.privacy.row_budget import cost_of, with_noise
 from fedbus.agents.tools.sites.budget import Budget
+from fedbus.agents.tools.sites.common_schema import merged_schema
 from fedbus.agents.tools.sites.learner import SiteSetup
 from fedbus.agents.tools.sites.private.summary import pay_for_summary, private_summary
-from fedbus.agents.tools.sites.summaries import merged_schema
 from fedbus.data.dataset import DatasetManifest
 from fedbus.data.sites.reading import open_source
 from fedbus.data.sites.schema_files import read_schema

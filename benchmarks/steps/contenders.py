@@ -15,7 +15,7 @@ from fedbus.agents.runtime.engines import choose, open_engine
 from fedbus.artifacts.building.trainable_model import TrainableModel
 from fedbus.artifacts.manifest import artifact_paths
 from fedbus.artifacts.model_specs import TextSpec
-from fedbus.artifacts.options import parse_mode
+from fedbus.artifacts.train_mode import parse_mode
 
 
 class CheckedSteps(NamedTuple):

@@ -1,4 +1,4 @@
-"""Read what a JetStream stream contains, without a consumer: its messages, its subjects and its missing sequences.
+"""Read the messages of a JetStream stream without a consumer.
 
 Messages come in batches by *direct get* (nats-server 2.11 and later). Any replica of the stream may answer that, even
 one that is behind, so only the stream's *leader* can confirm that a message does not exist.
@@ -191,41 +191,6 @@ async def _read_next_at_leader(
     assert message.subject is not None
     assert message.time is not None
     return DirectMessage(message.seq, message.subject, message.time, message.data or b"", dict(message.headers or {}))
-
-
-@dataclass(frozen=True)
-class StreamState:
-    """The state of a stream.
-
-    Attributes:
-        subjects: the requested subjects, with their number of messages.
-        first: first sequence of the stream.
-        last: last sequence of the stream.
-        now: time at the broker, for comparison with the times of messages.
-    """
-
-    subjects: dict[str, int]
-    first: int
-    last: int
-    now: datetime
-
-
-async def stream_state(connection: BrokerConnection, stream: str, filter_: str) -> StreamState:
-    """Return the state of a stream, with the subjects that match ``filter_``."""
-    subjects: dict[str, int] = {}
-    while True:
-        info = await connection.describe_stream(stream, {"subjects_filter": filter_, "offset": len(subjects)})
-        page = info["state"].get("subjects") or {}
-        subjects |= page
-        if not page or len(subjects) >= info.get("total", 0):
-            state = info["state"]
-            return StreamState(subjects, state["first_seq"], state["last_seq"], datetime.fromisoformat(info["ts"]))
-
-
-async def find_lost_sequences(connection: BrokerConnection, stream: str) -> list[int]:
-    """Return the sequences that are missing in the stream, in order, as its leader reports them."""
-    info = await connection.describe_stream(stream, {"deleted_details": True})
-    return sorted(info["state"].get("deleted") or [])
 
 
 def _stored(message: Msg, headers: dict[str, str]) -> DirectMessage:

@@ -18,7 +18,8 @@ from nats.js.errors import APIError
 from pydantic import TypeAdapter, ValidationError
 
 from fedbus.bus.broker.connection import BrokerConnection
-from fedbus.bus.broker.direct_get import REPLY_HEADER, read_at_leader, stream_state
+from fedbus.bus.broker.direct_get import REPLY_HEADER, read_at_leader
+from fedbus.bus.broker.stream_contents import stream_state
 from fedbus.bus.broker.topology import DELETION_STREAM
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.schemas.subjects import EVENT_STREAM, deletion_subject

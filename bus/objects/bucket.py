@@ -32,10 +32,11 @@ from nats.js.errors import APIError
 from pydantic import BaseModel, ConfigDict, Field, StringConstraints, ValidationError
 
 from fedbus.bus.broker.connection import BrokerConnection, if_last_header
-from fedbus.bus.broker.direct_get import DirectMessage, read_at_leader, read_last, read_stored, stream_state
+from fedbus.bus.broker.direct_get import DirectMessage, read_at_leader, read_last, read_stored
 from fedbus.bus.broker.erasure import erase_message
 from fedbus.bus.broker.nats_errors import WRONG_LAST_SEQUENCE
 from fedbus.bus.broker.pipelining import Pipeline, Publication, PublishAck
+from fedbus.bus.broker.stream_contents import stream_state
 from fedbus.bus.broker.topology import BUCKET, DELETION_STREAM, OBJECT_STREAM
 from fedbus.bus.schemas.subjects import deletion_subject
 from fedbus.bus.schemas.values import Ref

@@ -22,7 +22,7 @@ from fedbus.bus.interface import EventBus, stored_events
 from fedbus.bus.memory.bus import MemoryBus
 from fedbus.bus.memory.log import EventLog
 from fedbus.bus.memory.objects import MemoryObjects
-from fedbus.bus.process.files import check_output
+from fedbus.bus.process.outputs import check_output
 from fedbus.bus.recording.documents import read_document
 from fedbus.bus.recording.lines import (
     FORMAT,

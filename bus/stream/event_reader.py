@@ -25,8 +25,9 @@ from nats.aio.msg import Msg
 from nats.js.api import AckPolicy, ConsumerConfig, DeliverPolicy
 
 from fedbus.bus.broker.connection import BrokerConnection
-from fedbus.bus.broker.direct_get import find_lost_sequences, is_broker_reply, stream_state
+from fedbus.bus.broker.direct_get import is_broker_reply
 from fedbus.bus.broker.erasure import erased_sequences
+from fedbus.bus.broker.stream_contents import find_lost_sequences, stream_state
 from fedbus.bus.errors import MalformedEventError
 from fedbus.bus.interface import CaughtUp
 from fedbus.bus.schemas.envelope import Stored, parse_event

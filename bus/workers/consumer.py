@@ -14,7 +14,7 @@ from dataclasses import dataclass, field
 
 import nats.errors
 from nats.aio.msg import Msg
-from nats.js.api import ConsumerConfig, ConsumerInfo
+from nats.js.api import ConsumerConfig
 from nats.js.errors import APIError, NotFoundError
 
 from fedbus.bus.broker.connection import BrokerConnection
@@ -27,6 +27,7 @@ from fedbus.bus.schemas.subjects import EVENT_STREAM
 from fedbus.bus.stream.dead_letters import send_to_dlq
 from fedbus.bus.stream.event_reader import read_event
 from fedbus.bus.stream.pull_reader import ConsumerGone, PullReader, metadata_of
+from fedbus.bus.workers.backlogs import Backlog, backlog_in
 
 BACKOFF_S = (0.5, 2.0, 10.0, 30.0)
 """Seconds before an event is delivered again after its first, second, … failure.
@@ -78,42 +79,6 @@ class EventDelivery:
     async def terminate(self, reason: str) -> None:
         """Send the event to the dead-letter queue (DLQ) with ``reason``, and do not deliver it again."""
         await self._consumer.send_to_dlq(self._message, reason)
-
-
-@dataclass(frozen=True)
-class Backlog:
-    """The events that a durable consumer has yet to finish.
-
-    Attributes:
-        waiting: events that were not delivered yet.
-        unacknowledged: events that were delivered and not acknowledged.
-        redelivered: those of the unacknowledged events that were delivered more than once.
-    """
-
-    waiting: int
-    unacknowledged: int
-    redelivered: int
-
-
-def backlog_in(info: ConsumerInfo) -> Backlog:
-    """Return the backlog from the broker's description of a consumer."""
-    return Backlog(
-        waiting=info.num_pending or 0,
-        unacknowledged=info.num_ack_pending or 0,
-        redelivered=info.num_redelivered or 0,
-    )
-
-
-async def list_consumers(connection: BrokerConnection, stream: str) -> list[ConsumerInfo]:
-    """Return all consumers of ``stream``. Only the operator has the permission."""
-    consumers: list[ConsumerInfo] = []
-
-    async def page() -> list[ConsumerInfo]:
-        return await connection.js.consumers_info(stream, len(consumers))
-
-    while more := await connection.persist(page):
-        consumers += more
-    return consumers
 
 
 class PullConsumer:

@@ -31,7 +31,8 @@ from fedbus.bus.schemas.subjects import EVENT_STREAM, NO_CONSUMER, DlqSubject, d
 from fedbus.bus.stream.dead_letters import DeadLetter, newest_on_dlq, put_if_last, send_to_dlq
 from fedbus.bus.stream.pull_reader import metadata_of
 from fedbus.bus.stream.valid_events import event_in
-from fedbus.bus.workers.consumer import EventDelivery, PullConsumer, list_consumers
+from fedbus.bus.workers.backlogs import list_consumers
+from fedbus.bus.workers.consumer import EventDelivery, PullConsumer
 
 MAX_RETRIES_PENDING = 16
 """Retry requests that the workers of one consumer may hold at a time."""

@@ -13,7 +13,8 @@ from typing import Any
 
 from fedbus.data.errors import TableError
 from fedbus.data.formats.layout import layout_of_cells
-from fedbus.data.tables.table import Table, as_column
+from fedbus.data.tables.column_arrays import as_column
+from fedbus.data.tables.table import Table
 
 _LAYOUT_HINT = 'write a list of records, such as [{"age": 30, "label": "a"}, …], or one record per line'
 _USER_COLUMN = "user"

@@ -17,14 +17,16 @@ from fedbus.data.errors import TableError, reading
 from fedbus.data.formats.arff import is_arff, read_arff
 from fedbus.data.formats.arrays import array_format, read_arrays
 from fedbus.data.formats.chats import is_chat
-from fedbus.data.formats.delimited import read_delimited, without_comments
+from fedbus.data.formats.delimited import read_delimited
 from fedbus.data.formats.json_tables import read_json
+from fedbus.data.formats.leading_comments import without_comments
 from fedbus.data.formats.libsvm import is_libsvm, read_libsvm
 from fedbus.data.formats.names_files import with_names
 from fedbus.data.formats.number_lists import unpack_lists
 from fedbus.data.formats.typed_tables import read_parquet, read_spreadsheet
 from fedbus.data.formats.verdicts import LABELLED_LINE, Verdict, begins_with_labels, judge
-from fedbus.data.tables.table import Table, as_column
+from fedbus.data.tables.column_arrays import as_column
+from fedbus.data.tables.table import Table
 
 _FileFormat = Literal["arrays", "parquet", "spreadsheet", "text"]
 _JSON_ENDINGS = (".json", ".jsonl", ".ndjson")

@@ -25,11 +25,13 @@ import numpy as np
 
 from fedbus.data.errors import TableError, importing, incomplete_table_error, reading
 from fedbus.data.formats.child_process import read_in_child
-from fedbus.data.formats.layout import layout_of_cells, tidy_table
+from fedbus.data.formats.data_rows import tidy_table
+from fedbus.data.formats.layout import layout_of_cells
 from fedbus.data.formats.part_names import WHOLE, group_by_part
+from fedbus.data.tables.column_arrays import as_column, object_column
 from fedbus.data.tables.marks import is_index
 from fedbus.data.tables.size_limits import check_shape
-from fedbus.data.tables.table import Table, as_column, object_column
+from fedbus.data.tables.table import Table
 from fedbus.data.wording import some_of
 
 _STATE = "state.json"

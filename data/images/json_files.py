@@ -14,7 +14,8 @@ from typing import IO, Any
 
 from PIL import Image
 
-from fedbus.bus.process.files import check_output, write_atomically
+from fedbus.bus.process.files import write_atomically
+from fedbus.bus.process.outputs import check_output
 from fedbus.data.dataset import Dataset
 from fedbus.data.encodings import read_text
 from fedbus.data.errors import ExchangeError, ImageFileError, reading

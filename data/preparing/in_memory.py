@@ -28,8 +28,9 @@ from fedbus.data.formats.typed_tables import with_features
 from fedbus.data.preparing.named_arrays import array_parts, is_label_name
 from fedbus.data.preparing.options import Preparation, SourceOptions
 from fedbus.data.preparing.parts import choose_parts, merge_parts
+from fedbus.data.tables.column_arrays import as_column
 from fedbus.data.tables.data_frames import table_of_frame
-from fedbus.data.tables.table import Table, as_column
+from fedbus.data.tables.table import Table
 from fedbus.data.wording import OTHER_DATA
 
 _NAME = "the dataset"

@@ -31,9 +31,10 @@ from fedbus.data.formats.part_names import TRAIN, WHOLE, part_name
 from fedbus.data.formats.table_files import read_table
 from fedbus.data.preparing.named_arrays import arranged
 from fedbus.data.preparing.options import SourceOptions
+from fedbus.data.tables.column_arrays import join_columns
 from fedbus.data.tables.content import Contents
 from fedbus.data.tables.notation import Decimal, Notation, days_as_dates, find_notation
-from fedbus.data.tables.table import Table, join_columns
+from fedbus.data.tables.table import Table
 from fedbus.data.wording import some_of
 
 FILE_COLUMN = "file"

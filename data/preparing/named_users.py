@@ -9,7 +9,8 @@ from fedbus.data.dataset import MAX_ID
 from fedbus.data.errors import PreparationError
 from fedbus.data.formats.text_files import user_pattern
 from fedbus.data.images.image_sources import ImageSource
-from fedbus.data.tables.table import Table, object_column
+from fedbus.data.tables.column_arrays import object_column
+from fedbus.data.tables.table import Table
 from fedbus.data.wording import quoted
 
 

@@ -40,7 +40,8 @@ from fedbus.data.formats.text_files import read_texts
 from fedbus.data.preparing.named_arrays import arranged, is_label_name, user_among
 from fedbus.data.preparing.options import SourceOptions
 from fedbus.data.preparing.table_use import TEXT_COLUMN
-from fedbus.data.tables.table import Table, as_column, as_text
+from fedbus.data.tables.column_arrays import as_column
+from fedbus.data.tables.table import Table, as_text
 from fedbus.data.wording import some_of
 
 _NAMES_BYTES = 1 << 20

@@ -32,6 +32,7 @@ from fedbus.data.examples import Examples
 from fedbus.data.preparing.options import SourceOptions
 from fedbus.data.preparing.row_labels import labels_of, row_entries, users_of
 from fedbus.data.splits import Splitter
+from fedbus.data.tables.column_arrays import object_column
 from fedbus.data.tables.columns import NOT_CHOSEN, NOT_WANTED, Selection, select_columns
 from fedbus.data.tables.content import Content, Contents, read_as
 from fedbus.data.tables.encode import encode, positions_of
@@ -43,7 +44,7 @@ from fedbus.data.tables.one_hot_labels import with_joined_label
 from fedbus.data.tables.origin import Origin
 from fedbus.data.tables.recoding import GapCodes, parse_codes, without_codes
 from fedbus.data.tables.schema import CategoryColumn, ClassLabel, Column, QuantityLabel, TableSchema
-from fedbus.data.tables.table import Table, object_column
+from fedbus.data.tables.table import Table
 from fedbus.data.tables.useless_columns import may_be_id
 from fedbus.data.wording import OTHER_DATA, Note, count_of, quoted, some_of, summarised
 

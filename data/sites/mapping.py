@@ -24,8 +24,9 @@ from fedbus.data.images.image_sources import ImageSource
 from fedbus.data.preparing.table_use import TEXT_COLUMN
 from fedbus.data.sites.column_kinds import is_id_column
 from fedbus.data.sites.source import SitePart, SiteSource
+from fedbus.data.tables.column_arrays import object_column
 from fedbus.data.tables.spellings import folded, plain, plain_label
-from fedbus.data.tables.table import Table, object_column
+from fedbus.data.tables.table import Table
 from fedbus.data.wording import listed, quoted
 
 _RULE = re.compile(r"(?P<old>.*?[^<>:])=(?P<new>.*)")

@@ -31,9 +31,10 @@ from fedbus.data.sites.source import SitePart, SiteSource
 from fedbus.data.sites.split import (
     FIFTH,
 )
+from fedbus.data.tables.column_arrays import object_column
 from fedbus.data.tables.content import Contents
 from fedbus.data.tables.notation import Notation, find_notation
-from fedbus.data.tables.table import Table, object_column
+from fedbus.data.tables.table import Table
 from fedbus.data.wording import Note
 
 

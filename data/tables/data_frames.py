@@ -12,7 +12,8 @@ from typing import Any
 from numpy.typing import NDArray
 
 from fedbus.data.errors import TableError
-from fedbus.data.tables.table import Table, as_column
+from fedbus.data.tables.column_arrays import as_column
+from fedbus.data.tables.table import Table
 from fedbus.data.wording import some_of
 
 

@@ -11,9 +11,10 @@ from collections.abc import Mapping, Sequence
 import numpy as np
 
 from fedbus.data.errors import TableError
+from fedbus.data.tables.column_arrays import object_column
 from fedbus.data.tables.content import Content, Contents
 from fedbus.data.tables.notation import Notation
-from fedbus.data.tables.table import Table, object_column
+from fedbus.data.tables.table import Table
 from fedbus.data.wording import OTHER_DATA
 
 

@@ -5,12 +5,9 @@ A *gap* is a missing value: an empty cell, or a mark such as NA. A row's *user* 
 
 from __future__ import annotations
 
-import math
 import re
 from collections.abc import Iterable, Mapping, Sequence
-from contextlib import suppress
 from dataclasses import dataclass, field, replace
-from datetime import date, datetime
 from functools import cached_property
 from itertools import compress
 from typing import Any
@@ -252,45 +249,6 @@ class Table:
             numbers=self.row_numbers[indices],
             files=[self.files[index] for index in indices.tolist()] if self.files else (),
         )
-
-
-def join_columns(parts: Sequence[NDArray[Any]]) -> NDArray[Any]:
-    """Return the cells of several columns as one. If their types differ, they become objects."""
-    kinds = {"number" if part.dtype.kind in "iuf" else part.dtype.kind for part in parts}
-    if len(kinds) > 1 or len({part.shape[1:] for part in parts}) > 1:
-        return as_column([cell for part in parts for cell in part.tolist()])
-    return np.concatenate(parts)
-
-
-def as_column(cells: Sequence[Any]) -> NDArray[Any]:
-    """Return typed cells as an array of numbers, truth values or dates if all are, and else as an array of objects.
-
-    Lists of equal length become an array with further axes.
-    """
-    gaps = [cell == "" if isinstance(cell, str) else cell is None for cell in cells]
-    types = {type(cell) for cell, gap in zip(cells, gaps, strict=True) if not gap}
-    if types and types <= {int, float}:
-        with suppress(OverflowError):
-            if not any(gaps):
-                return np.array(cells)
-            return np.array([math.nan if gap else cell for cell, gap in zip(cells, gaps, strict=True)])
-    if types == {bool} and not any(gaps):
-        return np.array(cells)
-    if types and types <= {date, datetime}:
-        days = [None if gap else cell for cell, gap in zip(cells, gaps, strict=True)]
-        return np.array(days, "datetime64[us]")
-    if types == {list} and not any(gaps):
-        with suppress(ValueError, TypeError):
-            array = np.array(cells)
-            return array if array.dtype.kind in "iufb" else np.array(cells, object)
-    return object_column(cells)
-
-
-def object_column(cells: Sequence[Any]) -> NDArray[Any]:
-    """Return cells as an array [n] of Python objects, even if they are lists."""
-    column = np.empty(len(cells), object)
-    column[:] = cells
-    return column
 
 
 def as_text(value: Any) -> str | None:

@@ -14,6 +14,7 @@ import nats.errors
 import nats.js.errors
 import pytest
 
+from fedbus.agents.core.schemas.edge_users import EdgeUsers
 from fedbus.agents.core.schemas.events import (
     ImagesLabelled,
     ModelPublished,
@@ -22,7 +23,7 @@ from fedbus.agents.core.schemas.events import (
     RunStarted,
     UpdateSubmitted,
 )
-from fedbus.agents.core.schemas.run_dataset import EdgeUsers, RunDataset
+from fedbus.agents.core.schemas.run_dataset import RunDataset
 from fedbus.agents.runtime.bundled_files import DEFAULT_USERS_DATA
 from fedbus.agents.runtime.connection import InstanceInfo
 from fedbus.agents.runtime.location import EDGE_FILE

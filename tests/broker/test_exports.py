@@ -27,7 +27,7 @@ from fedbus.agents.tools.exports.exporter import (
     exporter,
 )
 from fedbus.agents.tools.exports.otel import CollectorError
-from fedbus.agents.tools.exports.tracked_values import settings
+from fedbus.agents.tools.exports.tracked_settings import settings
 from fedbus.agents.tools.exports.trackers import TrackerRefusedError, TrackerUnavailableError
 from fedbus.bus.client import Bus
 from fedbus.bus.errors import FedbusError

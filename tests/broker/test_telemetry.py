@@ -23,9 +23,10 @@ from prometheus_client.parser import text_string_to_metric_families
 from fedbus.agents.aggregator import service as aggregator
 from fedbus.agents.core.schemas.events import RoundFailed, RoundStarted
 from fedbus.agents.dispatcher import service as dispatcher
-from fedbus.agents.runtime.metric_values import RoundStatus, collect_sources, round_metrics
+from fedbus.agents.runtime.metric_values import collect_sources
 from fedbus.agents.runtime.metrics import BROKER_S, Telemetry
 from fedbus.agents.runtime.process import Body, run_agent
+from fedbus.agents.runtime.round_gauges import RoundStatus, round_metrics
 from fedbus.agents.tools.system import AGENTS
 from fedbus.bus.broker.server import EmbeddedServer, embedded_server
 from fedbus.bus.broker.settings import BusSettings

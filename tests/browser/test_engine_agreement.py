@@ -14,7 +14,7 @@ from playwright.async_api import Browser
 from fedbus.artifacts.building.build import build_artifacts
 from fedbus.artifacts.manifest import load_manifest
 from fedbus.artifacts.options import BuildOptions
-from fedbus.artifacts.ort_training.building.graphs import build_optimizer
+from fedbus.artifacts.ort_training.building.optimizer_graph import build_optimizer
 from tests.browser.conftest import serve
 from tests.browser.recorded import ARTIFACTS, RecordedTask, recorded_task, run_natively, shallow_base
 from tests.conftest import needs_ort_training

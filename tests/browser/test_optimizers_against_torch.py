@@ -13,7 +13,7 @@ from playwright.async_api import Browser
 from fedbus.agents.core.learning.task import run_task
 from fedbus.agents.core.learning.task_types import open_task_type
 from fedbus.artifacts.manifest import load_manifest
-from fedbus.artifacts.ort_training.building.graphs import build_optimizer
+from fedbus.artifacts.ort_training.building.optimizer_graph import build_optimizer
 from fedbus.artifacts.sources.image_classifier import load_base
 from tests.browser.recorded import ARTIFACTS, recorded_task
 from tests.browser.test_engine_agreement import delta_of, harness

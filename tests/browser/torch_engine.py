@@ -12,7 +12,7 @@ from numpy.typing import NDArray
 from fedbus.artifacts.building.trainable_model import TrainableModel
 from fedbus.artifacts.manifest import ArtifactManifest
 from fedbus.artifacts.model_specs import TextSpec
-from fedbus.artifacts.options import parse_mode
+from fedbus.artifacts.train_mode import parse_mode
 
 
 class TorchEngine:

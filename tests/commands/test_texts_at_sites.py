@@ -18,8 +18,9 @@ from fedbus.agents.core.learning.class_sums import ClassSums, HeadShape
 from fedbus.agents.core.schemas.events import ModelEvaluated, ModelPublished, UpdateSubmitted, UserEvaluated, UserJoined
 from fedbus.agents.runtime.connection import read_connection
 from fedbus.agents.runtime.run_control.pretrained_artifacts import build_pretrained
+from fedbus.agents.tools.sites.common_schema import merged_schema
 from fedbus.agents.tools.sites.learner import SiteSetup
-from fedbus.agents.tools.sites.summaries import merged_schema, summary_of
+from fedbus.agents.tools.sites.summaries import summary_of
 from fedbus.artifacts.manifest import FROM_NAMES_KEY, MANIFEST_NAME
 from fedbus.bus.client import Bus
 from fedbus.bus.errors import FedbusError

@@ -27,11 +27,12 @@ from fedbus.agents.core.client_protocol.messages import MAX_CHUNK_BYTES, UploadC
 from fedbus.agents.core.client_protocol.upload_rules import Progression
 from fedbus.agents.core.labels.label_file import match_answers
 from fedbus.agents.core.labels.matching import LabelMatcher
-from fedbus.agents.core.labels.sources import RecordedAnswers, SimulatedLabeller
+from fedbus.agents.core.labels.simulated import SimulatedLabeller
+from fedbus.agents.core.labels.sources import RecordedAnswers
 from fedbus.agents.core.learning.encodings import encode_update, encoded_size, update_norm
 from fedbus.agents.core.learning.limits import LARGEST_VALUE
 from fedbus.agents.core.rounds.update_checks import Expected, check_metrics, check_size, check_values
-from fedbus.agents.gateway.objects import UnsatisfiableRangeError, parse_range
+from fedbus.agents.gateway.byte_ranges import UnsatisfiableRangeError, parse_range
 from fedbus.agents.labeller.label_file import read_answers, read_label_file
 from fedbus.agents.labeller.prompt import MalformedReply, Prompt
 from fedbus.agents.tools.analysis.replay import replay_run

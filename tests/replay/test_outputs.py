@@ -29,7 +29,8 @@ from fedbus.agents.tools.experiments.result_files import write_tables
 from fedbus.agents.tools.experiments.results import SweepResults
 from fedbus.agents.tools.experiments.scores import read_scores
 from fedbus.agents.tools.experiments.sweep_file import sweep_of
-from fedbus.agents.tools.exports.tracked_values import round_metrics, settings
+from fedbus.agents.tools.exports.tracked_settings import settings
+from fedbus.agents.tools.exports.tracked_values import round_metrics
 from fedbus.bus.recording.files import load_recording
 
 FOLDER = Path(__file__).with_name("outputs")

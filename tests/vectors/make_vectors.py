@@ -41,7 +41,8 @@ from fedbus.agents.core.schemas.events import TaskAssigned
 from fedbus.agents.core.schemas.results import UpdateMetrics
 from fedbus.agents.core.schemas.run_config import AugmentationSpec
 from fedbus.agents.core.schemas.task_spec import TaskSpec
-from fedbus.artifacts.ort_training.building.graphs import LEARNING_RATE_INITIALIZER, build_optimizer
+from fedbus.artifacts.graph_names import LEARNING_RATE_INITIALIZER
+from fedbus.artifacts.ort_training.building.optimizer_graph import build_optimizer
 from fedbus.artifacts.ort_training.learning_rate import with_learning_rate
 from fedbus.artifacts.pixels import pixel_table
 from fedbus.bus.schemas.values import Frozen, Ref

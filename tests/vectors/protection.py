@@ -19,7 +19,8 @@ from fedbus.agents.core.privacy.accounting import epsilon_of
 from fedbus.agents.core.privacy.client_rules import ClientPolicy, check_task
 from fedbus.agents.core.privacy.client_uploads import masked_bytes
 from fedbus.agents.core.privacy.masks import key_stream
-from fedbus.agents.core.privacy.seals import SealContext, open_seal, public_key_of, sign, to_text
+from fedbus.agents.core.privacy.seals import SealContext, open_seal, public_key_of, to_text
+from fedbus.agents.core.privacy.signed_statements import sign
 from fedbus.agents.core.schemas.events import TaskAssigned
 from fedbus.agents.core.schemas.protection import DEFAULT_DELTA, SignedStatement, Statement, TaskProtection
 from fedbus.agents.core.schemas.results import UpdateMetrics

@@ -58,8 +58,8 @@ from fedbus.agents.core.client_protocol.runs import Runs
 from fedbus.agents.core.client_protocol.updates import Updates
 from fedbus.agents.core.client_protocol.uploads import Uploads
 from fedbus.agents.core.schemas.events import Progress, RoundPlanned
+from fedbus.agents.core.schemas.manifest_files import ManifestFiles
 from fedbus.agents.core.schemas.run_dataset import RunDataset
-from fedbus.agents.core.schemas.task_spec import ManifestFiles
 from fedbus.bus.schemas.envelope import Stored
 
 PROGRESS_INTERVAL_S = 0.1

@@ -25,6 +25,7 @@ from math import inf
 
 from fedbus.agents.core.client_protocol.client_registry import ClientRegistry
 from fedbus.agents.core.client_protocol.declined_tasks import DeclinedTasks
+from fedbus.agents.core.client_protocol.device_speeds import Speeds
 from fedbus.agents.core.client_protocol.effects import (
     AckTask,
     DeleteSpooled,
@@ -50,7 +51,7 @@ from fedbus.agents.core.client_protocol.leases import (
 from fedbus.agents.core.client_protocol.limits import Limits
 from fedbus.agents.core.client_protocol.messages import Assignment, ProtocolError, TaskRevoked
 from fedbus.agents.core.client_protocol.open_run import Ended
-from fedbus.agents.core.client_protocol.reputation import Reputation, Speeds
+from fedbus.agents.core.client_protocol.reputation import Reputation
 from fedbus.agents.core.client_protocol.runs import Runs
 from fedbus.agents.core.client_protocol.task_deadlines import TaskDeadlines
 from fedbus.agents.core.client_protocol.task_scheduler import (

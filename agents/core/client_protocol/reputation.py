@@ -1,14 +1,13 @@
-"""Rate clients by what they have done so far: their faults, and the speed of their devices.
+"""Count the faults of clients and of their access tokens, and limit how many tasks they may hold.
 
-``TaskScheduler`` gives a client fewer tasks, and later ones, the worse it is rated. A client is *proven* if it has had
+``TaskScheduler`` gives a client fewer tasks, and later ones, the more faults it has. A client is *proven* if it has had
 an accepted update since it last exceeded a timeout.
 """
 
 from __future__ import annotations
 
-from collections import OrderedDict, deque
-from math import floor, inf, log2
-from statistics import median
+from collections import OrderedDict
+from math import inf
 
 from fedbus.agents.core.client_protocol.messages import MAX_SLOTS
 
@@ -19,10 +18,6 @@ FIRST_SLOTS = 8
 """Maximum number of tasks for a client that is not proven. If it does nothing, only these tasks wait for it."""
 FAULTS_PER_HALVING = 4
 """Faults that halve a token's capacity. One fault halves a client's, but a token's faults come from many clients."""
-SPEEDS_WINDOW = 100
-"""Number of latest accepted updates that count. The median speed of their clients is the usual speed."""
-MAX_HALVINGS = 2
-"""Maximum result of ``Speeds.halvings``. So all devices of at most a quarter of the usual speed are treated alike."""
 
 
 class Reputation:
@@ -96,30 +91,3 @@ def _change(faults: OrderedDict[str, int], name: str, by: int) -> None:
         faults[name] = count
     while len(faults) > MAX_REPUTATIONS:
         faults.popitem(last=False)
-
-
-class Speeds:
-    """Recognises slow devices by comparing the speeds that clients report, in GFLOP/s, with the usual speed.
-
-    A false report gains little. Speeds above the usual one are treated like the usual one, and only the speeds of
-    clients with accepted updates determine the usual one.
-    """
-
-    def __init__(self) -> None:
-        self._latest: deque[float] = deque(maxlen=SPEEDS_WINDOW)
-        self._usual: float | None = None
-
-    def learn(self, speed: float | None) -> None:
-        """Record the speed of a client whose update was accepted, if it reports one."""
-        if speed is not None:
-            self._latest.append(speed)
-            self._usual = median(self._latest)
-
-    def halvings(self, speed: float | None) -> int:
-        """Return how often the usual speed can be halved without falling below this one, from 0 to ``MAX_HALVINGS``.
-
-        The result is 0 while either speed is unknown.
-        """
-        if speed is None or self._usual is None or speed >= self._usual:
-            return 0
-        return min(MAX_HALVINGS, floor(log2(self._usual / speed)))

@@ -25,8 +25,8 @@ from fedbus.agents.core.client_protocol.run_lines import RunFacts, line_as_json
 from fedbus.agents.core.client_protocol.secret_sums import SecretSums
 from fedbus.agents.core.client_protocol.shared_model import ModelInUse
 from fedbus.agents.core.client_protocol.site_data import SiteDataIndex
+from fedbus.agents.core.rounds.model_requirements import uses_methods
 from fedbus.agents.core.rounds.run_protection import STRICTEST_PROTECTION, Protection, protection_of
-from fedbus.agents.core.rounds.settings import uses_methods
 from fedbus.agents.core.rounds.update_checks import Expected
 from fedbus.agents.core.schemas.events import (
     ModelEvaluated,
@@ -35,9 +35,9 @@ from fedbus.agents.core.schemas.events import (
     RunStarted,
     TaskAssigned,
 )
+from fedbus.agents.core.schemas.manifest_files import ManifestFiles
 from fedbus.agents.core.schemas.run_config import SCAFFOLD, QuorumSpec, RunConfig
 from fedbus.agents.core.schemas.run_dataset import RunDataset
-from fedbus.agents.core.schemas.task_spec import ManifestFiles
 from fedbus.agents.core.views.status import RunSummary
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.values import Ref

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from fedbus.agents.core.rounds.model_choice import ModelChoice
 from fedbus.agents.core.schemas.events import RoundPlanned, RunStarted, UpdateSubmitted
-from fedbus.agents.core.schemas.visitors import Places, SharedModel
+from fedbus.agents.core.schemas.shared_model import Places, SharedModel
 from fedbus.bus.schemas.payload import Payload
 
 

@@ -35,10 +35,11 @@ from math import inf
 from fedbus.agents.core.client_protocol.client_registry import ClientRegistry
 from fedbus.agents.core.client_protocol.connections import ClientSession
 from fedbus.agents.core.client_protocol.declined_tasks import DeclinedTasks
+from fedbus.agents.core.client_protocol.device_speeds import Speeds
 from fedbus.agents.core.client_protocol.leases import MOST_HOLDERS, Lease, LeaseTable, TaskKey, key_of
 from fedbus.agents.core.client_protocol.messages import MAX_SLOTS, ProtocolError
 from fedbus.agents.core.client_protocol.places import PlaceRules
-from fedbus.agents.core.client_protocol.reputation import Reputation, Speeds
+from fedbus.agents.core.client_protocol.reputation import Reputation
 from fedbus.agents.core.client_protocol.runs import Runs
 from fedbus.agents.core.schemas.events import TaskAssigned
 

@@ -1,8 +1,6 @@
-"""Hold the sums for one Newton step of a federated regression, and measure how many rows they rest on.
+"""Hold the sums for one Newton step of a federated regression.
 
-An *owner* of rows is a site, such as a hospital, or a simulated user. It sends its ``Derivatives``, and the server adds
-those of all owners. The server chooses the coefficients, and extreme ones give nearly all the weight to a few rows,
-which the sums would then reveal. A site detects that with ``Support``, and refuses the step.
+Each participant sends the ``Derivatives`` of its own rows, and the server adds those of all participants.
 """
 
 from __future__ import annotations
@@ -12,9 +10,6 @@ from dataclasses import dataclass
 import numpy as np
 
 from fedbus.agents.core.fits.interface import Floats
-
-EXTREME_PREDICTOR = 30.0
-"""Limit of a row's linear predictor (log-odds or log-hazard). Beyond it, the row gets no weight, or all of it."""
 
 
 @dataclass
@@ -56,37 +51,3 @@ def packed_length(size: int) -> int:
 def _triangle(size: int) -> np.typing.NDArray[np.bool]:
     """Return the mask of a square matrix's upper triangle, including the diagonal."""
     return ~np.tri(size, k=-1, dtype=bool)
-
-
-class Support:
-    """Measures on how many rows a step rests. It never leaves the owner.
-
-    Attributes:
-        extreme_rows: the number of rows with a predictor beyond ``EXTREME_PREDICTOR``.
-    """
-
-    def __init__(self) -> None:
-        self.extreme_rows = 0
-        # The sums of the weights and of their squares. The first ``add`` broadcasts them to one for each output.
-        self._weights = np.zeros(1)
-        self._squares = np.zeros(1)
-
-    def add(self, weights: Floats, predictors: Floats) -> None:
-        """Count rows with these weights in the Hessian and these linear predictors, both [outputs, n].
-
-        A classifier has an output for each class but the first. Other models have one.
-        """
-        self._weights = self._weights + weights.sum(axis=1)
-        self._squares = self._squares + (weights**2).sum(axis=1)
-        is_moderate = (np.abs(predictors) <= EXTREME_PREDICTOR).all(axis=0)
-        self.extreme_rows += int(np.count_nonzero(~is_moderate))
-
-    @property
-    def effective_rows(self) -> float:
-        """The effective number of rows of the output that has the fewest."""
-        return float(effective_count(self._weights, self._squares).min())
-
-
-def effective_count(weights: Floats, squares: Floats) -> Floats:
-    """Return Kish's effective sample size from the sums of weights and of their squares; 0 if all weights are 0."""
-    return np.asarray(np.divide(weights**2, squares, out=np.zeros_like(weights), where=squares > 0))

@@ -17,11 +17,12 @@ from __future__ import annotations
 
 import numpy as np
 
-from fedbus.agents.core.fits.derivatives import Derivatives, Support
+from fedbus.agents.core.fits.derivatives import Derivatives
 from fedbus.agents.core.fits.families import family_of
 from fedbus.agents.core.fits.interface import Floats
 from fedbus.agents.core.fits.model import TableModel, read_model
 from fedbus.agents.core.fits.registry import fit_named
+from fedbus.agents.core.fits.row_support import Support
 from fedbus.agents.core.fits.study import Rows
 
 _MOST_PASSES = 50

@@ -15,8 +15,9 @@ from itertools import pairwise
 import numpy as np
 
 from fedbus.agents.core.fits.basis import BLOCK_ROWS, Basis
-from fedbus.agents.core.fits.derivatives import Derivatives, Support
+from fedbus.agents.core.fits.derivatives import Derivatives
 from fedbus.agents.core.fits.interface import Floats
+from fedbus.agents.core.fits.row_support import Support
 from fedbus.agents.core.fits.study import Rows, Study
 
 _LOWEST_LOG_RISK = -300.0

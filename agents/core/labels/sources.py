@@ -1,4 +1,4 @@
-"""Provide labels without an API: the ground truth with simulated errors, or answers recorded in a file.
+"""Label images from a file of recorded answers, without asking a model again.
 
 An *answer* is the text that a model or a person gave for an image. ``settle`` turns it into a *label*, the index of a
 class, if it matches exactly one class name. A file of answers identifies each image by its ``image_digest``.
@@ -14,48 +14,15 @@ import numpy as np
 from numpy.typing import NDArray
 from pydantic import TypeAdapter, ValidationError
 
-from fedbus.agents.core.labels.errors import LabelsFileError, TruthMissingError
+from fedbus.agents.core.labels.errors import LabelsFileError
 from fedbus.agents.core.labels.label_file import LabelFile
 from fedbus.agents.core.labels.labels import Answer, UserLabels, settle
 from fedbus.agents.core.labels.matching import LabelMatcher
-from fedbus.bus.schemas.values import MAX_IMAGES_PER_USER, SHA256_PATTERN
+from fedbus.bus.schemas.values import SHA256_PATTERN
 
 Images = Sequence[NDArray[np.uint8]] | NDArray[np.uint8]
 """Images, uint8 [height, width, channels] each."""
-_TRUTH = TypeAdapter(dict[str, list[int]])
 _ANSWERS = TypeAdapter(dict[str, list[str | None] | str | None])
-
-
-class SimulatedLabeller:
-    """Returns the true labels, each replaced by a wrong one with probability ``error_rate``.
-
-    Raises:
-        TruthMissingError: ``truth`` is not a JSON object that maps users to lists of class indices.
-    """
-
-    def __init__(self, truth: bytes, *, classes: int, error_rate: float, seed: int) -> None:
-        try:
-            self._truth = _TRUTH.validate_json(truth)
-        except ValidationError:
-            raise TruthMissingError("the dataset's truth object is not a map from user to class indices") from None
-        self._classes = classes
-        self._error_rate = error_rate
-        self._seed = seed
-
-    def label(self, user: str) -> UserLabels:
-        """Return the user's labels.
-
-        Raises:
-            TruthMissingError: the ground truth of this user is missing or invalid.
-        """
-        truth = self._truth.get(user)
-        if truth is None or (truth and not 0 <= min(truth) <= max(truth) < self._classes):
-            raise TruthMissingError(f"the truth of user {user} is missing or not within the classes")
-        if len(truth) > MAX_IMAGES_PER_USER:
-            raise TruthMissingError(f"user {user} has {len(truth)} true labels, more than {MAX_IMAGES_PER_USER}")
-        return UserLabels(
-            simulated_labels(truth, self._classes, error_rate=self._error_rate, seed=self._seed, user=user)
-        )
 
 
 class RecordedAnswers:
@@ -152,18 +119,3 @@ def image_digest(image: NDArray[np.uint8]) -> str:
     The pixels are [height, width, channels] in C order.
     """
     return hashlib.sha256(np.ascontiguousarray(image).tobytes()).hexdigest()
-
-
-def simulated_labels(
-    truth: Sequence[int], classes: int, *, error_rate: float, seed: int, user: str
-) -> tuple[int | None, ...]:
-    """Return the true class indices, each replaced with probability ``error_rate`` by a random other class.
-
-    The label of an image does not depend on the user's other images.
-    """
-    true = np.asarray(truth, np.int64)
-    key = hashlib.sha256(f"{seed}/labels/{user}".encode()).digest()
-    draws = np.random.Generator(np.random.PCG64(int.from_bytes(key[:16], "big"))).random((len(true), 2))
-    # The first draw of each image decides whether its label is wrong, and the second one chooses the wrong class.
-    wrong = (true + 1 + (draws[:, 1] * (classes - 1)).astype(np.int64)) % classes
-    return tuple(np.where(draws[:, 0] < error_rate, wrong, true).tolist())

@@ -13,7 +13,8 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 
 from fedbus.agents.core.privacy.accounting import epsilon_of, is_within
-from fedbus.agents.core.privacy.seals import StatementError, verified
+from fedbus.agents.core.privacy.seals import StatementError
+from fedbus.agents.core.privacy.signed_statements import verified
 from fedbus.agents.core.schemas.events import TaskAssigned
 from fedbus.agents.core.schemas.protection import DEFAULT_DELTA, Statement
 from fedbus.agents.core.schemas.task_spec import TaskSpec

@@ -1,7 +1,7 @@
-"""Encrypt the seed of a mask for one helper, and sign and verify the statements of helpers.
+"""Encrypt the seed of a mask for one helper, and decrypt it there.
 
 In secure aggregation, a client masks its update once for each *helper*, a party that later helps to unmask the round's
-sum. A helper's signed *statement* contains what it promises for a run, and the public key for the seeds.
+sum. The helper publishes its key for the seeds in a signed *statement*. Keys and seals travel as base64url.
 
 A *seal* is a seed that is encrypted with HPKE (RFC 9180). It opens only for the same run, round, user, helper and task
 specification. So the operator can neither count one update under several names, nor give each user another model.
@@ -12,18 +12,14 @@ from __future__ import annotations
 import base64
 from typing import NamedTuple
 
-from cryptography.exceptions import InvalidSignature, InvalidTag
+from cryptography.exceptions import InvalidTag
 from cryptography.hazmat.primitives import hpke
-from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey, Ed25519PublicKey
+from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 from cryptography.hazmat.primitives.asymmetric.x25519 import X25519PrivateKey, X25519PublicKey
-from pydantic import ValidationError
 
-from fedbus.agents.core.schemas.protection import SignedStatement, Statement
 from fedbus.bus.errors import FedbusError
-from fedbus.bus.schemas.problems import describe_error
 
 _SUITE = hpke.Suite(hpke.KEM.X25519, hpke.KDF.HKDF_SHA256, hpke.AEAD.AES_128_GCM)
-_SIGNED_PREFIX = b"fedbus helper 1\n"
 
 
 class StatementError(FedbusError):
@@ -88,26 +84,3 @@ def open_seal(text: str, key: X25519PrivateKey, context: SealContext) -> bytes |
         return _SUITE.decrypt(from_text(text), key, context.info)
     except (InvalidTag, ValueError):
         return None
-
-
-def sign(statement: Statement, identity: Ed25519PrivateKey) -> SignedStatement:
-    """Return the statement as text with its signature. The same arguments give the same result."""
-    text = statement.model_dump_json()
-    signature = identity.sign(_SIGNED_PREFIX + text.encode())
-    return SignedStatement(key=public_key_of(identity), statement=text, signature=to_text(signature))
-
-
-def verified(signed: SignedStatement) -> Statement:
-    """Verify that ``signed.key`` has signed the text, and parse it. The caller decides whether it trusts this key.
-
-    Raises:
-        StatementError: the signature is wrong, or the text is not a statement of version 1.
-    """
-    try:
-        key = Ed25519PublicKey.from_public_bytes(from_text(signed.key))
-        key.verify(from_text(signed.signature), _SIGNED_PREFIX + signed.statement.encode())
-        return Statement.model_validate_json(signed.statement)
-    except ValidationError as error:
-        raise StatementError(f"a helper's statement is malformed: {describe_error(error)}") from None
-    except (InvalidSignature, ValueError):
-        raise StatementError("the signature of a helper's statement is wrong") from None

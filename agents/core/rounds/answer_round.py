@@ -18,10 +18,9 @@ from dataclasses import dataclass, field
 from fedbus.agents.core.rounds.state import RoundState
 from fedbus.agents.core.rounds.submissions import PendingUpdate, Rejection, attempt_of
 from fedbus.agents.core.rounds.visitor_round import VisitorRound
-from fedbus.agents.core.schemas.events import RejectionCode, RoundPlanned, UpdateRejected, UpdateSubmitted
+from fedbus.agents.core.schemas.events import RejectionCode, UpdateRejected, UpdateSubmitted
 from fedbus.agents.core.schemas.run_config import RunConfig
 from fedbus.bus.schemas.envelope import Stored
-from fedbus.bus.schemas.payload import Payload
 
 UPDATES_PER_EXAMPLE = 2
 """Updates of a visitor in a round, for each example that it may send. The second is for a new label or a repetition."""
@@ -30,34 +29,6 @@ UPDATES_PER_EXAMPLE = 2
 def most_updates_of_visitor(config: RunConfig) -> int:
     """Return how many places of one round a visitor may fill."""
     return UPDATES_PER_EXAMPLE * config.images_per_user if config.has_class_sums else 1
-
-
-class FurtherPlaces:
-    """The places that the dispatcher adds to a run's newest round. Only visitors with class sums need any."""
-
-    def __init__(self, config: RunConfig) -> None:
-        self._are_needed = config.visitors is not None and config.has_class_sums
-        self._planned_places = config.users
-        self._round = 0
-        self._filled: set[str] = set()
-        self._visitors: set[str] = set()
-
-    def fold(self, data: Payload) -> None:
-        """Apply one event of the run. Applying it twice changes nothing."""
-        if isinstance(data, RoundPlanned) and data.round > self._round:
-            self._round = data.round
-            self._filled.clear()
-            self._visitors.clear()
-        elif self._are_needed and isinstance(data, UpdateSubmitted) and data.round == self._round:
-            self._filled.add(data.user)
-            self._visitors.add(data.client)
-
-    def of_round(self, number: int) -> tuple[str, ...]:
-        """Return the further places so far, named like the users of the run's dataset."""
-        # Each visitor's first update uses a planned place. Every other update needs a further one.
-        count = len(self._filled) - len(self._visitors) if number == self._round else 0
-        first = self._planned_places + 1
-        return tuple(f"place-{first + offset}" for offset in range(count))
 
 
 @dataclass

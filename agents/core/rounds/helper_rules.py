@@ -32,7 +32,8 @@ from fedbus.agents.core.learning.encodings import REPORT_LENGTH
 from fedbus.agents.core.privacy.accounting import terms_of
 from fedbus.agents.core.privacy.masks import MAX_PARAMETERS, RandomBytes, add_masks, deviation
 from fedbus.agents.core.privacy.noise import MAX_DEVIATION, discrete_gaussian
-from fedbus.agents.core.privacy.seals import SealContext, StatementError, open_seal, verified
+from fedbus.agents.core.privacy.seals import SealContext, StatementError, open_seal
+from fedbus.agents.core.privacy.signed_statements import verified
 from fedbus.agents.core.rounds.round_states import round_state
 from fedbus.agents.core.rounds.router import RoundRouter
 from fedbus.agents.core.rounds.state import RoundState

@@ -29,8 +29,8 @@ from typing import Literal
 from pydantic import ValidationError
 
 from fedbus.agents.core.learning.limits import value_bound
-from fedbus.agents.core.rounds.answer_round import FurtherPlaces
 from fedbus.agents.core.rounds.busy_users import BusyUsers
+from fedbus.agents.core.rounds.further_places import FurtherPlaces
 from fedbus.agents.core.rounds.intents import AssignTasks, Intent, PlanRound, ReadDataset
 from fedbus.agents.core.rounds.privacy_budget import RoundTerms
 from fedbus.agents.core.rounds.progress import PROGRESS_EVENTS, RoundProgress

@@ -17,7 +17,7 @@ from collections.abc import Iterator, Sequence
 import numpy as np
 
 from fedbus.agents.core.learning.encodings import Buffer, UpdatePart, clipped_parts
-from fedbus.agents.core.learning.selection import ExampleCounts, steps_taken
+from fedbus.agents.core.learning.example_counts import ExampleCounts, steps_taken
 from fedbus.agents.core.rounds.state import RoundState
 from fedbus.agents.core.rounds.submissions import PendingUpdate
 from fedbus.agents.core.rounds.update_scaling import NormLimit, staleness_factor

@@ -1,13 +1,12 @@
-"""Check that the settings of a run fit each other and its model.
+"""Check that the settings of a run fit each other.
 
 ``RunConfig`` validates each value alone. ``check_settings`` adds the rules between them, including those that the
-modules beside this one have for each kind of run. ``check_methods`` and ``check_criterion`` follow once the model and
-the data are known. *Methods* are changes to the clients' SGD, such as momentum or personal layers. The *criterion* is
-the score that selects the best round.
+modules beside this one have for each kind of run. The *criterion* is the score that selects the best round, and its
+check is completed once the data are known.
 
-Some kinds of run are exceptions. With *own code* (``code_digest``), the user's Python file trains the model. A *fit*
-(a regression) and a run with *class sums* (a linear head) solve for their model from sums, and do not train.
-*Sites* (institutions) and the *visitors* of a website keep their examples. *Protection* is secure aggregation.
+Some kinds of run are exceptions. With *own code* (``code_digest``), the user's Python file trains the model. A *fit* (a
+regression) and a run with *class sums* (a linear head) solve for their model from sums, and do not train. *Sites*
+(institutions) and the *visitors* of a website keep their examples. *Protection* is secure aggregation.
 """
 
 from __future__ import annotations
@@ -18,34 +17,26 @@ import numpy as np
 from numpy.typing import NDArray
 
 from fedbus.agents.core.learning.encodings import parse_encoding
-from fedbus.agents.core.learning.local_method import personal_parameters
 from fedbus.agents.core.learning.scores import MIN_EXAMPLES, halves_of
 from fedbus.agents.core.learning.task_types import check_task_type, traits_of
 from fedbus.agents.core.rounds.attacks.hostile_users import check_attack
-from fedbus.agents.core.rounds.class_sum_settings import class_sum_conflicts, head_shape
+from fedbus.agents.core.rounds.class_sum_settings import class_sum_conflicts
 from fedbus.agents.core.rounds.fit_settings import fit_conflicts
 from fedbus.agents.core.rounds.protected_settings import check_protection
 from fedbus.agents.core.rounds.site_settings import site_conflicts
 from fedbus.agents.core.rounds.visitor_settings import visitor_conflicts
-from fedbus.agents.core.schemas.class_sums import CLASS_SUMS
 from fedbus.agents.core.schemas.counting import number_of
 from fedbus.agents.core.schemas.criterion import CRITERIA
 from fedbus.agents.core.schemas.run_config import (
     FEDNOVA,
     SCAFFOLD,
     AsynchronousSpec,
-    LocalMethods,
     RunConfig,
     TrainingSpec,
 )
 from fedbus.agents.core.strategies.registry import create_strategy
-from fedbus.agents.core.strategies.whitened import MAX_FEATURES, Whitened
-from fedbus.artifacts.manifest import VIT_PREFIX, ArtifactManifest
 from fedbus.artifacts.task_type_names import DEFAULT_TASK_TYPE, OWN_CODE, SURVIVAL
 from fedbus.bus.errors import FedbusError
-
-_SHOWN_NAMES = 6
-"""Names of parameters in a message, so that it stays short."""
 
 
 class SettingsConflictError(FedbusError):
@@ -238,88 +229,3 @@ def _check_asynchronous(config: RunConfig, spec: AsynchronousSpec) -> None:
             f"a buffer of {number_of(spec.buffer, 'updates')} never fills: {number_of(busy, 'users')} train at a time",
             hint="use a smaller `asynchronous.buffer`, more `users` or a larger `fraction`",
         )
-
-
-def uses_methods(config: RunConfig) -> bool:
-    """Return whether clients train with more than plain SGD."""
-    return config.strategy == SCAFFOLD or any(getattr(config.training, name) for name in LocalMethods.model_fields)
-
-
-def depends_on_model(config: RunConfig) -> bool:
-    """Return whether ``check_methods`` can refuse such a run. It checks only models that clients train with ONNX."""
-    return config.has_graph and (config.strategy in (CLASS_SUMS, FEDNOVA, Whitened.NAME) or uses_methods(config))
-
-
-def check_methods(config: RunConfig, manifest: ArtifactManifest) -> None:
-    """Check the model's optimizer, the shapes that the strategy needs, and the names of personal parameters.
-
-    Methods correct the parameters between two steps. An optimizer with a state, such as AdamW, would not notice. Only
-    personal parameters work with every optimizer. FedNova has to know how far so many steps move a client.
-
-    Raises:
-        SettingsConflictError: a method does not work with the model.
-    """
-    training = config.training
-    optimizer = manifest.optimizer
-    needs_sgd = config.strategy in (SCAFFOLD, FEDNOVA) or any(
-        getattr(training, name) for name in LocalMethods.model_fields if name != "personal"
-    )
-    if needs_sgd and (optimizer.kind != "sgd" or optimizer.proximal):
-        found = "a proximal term" if optimizer.kind == "sgd" else f"the optimizer {optimizer.kind}"
-        data = "schema.json" if config.sites else "DATASET"
-        raise SettingsConflictError(
-            f"the run's methods need a model with plain SGD, and {manifest.name} was built with {found}",
-            hint=f"build one: fedbus artifacts build --data {data} --optimizer sgd -o DIR. Then pass "
-            "`sources.artifacts=DIR`",
-        )
-    if config.has_class_sums:
-        # This raises an error if the model has no head that class sums can solve for.
-        head_shape(config, manifest)
-    if config.strategy == Whitened.NAME:
-        _check_head(Whitened.model_validate(config.strategy_settings), manifest)
-    # With "fast" corrections, browsers train with fedbus's own kernels. These read a ViT's frozen layers in int8 from
-    # the file ``VIT_PREFIX``.
-    if training.corrections == "fast" and VIT_PREFIX not in manifest.files:
-        raise SettingsConflictError(
-            f"`training.corrections=fast` needs a ViT whose frozen layers are int8, and {manifest.name} is "
-            "another model",
-            hint="leave it out, or build one: fedbus artifacts build --model NAME --train head --backbone-dtype int8",
-        )
-    if training.personal:
-        _check_personal(training.personal, manifest)
-
-
-def _check_personal(prefixes: tuple[str, ...], manifest: ArtifactManifest) -> None:
-    """Check that each prefix selects a trained parameter, and that some parameters are still shared."""
-    names = [tensor.name for tensor in manifest.trainable]
-
-    def selects_any(prefix: str) -> bool:
-        return any(name.startswith(prefix) for name in names)
-
-    unknown = [prefix for prefix in prefixes if not selects_any(prefix)]
-    is_personal = personal_parameters(manifest.trainable, prefixes)
-    if unknown or is_personal is None or is_personal.all():
-        shown = ", ".join(names[-_SHOWN_NAMES:]) + (" and others" if len(names) > _SHOWN_NAMES else "")
-        problem = f"no trained parameter has a name that begins with {unknown[0]!r}" if unknown else "all are personal"
-        raise SettingsConflictError(
-            f"`training.personal` selects some of the trained parameters, but {problem}",
-            hint=f"pass the beginning of some of these names: {shown}",
-        )
-
-
-def _check_head(strategy: Whitened, manifest: ArtifactManifest) -> None:
-    """Check that the model trains only a head of the shape that the strategy can whiten."""
-    shapes = [tensor.shape for tensor in manifest.trainable]
-    if strategy.fits(shapes):
-        return
-    classes = len(manifest.model.classes)
-    if strategy.model_copy(update={"classes": classes}).fits(shapes):
-        raise SettingsConflictError(
-            f"the strategy {strategy.NAME} is set to {strategy.classes} classes, and {manifest.name} has {classes}",
-            hint=f"pass `strategy_settings.classes={classes}`",
-        )
-    raise SettingsConflictError(
-        f"the strategy {strategy.NAME} needs a model that trains only a linear head, with no more inputs than "
-        f"classes and at most {MAX_FEATURES}; {manifest.name} is no such model",
-        hint="use `strategy=anchored`, which also forgets less than fedavg",
-    )

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from fedbus.agents.core.rounds.attacks.hostile_users import patched_examples
+from fedbus.agents.core.rounds.attacks.backdoor_patch import patched_examples
 from fedbus.agents.core.rounds.user_selection import random_generator
 from fedbus.agents.core.schemas.events import ImagesLabelled, RunStarted
 from fedbus.agents.core.schemas.run_config import RunConfig

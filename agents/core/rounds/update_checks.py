@@ -16,7 +16,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 
 from fedbus.agents.core.learning.encodings import STATE_ENCODING, Buffer, encoded_size, update_norm
-from fedbus.agents.core.learning.selection import account
+from fedbus.agents.core.learning.example_counts import account
 from fedbus.agents.core.rounds.submissions import code_of
 from fedbus.agents.core.schemas.events import RejectionCode
 from fedbus.agents.core.schemas.real_users import MAX_WEIGHT

@@ -29,6 +29,7 @@ from fedbus.agents.core.schemas.class_sums import FirstHead, HeadCounts, Removal
 from fedbus.agents.core.schemas.criterion import DEFAULT_CRITERION
 from fedbus.agents.core.schemas.engine_kinds import EngineKind, kind_of
 from fedbus.agents.core.schemas.fits import MAX_SUMS, Calibration, FitProgress, RowsDescription
+from fedbus.agents.core.schemas.manifest_files import ManifestFiles
 from fedbus.agents.core.schemas.protection import MAX_BAD_SEALS, RoundPrivacy, RoundProtection, Seals, SignedStatement
 from fedbus.agents.core.schemas.real_users import (
     DOUBTS,
@@ -55,7 +56,7 @@ from fedbus.agents.core.schemas.results import (
 )
 from fedbus.agents.core.schemas.run_config import MAX_LABEL_MODEL, CriterionText, RunConfig
 from fedbus.agents.core.schemas.run_dataset import Findings, PartitionName, RunDataset
-from fedbus.agents.core.schemas.task_spec import ManifestFiles, TaskSpec
+from fedbus.agents.core.schemas.task_spec import TaskSpec
 from fedbus.bus.schemas.audit import Person
 from fedbus.bus.schemas.payload import (
     BULK,

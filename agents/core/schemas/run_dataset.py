@@ -1,8 +1,8 @@
-"""The users of a run or of an edge site, with references to their examples and to the held-out ones.
+"""List the users of a run, with references to their examples and to the held-out ones.
 
 A *user* is the owner of some examples, and its *shard* is the stored object that contains them. A *real user*, such as
 an invited hospital, keeps its examples to itself and has no shard. An *edge site* is different: it stores the shards of
-its users at its own location, and takes part in the runs of the main fedbus, the *hub*.
+its users at its own location.
 
 A ``Ref`` refers to an object in the object store or at an edge site. ``BULK`` marks references to large data such as
 examples, which recordings omit by default.
@@ -20,7 +20,7 @@ from pydantic import Field, field_validator, model_validator
 
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.schemas.payload import BULK
-from fedbus.bus.schemas.values import MAX_USERS, ClassName, Frozen, Name, Ref, RefWithin, SiteName, optional
+from fedbus.bus.schemas.values import MAX_USERS, ClassName, Frozen, Name, Ref, RefWithin, optional
 from fedbus.data.example_schema import ExampleSchema
 from fedbus.data.findings import MAX_FINDINGS
 from fedbus.data.tables.schema import Scaling, TableSchema
@@ -132,20 +132,3 @@ class RunDataset(Frozen):
     def has_edges(self) -> bool:
         """Whether users of edge sites take part."""
         return any(user.shard and user.shard.edge for user in self.users)
-
-
-class EdgeUsers(Frozen):
-    """Content of ``site.json``. The hub's operator needs this file to start runs with the edge's users."""
-
-    site: SiteName = Field(description="name of the site")
-    form: str = Field(max_length=100, description="type and shape of an example, which the model has to match")
-    classes: tuple[ClassName, ...] = Field(
-        min_length=2, max_length=10_000, description="class names, in the order of the class indices"
-    )
-    users: tuple[UserShard, ...] = Field(min_length=1, max_length=100_000, description="the users and their examples")
-    scaling: Scaling | None = Field(
-        default=None, description="mean and standard deviation by which the vectors were standardised"
-    )
-    table: TableSchema | None = optional(None, "schema of the table from which the vectors were made")
-    examples: int = optional(0, "number of examples of all users; 0 in files of earlier versions", ge=0)
-    unused: int = optional(0, "number of the site's own examples that no user has", ge=0)

@@ -1,7 +1,7 @@
 """The specification that all tasks of a round share: the settings of the run that a client needs, and the model.
 
 A ``Ref`` refers to an object in the object store or at an edge site. ``Document`` marks a reference to a JSON object,
-and gives its schema. ``BULK`` marks references to large data such as examples, which recordings omit by default.
+and gives its schema.
 
 ``TaskSpec`` inherits the settings of methods such as FedProx and Ditto from ``LocalMethods``. In two kinds of run, an
 update consists of sums over examples instead of weights: a *fit* is a regression on a table, and *class sums* are the
@@ -15,28 +15,15 @@ from __future__ import annotations
 
 from typing import Annotated, Any, Literal
 
-from pydantic import BaseModel, BeforeValidator, Field
+from pydantic import BaseModel, Field
 
 from fedbus.agents.core.schemas.fits import MAX_SUMS
+from fedbus.agents.core.schemas.manifest_files import ManifestFiles
 from fedbus.agents.core.schemas.protection import TaskProtection
 from fedbus.agents.core.schemas.run_config import AugmentationSpec, LocalMethods, RunConfig, Select, Steps, TrainingSpec
 from fedbus.agents.core.schemas.setting import Declaration
-from fedbus.bus.schemas.payload import BULK, Document
+from fedbus.bus.schemas.payload import Document
 from fedbus.bus.schemas.values import Name, Ref, RoundNumber, optional
-
-
-def _ref_of_file(file: object) -> object:
-    """Convert a manifest's entry for a file, which has a path in the folder, to the reference of its object."""
-    if not isinstance(file, dict):
-        return file
-    described = {key: file[key] for key in ("size", "sha256", "media_type") if key in file}
-    return {"name": f"sha256-{file.get('sha256')}", **described}
-
-
-class ManifestFiles(BaseModel):
-    """The files that a manifest of training artifacts lists. Null stands for a file that the model does not have."""
-
-    files: Annotated[dict[str, Annotated[Ref, BeforeValidator(_ref_of_file)] | None], BULK] = {}
 
 
 def _as_in_run(schema: type[BaseModel], name: str, description: str = "", *, required: bool = False) -> Any:

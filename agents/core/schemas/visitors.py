@@ -1,16 +1,14 @@
-"""The settings of a run with visitors, and what their pages read.
+"""Define the settings of a run with visitors.
 
 A *visitor* is anybody who opens a web page, and trains there on examples that never leave the browser. Visitors are not
 known in advance, so a round names no users. It has *places*, which are tasks that the gateway gives to different
-visitors. With the strategy of *class sums*, visitors send the summed features of each class instead of trained weights.
+visitors.
 """
 
 from __future__ import annotations
 
-from pydantic import Field
-
 from fedbus.agents.core.schemas.setting import setting
-from fedbus.bus.schemas.values import Frozen, Ref
+from fedbus.bus.schemas.values import Frozen
 
 NO_LAST_ROUND = 1_000_000
 """The ``rounds`` of a run that goes on until somebody cancels it. At a round a minute, they last about two years."""
@@ -65,29 +63,3 @@ def place_name(user: str, number: int) -> str:
     Each round has new names, because other people take its places.
     """
     return f"{user}-r{number}"
-
-
-class Places(Frozen):
-    """The newest round of an open run with visitors."""
-
-    round: int = Field(ge=0, description="number of the round; 0 until the operator starts the first one")
-    count: int = Field(ge=1, description="number of its places")
-    taken: int = Field(ge=0, description="places that have an update")
-    max_examples: int = Field(ge=1, description="most examples that a visitor trains for one update")
-
-
-class SharedModel(Frozen):
-    """The response to ``GET /runs/{run}/model``: the model that pages use now."""
-
-    artifacts: Ref = Field(description="JSON object: the manifest, whose files are the same in all rounds")
-    weights: Ref = Field(description="raw little-endian float32: the trained parameters")
-    round: int = Field(ge=0, description="round that made them; 0 for the base model; falls if the operator goes back")
-    is_open: bool = Field(description="false once the run has ended")
-    places: Places | None = Field(default=None, description="only for an open run with visitors")
-    answers: int | None = Field(
-        default=None,
-        ge=0,
-        description="only with visitors: their examples in this model; without class sums, an example counts in each "
-        "round that trains it, and a masked update counts as one",
-    )
-    trusted: int = Field(default=0, ge=0, description="only with class sums: the operator's examples in this model")

@@ -48,8 +48,8 @@ def model_doubts(
     """Return a sentence if a trained model is no better than a guess, and then the findings of its data."""
     if evaluation is None or evaluation.round == 0:
         return started.findings
-    is_regression = contents_of(started).coefficients
-    if is_regression and (evaluation.updated.auc or 0) > GUESSED_AUC:
+    has_coefficients = contents_of(started).coefficients
+    if has_coefficients and (evaluation.updated.auc or 0) > GUESSED_AUC:
         # A fitted regression is meant to estimate probabilities. For a rare outcome they never exceed one half, so its
         # accuracy is that of a guess although the model is useful.
         return started.findings

@@ -12,7 +12,8 @@ from typing import Any
 
 import numpy as np
 
-from fedbus.agents.core.rounds.attacks.hostile_users import AttackError, patched_examples, select_hostile, with_patch
+from fedbus.agents.core.rounds.attacks.backdoor_patch import patched_examples, with_patch
+from fedbus.agents.core.rounds.attacks.hostile_users import AttackError, select_hostile
 from fedbus.agents.core.schemas.attacks import AttackSpec
 from fedbus.agents.core.schemas.run_config import RunConfig
 from fedbus.agents.core.schemas.run_dataset import RunDataset, UserShard

@@ -12,8 +12,8 @@ from collections.abc import Collection, Iterator, Mapping
 import numpy as np
 
 from fedbus.agents.core.schemas.events import RunStarted
+from fedbus.agents.core.schemas.manifest_files import ManifestFiles
 from fedbus.agents.core.schemas.run_dataset import RunDataset
-from fedbus.agents.core.schemas.task_spec import ManifestFiles
 from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS, DEFAULT_HELD_OUT_DATA, DEFAULT_USERS_DATA
 from fedbus.agents.runtime.run_control.run_sources import RunSources
 from fedbus.artifacts.manifest import load_manifest

@@ -11,8 +11,8 @@ from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence
 from pathlib import Path
 
+from fedbus.artifacts.example_form import form_of
 from fedbus.artifacts.manifest import ArtifactManifest
-from fedbus.artifacts.model_input import form_of
 from fedbus.bus.errors import FedbusError
 from fedbus.data.dataset import Dataset
 from fedbus.data.owner_groups import TINY_CLASS_SIZE

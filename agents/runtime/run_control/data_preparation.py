@@ -28,8 +28,8 @@ from fedbus.agents.runtime.run_control.prepared_data import (
     dataset_name,
     remove_other_layout,
 )
+from fedbus.artifacts.example_form import form_of
 from fedbus.artifacts.manifest import TOKENIZER, load_manifest
-from fedbus.artifacts.model_input import form_of
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.process.temporary_folders import temporary_folder
 from fedbus.data.checks.check import check_examples

@@ -11,9 +11,9 @@ from pathlib import Path
 
 from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS
 from fedbus.artifacts.errors import ExportError, ManifestError
+from fedbus.artifacts.example_form import form_of
 from fedbus.artifacts.label_scale import quantity_of
 from fedbus.artifacts.manifest import SUGGESTED_KEY, ArtifactManifest, load_manifest
-from fedbus.artifacts.model_input import form_of
 from fedbus.artifacts.model_specs import VectorSpec
 from fedbus.artifacts.suggested_build import build_command, build_suggested, describe_suggested
 from fedbus.data.dataset import MANIFEST_NAME, USERS, DatasetManifest, load_dataset

@@ -12,11 +12,13 @@ from pathlib import Path
 
 import numpy as np
 
-from fedbus.agents.core.schemas.run_dataset import EdgeUsers, UserShard
+from fedbus.agents.core.schemas.edge_users import EdgeUsers
+from fedbus.agents.core.schemas.run_dataset import UserShard
 from fedbus.agents.runtime.bundled_files import is_sample
 from fedbus.agents.runtime.location import EDGE_FILE, TRUTH_FILE, edge_ref
 from fedbus.agents.runtime.run_control.run_data import user_name
-from fedbus.bus.process.files import check_output, write_atomically
+from fedbus.bus.process.files import write_atomically
+from fedbus.bus.process.outputs import check_output
 from fedbus.bus.schemas.values import Ref
 from fedbus.data.dataset import UNLABELLED, Dataset
 from fedbus.data.user_dataset import encode_examples

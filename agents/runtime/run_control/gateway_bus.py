@@ -20,9 +20,9 @@ import httpx
 from pydantic import BaseModel, ValidationError
 
 from fedbus.agents.core.schemas.events import RoundStarted, RunFinished, RunStarted
+from fedbus.agents.core.schemas.manifest_files import ManifestFiles
 from fedbus.agents.core.schemas.real_users import SiteState
 from fedbus.agents.core.schemas.research import InvitedSites, OwnRuns, Study
-from fedbus.agents.core.schemas.task_spec import ManifestFiles
 from fedbus.agents.runtime.address import Address, GatewayUnreachableError
 from fedbus.agents.runtime.gateway_connection import GatewayConnection, RequestRefusedError, Retries, http_client
 from fedbus.bus.errors import ConflictingEventError, FedbusError, ObjectCorruptError, ObjectMissingError

@@ -12,14 +12,12 @@ from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 from typing import Final
 
-from fedbus.agents.runtime.errors import WrongUsageError
 from fedbus.agents.runtime.machine import cache_folder
 from fedbus.artifacts.class_texts import DESCRIPTIONS_KEY
 from fedbus.artifacts.manifest import FROM_NAMES_KEY, MANIFEST_NAME, POOLING_KEY, STEP, STEP_HALF, load_manifest
 from fedbus.artifacts.missing_packages import missing_package_error
 from fedbus.artifacts.model_input import pixels_warning
-from fedbus.artifacts.model_specs import TextClassifierSpec
-from fedbus.artifacts.options import FEW_PHOTOS_MODEL, TEXT_MODEL, BuildOptions
+from fedbus.artifacts.options import FEW_PHOTOS_MODEL, BuildOptions
 from fedbus.data.class_descriptions import DescribedClasses
 
 DEFAULT_MODEL = "google/vit-base-patch16-224"
@@ -92,17 +90,6 @@ def build_pretrained(
     if warning := pixels_warning(manifest):
         report(warning)
     return folder
-
-
-def check_input(model: str, folder: Path, *, has_texts: bool) -> None:
-    """Raise WrongUsageError if the artifacts of a model are for photos and the data are texts, or the reverse."""
-    takes_texts = isinstance(load_manifest(folder, verify=False).model, TextClassifierSpec)
-    if has_texts and not takes_texts:
-        hint = f"name a text encoder, such as `sources.model={TEXT_MODEL}`"
-        raise WrongUsageError(f"{model} takes photos, and the data are texts", hint=hint)
-    if takes_texts and not has_texts:
-        hint = f"name a model for photos, such as `sources.model={FEW_PHOTOS_MODEL}`"
-        raise WrongUsageError(f"{model} takes texts, and the data are not texts with labels", hint=hint)
 
 
 def all_pretrained() -> list[Path]:

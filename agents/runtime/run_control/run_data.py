@@ -15,8 +15,8 @@ from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING
 
+from fedbus.agents.core.rounds.model_requirements import check_methods
 from fedbus.agents.core.rounds.protection_notices import check_protected_start
-from fedbus.agents.core.rounds.settings import check_methods
 from fedbus.agents.core.schemas.run_config import RunConfig
 from fedbus.agents.core.schemas.run_dataset import UserShard
 from fedbus.agents.runtime.location import read_edge

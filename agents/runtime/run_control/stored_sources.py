@@ -18,11 +18,8 @@ from pathlib import Path
 import numpy as np
 from pydantic import ValidationError
 
+from fedbus.agents.core.rounds.model_requirements import check_methods, depends_on_model
 from fedbus.agents.core.rounds.protection_notices import check_protected_start
-from fedbus.agents.core.rounds.settings import (
-    check_methods,
-    depends_on_model,
-)
 from fedbus.agents.core.schemas.fits import FitName
 from fedbus.agents.core.schemas.run_config import RunConfig
 from fedbus.agents.core.schemas.run_dataset import RunDataset, UserShard

@@ -12,7 +12,7 @@ from pathlib import Path
 from fedbus.agents.tools.analysis.confusion_plot import confusion_matrices
 from fedbus.agents.tools.analysis.model_comparison import ModelComparison
 from fedbus.agents.tools.analysis.report.content import Confusion
-from fedbus.bus.process.files import NO_CONTENT, check_output
+from fedbus.bus.process.outputs import NO_CONTENT, check_output
 
 
 def check_comparison_outputs(out: Path) -> None:

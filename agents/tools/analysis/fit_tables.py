@@ -15,7 +15,8 @@ from pathlib import Path
 from fedbus.agents.core.schemas.fits import Effect, FitResult
 from fedbus.agents.tools.analysis.result_table import ResultTable, as_csv
 from fedbus.agents.tools.analysis.text_tables import TextTable
-from fedbus.bus.process.files import check_output, write_atomically
+from fedbus.bus.process.files import write_atomically
+from fedbus.bus.process.outputs import check_output
 from fedbus.data.wording import count_of, one_line
 
 COEFFICIENTS = "coefficients.csv"

@@ -28,7 +28,8 @@ from fedbus.agents.core.schemas.results import Score
 from fedbus.agents.evaluator.scoring import HeldOutScorer
 from fedbus.agents.runtime.engines import open_engine
 from fedbus.artifacts.exported.code_model import USAGE
-from fedbus.artifacts.exported.inference import InferenceModel, inference_model
+from fedbus.artifacts.exported.image_prediction import InferenceModel
+from fedbus.artifacts.exported.inference import inference_model
 from fedbus.artifacts.exported.pretrained import CARD, is_pretrained, read_pretrained
 from fedbus.artifacts.manifest import MANIFEST_NAME, TRAINABLE, ArtifactManifest, artifact_paths, load_manifest
 from fedbus.artifacts.model_specs import ImageSpec, ModelFacts

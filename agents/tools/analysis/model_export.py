@@ -37,7 +37,8 @@ from fedbus.artifacts.exported.pretrained import (
 from fedbus.artifacts.exported.usage import usage_section
 from fedbus.artifacts.fit_manifest import FitManifest
 from fedbus.bus.errors import FedbusError
-from fedbus.bus.process.files import check_output, write_atomically
+from fedbus.bus.process.files import write_atomically
+from fedbus.bus.process.outputs import check_output
 from fedbus.data.dataset import SCHEMA_NAME
 from fedbus.data.tables.schema import schema_file
 from fedbus.data.wording import markdown_text

@@ -27,9 +27,10 @@ from fedbus.artifacts.manifest import (
     load_manifest,
 )
 from fedbus.artifacts.missing_packages import missing_package_error
-from fedbus.artifacts.options import FEW_PHOTOS_MODEL, BuildFlag, BuildOptions, parse_mode
+from fedbus.artifacts.options import FEW_PHOTOS_MODEL, BuildFlag, BuildOptions
 from fedbus.artifacts.progress import Stage
 from fedbus.artifacts.suggested_build import describe_suggested
+from fedbus.artifacts.train_mode import parse_mode
 from fedbus.data.class_descriptions import read_classes
 from fedbus.data.sites.schema_files import described_by, is_schema
 

@@ -18,7 +18,8 @@ from fedbus.agents.core.schemas.protection import DEFAULT_NOISE
 from fedbus.agents.runtime.privacy_audit import audit_user
 from fedbus.agents.tools.cli.console import console
 from fedbus.agents.tools.cli.run_source import RunOrRecording, opened_run
-from fedbus.bus.process.files import check_output, write_atomically
+from fedbus.bus.process.files import write_atomically
+from fedbus.bus.process.outputs import check_output
 
 MAX_NOISE = 100.0
 """Largest value of ``--noise``. With the largest clipping norm, the sampler could not draw much more."""

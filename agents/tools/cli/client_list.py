@@ -20,15 +20,14 @@ import typer
 
 from fedbus.agents.client.handshake import GatewayRefusedError
 from fedbus.agents.client.settings import ClientSettings
-from fedbus.agents.runtime.address import (
-    GatewayUnreachableError,
-    certificate_problem,
-)
+from fedbus.agents.runtime.address import GatewayUnreachableError
 from fedbus.agents.runtime.connection import (
     InstanceInfo,
 )
+from fedbus.agents.runtime.connection_failures import certificate_problem
 from fedbus.agents.runtime.settings import variable
-from fedbus.agents.tools.analysis.text_tables import NONE, plain_table
+from fedbus.agents.tools.analysis.terminal_tables import plain_table
+from fedbus.agents.tools.analysis.text_tables import NONE
 from fedbus.agents.tools.cli.async_commands import asynchronous
 from fedbus.agents.tools.cli.bus_commands import connected
 from fedbus.agents.tools.cli.console import console

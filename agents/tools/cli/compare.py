@@ -16,7 +16,7 @@ from typing import Annotated, Any
 import typer
 
 from fedbus.agents.core.schemas.counting import number_of
-from fedbus.agents.tools.analysis.text_tables import ruled_table
+from fedbus.agents.tools.analysis.terminal_tables import ruled_table
 from fedbus.agents.tools.cli.console import console, errors, print_progress
 from fedbus.agents.tools.cli.experiment_display import simulate_and_show
 from fedbus.agents.tools.cli.experiment_options import Central, MetricNames

@@ -20,8 +20,9 @@ from fedbus.agents.runtime.run_control.image_preparation import prepare_sources
 from fedbus.agents.tools.cli import labels
 from fedbus.agents.tools.cli.console import console
 from fedbus.agents.tools.cli.data_duplicates import duplicates
-from fedbus.agents.tools.cli.data_messages import print_line, print_prepared, suggest_build, suggest_training
+from fedbus.agents.tools.cli.data_messages import print_line, print_prepared
 from fedbus.agents.tools.cli.data_partition import partition_command
+from fedbus.agents.tools.cli.data_suggestions import suggest_build, suggest_training
 from fedbus.agents.tools.cli.preparation_progress import progress_of_steps
 from fedbus.agents.tools.cli.settings import SampleSettings
 from fedbus.artifacts.model_input import read_model_input

@@ -13,7 +13,8 @@ from fedbus.agents.tools.cli.data_messages import (
     print_line,
 )
 from fedbus.agents.tools.cli.progress_bar import progress_bar
-from fedbus.bus.process.files import check_output, write_atomically
+from fedbus.bus.process.files import write_atomically
+from fedbus.bus.process.outputs import check_output
 
 
 def duplicates(

@@ -13,7 +13,8 @@ from fedbus.agents.tools.cli.console import console
 from fedbus.agents.tools.cli.data_messages import (
     print_line,
 )
-from fedbus.bus.process.files import check_output, write_atomically
+from fedbus.bus.process.files import write_atomically
+from fedbus.bus.process.outputs import check_output
 from fedbus.data.dataset import load_dataset
 from fedbus.data.partition import SCHEMES_HELP, class_counts, partition
 from fedbus.data.plots import counts_table, draw_counts

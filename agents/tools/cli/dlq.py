@@ -12,7 +12,7 @@ import typer
 from fedbus.agents.core.rounds.run_sentences import finished_run_sentence, unknown_run_sentence
 from fedbus.agents.core.schemas.events import RoundPlanned, RoundStarted, RunStarted
 from fedbus.agents.runtime.run_control.run_lookup import end_of
-from fedbus.agents.tools.analysis.text_tables import plain_table
+from fedbus.agents.tools.analysis.terminal_tables import plain_table
 from fedbus.agents.tools.cli.async_commands import asynchronous
 from fedbus.agents.tools.cli.bus_commands import connected
 from fedbus.agents.tools.cli.console import console

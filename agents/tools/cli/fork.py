@@ -24,8 +24,9 @@ from fedbus.agents.runtime.run_control.run_commands import begin_run, new_run_na
 from fedbus.agents.runtime.run_control.run_models import RoundChoice
 from fedbus.agents.runtime.run_control.start_notices import start_notices
 from fedbus.agents.tools.cli.console import console
+from fedbus.agents.tools.cli.round_option import round_choice
 from fedbus.agents.tools.cli.run_options import print_notices
-from fedbus.agents.tools.cli.run_source import RunOrRecording, opened_run, round_choice
+from fedbus.agents.tools.cli.run_source import RunOrRecording, opened_run
 from fedbus.agents.tools.cli.shared_options import Workers
 from fedbus.agents.tools.cli.simulate import (
     Devices,

@@ -12,6 +12,7 @@ from rich.table import Table
 
 from fedbus.agents.core.schemas.counting import number_of
 from fedbus.agents.tools.cli.console import console
+from fedbus.artifacts.example_form import form_of
 from fedbus.artifacts.manifest import (
     FROM_NAMES_KEY,
     ORT_TRAINING,
@@ -21,7 +22,7 @@ from fedbus.artifacts.manifest import (
     ArtifactManifest,
     BuildInfo,
 )
-from fedbus.artifacts.model_input import form_of, pixels_warning
+from fedbus.artifacts.model_input import pixels_warning
 from fedbus.artifacts.model_specs import ModelFacts, quantity_in
 from fedbus.data.class_names import as_given
 from fedbus.data.wording import first_of

@@ -17,7 +17,8 @@ from fedbus.agents.tools.analysis.model_export import check_folder, possible_for
 from fedbus.agents.tools.analysis.run_model import ExportFormat, fetched_model
 from fedbus.agents.tools.cli.async_commands import asynchronous
 from fedbus.agents.tools.cli.console import console, errors
-from fedbus.agents.tools.cli.run_source import ModelRound, RunOrRecording, opened_run, round_choice
+from fedbus.agents.tools.cli.round_option import ModelRound, round_choice
+from fedbus.agents.tools.cli.run_source import RunOrRecording, opened_run
 from fedbus.agents.tools.cli.token_options import for_researchers
 
 app = typer.Typer(no_args_is_help=True, help="Export trained models.")

@@ -23,7 +23,8 @@ from fedbus.bus.broker.permissions import account, authorization, new_passwords
 from fedbus.bus.broker.settings import REPLICAS
 from fedbus.bus.broker.stream_setup import update_streams
 from fedbus.bus.errors import FedbusError
-from fedbus.bus.process.files import check_output, write_private
+from fedbus.bus.process.files import write_private
+from fedbus.bus.process.outputs import check_output
 from fedbus.bus.schemas.payload import GATEWAY
 from fedbus.bus.schemas.subjects import valid_token
 from fedbus.bus.schemas.tokens import own_helpers_token

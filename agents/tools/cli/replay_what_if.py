@@ -20,7 +20,8 @@ from fedbus.agents.tools.analysis.what_if import Influence, OtherAggregation, Ot
 from fedbus.agents.tools.cli.console import console
 from fedbus.agents.tools.cli.progress_bar import progress_bar
 from fedbus.agents.tools.cli.run_source import KEPT_FROM
-from fedbus.bus.process.files import check_output, write_atomically
+from fedbus.bus.process.files import write_atomically
+from fedbus.bus.process.outputs import check_output
 from fedbus.bus.recording.files import RecordingContent
 
 SHOWN_USERS = 10

@@ -36,7 +36,7 @@ from fedbus.agents.tools.analysis.report import (
     users_table,
 )
 from fedbus.agents.tools.analysis.report.real_text import absences, sites_table
-from fedbus.agents.tools.analysis.text_tables import ruled_table
+from fedbus.agents.tools.analysis.terminal_tables import ruled_table
 from fedbus.agents.tools.cli.async_commands import asynchronous
 from fedbus.agents.tools.cli.console import console, print_warnings
 from fedbus.agents.tools.cli.run_source import RunOrRecording, RunSource, opened_run

@@ -12,7 +12,7 @@ from rich.table import Table
 from fedbus.agents.core.views.metric import (
     list_heading,
 )
-from fedbus.agents.tools.analysis.text_tables import plain_table
+from fedbus.agents.tools.analysis.terminal_tables import plain_table
 from fedbus.agents.tools.cli.console import console
 from fedbus.agents.tools.cli.listed_runs import ListedRun, best_model_text, read_summaries
 from fedbus.agents.tools.cli.token_options import for_researchers

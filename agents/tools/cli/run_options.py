@@ -1,14 +1,11 @@
 """Prepare a run from the command line, in the same way for ``run start``, ``simulate``, ``demo`` and others.
 
-The settings come from options, from the run file of ``--config``, or from the earlier run of ``--from``. A ``Draft``
-holds only those that the user gave. The preparation fills in the others, and this module prints its choices.
+The settings come from options or from the run file of ``--config``. A ``Draft`` holds only those that the user gave.
+The preparation fills in the others, and this module prints its choices.
 
 So a run passes through three forms: ``options`` maps the command's parameters to their values, a ``RunRequest`` wraps
-the draft, and a ``PreparedRun`` contains the complete config with its data and model. A *successor* is a prepared run
-(its field ``file``) that starts from a model of an earlier one. The *labeller* supplies the labels of the users'
-examples.
-
-*Sites* are invited institutions that train on their own data. *Edge sites* are remote locations that add their users.
+the draft, and a ``PreparedRun`` contains the complete config with its data and model. The *labeller* supplies the
+labels of the users' examples.
 """
 
 from __future__ import annotations
@@ -23,19 +20,13 @@ from pydantic import ValidationError
 from fedbus.agents.core.rounds.protection_notices import Notice
 from fedbus.agents.core.schemas import fields
 from fedbus.agents.core.schemas.draft import Draft
-from fedbus.agents.core.schemas.events import RunStarted
 from fedbus.agents.core.schemas.run_config import LabellingSpec
 from fedbus.agents.labeller.costs import shutdown_notice
 from fedbus.agents.labeller.settings import LabellerSettings
-from fedbus.agents.runtime.run_control.counts import convert_counts
-from fedbus.agents.runtime.run_control.from_run import Successor, successor_with, with_sites_of
-from fedbus.agents.runtime.run_control.parsing import with_masks_expanded
 from fedbus.agents.runtime.run_control.resolving import PreparedRun
-from fedbus.agents.runtime.run_control.run_models import RoundChoice
 from fedbus.agents.tools.cli.command_groups import spelled
 from fedbus.agents.tools.cli.console import console, print_notice, print_progress
 from fedbus.agents.tools.cli.options import given_options, given_settings
-from fedbus.agents.tools.cli.run_source import round_choice
 from fedbus.agents.tools.cli.terminal_listener import TerminalListener
 from fedbus.agents.tools.starting.preparer import RunPreparer
 from fedbus.agents.tools.starting.request import (
@@ -44,29 +35,12 @@ from fedbus.agents.tools.starting.request import (
     Conventions,
     RunRequest,
 )
-from fedbus.bus.interface import EventBus
 from fedbus.bus.schemas.problems import describe_error
 
 RunName = Annotated[str, typer.Option("--name", help="Name of the run. Default: a name with the current time.")]
 ConfigFile = Annotated[
     Path | None,
     typer.Option("--config", metavar="FILE.toml", help="Run file with all settings, in place of their options."),
-]
-FromRun = Annotated[
-    str,
-    typer.Option(
-        "--from",
-        metavar="RUN",
-        help="Start from the model of this run, with its data and settings unless options change them.",
-    ),
-]
-FromRound = Annotated[
-    str | None,
-    typer.Option(
-        "--round",
-        metavar="ROUND",
-        help="Round whose model --from takes: its number, 0 for the base model, or best. Default: the newest.",
-    ),
 ]
 
 
@@ -99,29 +73,6 @@ def prepare_in_terminal(request: RunRequest) -> PreparedRun:
     # The notes on a run file go to standard error.
     listener = TerminalListener(print_progress) if request.conventions is RUN_FILE else TerminalListener()
     return RunPreparer(listener).prepare(request, print_defaults)
-
-
-def round_to_start_from(from_run: str, from_round: str | None, config_file: Path | None) -> RoundChoice:
-    """Return the value of ``--round``, after a check that it, ``--from`` and ``--config`` fit together."""
-    if from_round is not None and not from_run:
-        raise typer.BadParameter("--round needs --from RUN; the number of rounds is --rounds")
-    if from_run and config_file is not None:
-        raise typer.BadParameter("--from and --config exclude each other: both name the settings")
-    return round_choice(from_round)
-
-
-async def successor_of_options(
-    bus: EventBus, earlier: RunStarted, choice: RoundChoice, options: Mapping[str, Any]
-) -> Successor:
-    """Return the run that starts from a model of an earlier one, with the changes that the options describe."""
-    # A run at sites keeps them unless the options name others. Their invitations must still be valid.
-    changes = await with_sites_of(bus, earlier, Draft(given_settings(options)))
-    # Add the users of edge sites to ``--users``, and turn a quorum that counts updates into a fraction.
-    changes = convert_counts(changes, earlier.config.users)
-    # ``--masked`` is short for several settings of secure aggregation.
-    successor = await successor_with(bus, earlier, choice, with_masks_expanded(changes))
-    print_defaults(successor.file)
-    return successor
 
 
 def check_labeller(draft: Draft) -> LabellingSpec:

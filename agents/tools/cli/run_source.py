@@ -1,4 +1,4 @@
-"""Open the run that a command's argument names, on the bus or in a recording, and parse the choice of its round.
+"""Open the run that a command's argument names, on the bus or in a recording.
 
 A recording is a file with a run's events and objects. The commands also share the notices on updates that it lacks.
 """
@@ -15,7 +15,6 @@ import typer
 
 from fedbus.agents.core.schemas.events import RunStarted
 from fedbus.agents.runtime.run_control.run_lookup import find_run
-from fedbus.agents.runtime.run_control.run_models import BEST, RoundChoice
 from fedbus.agents.tools.cli.bus_commands import reached
 from fedbus.bus.errors import MalformedRecordingError
 from fedbus.bus.interface import EventBus
@@ -23,14 +22,6 @@ from fedbus.bus.recording.files import bus_of, is_recording_name, load_recording
 
 RunOrRecording = Annotated[
     str, typer.Argument(metavar="RUN", help="Name of the run, path of a recording, or folder with one.")
-]
-ModelRound = Annotated[
-    str | None,
-    typer.Option(
-        "--round",
-        metavar="ROUND",
-        help="Round whose model to use: its number, 0 for the base model, or best. Default: the newest.",
-    ),
 ]
 RECORDING = "recording.jsonl.gz"
 """Name of the recording in the folders that ``fedbus simulate --out`` and ``fedbus demo`` write."""
@@ -90,16 +81,3 @@ async def opened_run(run: str, *, command: str) -> AsyncIterator[RunSource]:
         return
     async with reached(command) as live:
         yield RunSource(live, await find_run(live, run))
-
-
-def round_choice(text: str | None, option: str = "--round") -> RoundChoice:
-    """Parse the value of ``--round``, or of another ``option`` that takes a round.
-
-    Raises:
-        typer.BadParameter: the value is neither a number nor ``best``.
-    """
-    if text is None or text == BEST:
-        return text
-    if text.isascii() and text.isdigit():
-        return int(text)
-    raise typer.BadParameter(f"{text!r} is neither a round number nor best", param_hint=f"'{option}'")

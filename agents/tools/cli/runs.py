@@ -36,20 +36,11 @@ from fedbus.agents.runtime.run_control.undo import go_back, take_out
 from fedbus.agents.tools.cli.async_commands import asynchronous
 from fedbus.agents.tools.cli.bus_commands import reached, researchers_address, warn_of_restore
 from fedbus.agents.tools.cli.console import console, errors
+from fedbus.agents.tools.cli.from_options import FromRound, FromRun, round_to_start_from, successor_of_options
 from fedbus.agents.tools.cli.options import option_of, with_settings
-from fedbus.agents.tools.cli.run_options import (
-    ConfigFile,
-    FromRound,
-    FromRun,
-    RunName,
-    prepare_in_terminal,
-    print_notices,
-    request_of,
-    round_to_start_from,
-    successor_of_options,
-)
+from fedbus.agents.tools.cli.round_option import round_choice
+from fedbus.agents.tools.cli.run_options import ConfigFile, RunName, prepare_in_terminal, print_notices, request_of
 from fedbus.agents.tools.cli.run_show import examples_per_user
-from fedbus.agents.tools.cli.run_source import round_choice
 from fedbus.agents.tools.cli.shared_options import RunArgument
 from fedbus.agents.tools.cli.stall_diagnosis import report_if_not_started
 from fedbus.agents.tools.cli.token_options import for_researchers

@@ -43,20 +43,11 @@ from fedbus.agents.tools.analysis.run_model import fetched_model
 from fedbus.agents.tools.analysis.summary_recording import RecordedObjects, record_run
 from fedbus.agents.tools.analysis.users import measure_users
 from fedbus.agents.tools.cli.console import console, errors
+from fedbus.agents.tools.cli.from_options import FromRound, FromRun, round_to_start_from, successor_of_options
 from fedbus.agents.tools.cli.options import with_settings
 from fedbus.agents.tools.cli.progress_bar import progress_bar
 from fedbus.agents.tools.cli.report import make_report
-from fedbus.agents.tools.cli.run_options import (
-    ConfigFile,
-    FromRound,
-    FromRun,
-    RunName,
-    prepare_in_terminal,
-    print_notices,
-    request_of,
-    round_to_start_from,
-    successor_of_options,
-)
+from fedbus.agents.tools.cli.run_options import ConfigFile, RunName, prepare_in_terminal, print_notices, request_of
 from fedbus.agents.tools.cli.run_source import RECORDING, opened_run
 from fedbus.agents.tools.cli.shared_options import ClusterAddress, Device, Engine, Together, Workers
 from fedbus.agents.tools.simulation.copied_sources import CopiedSources, copy_sources

@@ -15,7 +15,7 @@ from fedbus.agents.core.schemas.real_users import MAX_SITES
 from fedbus.agents.runtime.errors import WrongUsageError
 from fedbus.agents.runtime.run_control.accountability import revoke_token, store_token
 from fedbus.agents.runtime.run_control.site_lookup import site_states
-from fedbus.agents.tools.analysis.text_tables import plain_table
+from fedbus.agents.tools.analysis.terminal_tables import plain_table
 from fedbus.agents.tools.cli import edge_site
 from fedbus.agents.tools.cli.async_commands import asynchronous
 from fedbus.agents.tools.cli.bus_commands import connected, reached, warn_of_restore

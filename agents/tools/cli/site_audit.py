@@ -48,7 +48,8 @@ def audit(
     what it was asked and what it sent, and needs no server for that.
     """
     # Imported here, because the other commands of sites do not need it.
-    from fedbus.agents.tools.sites.audit import SENT_LOG, audit_lines
+    from fedbus.agents.tools.sites.audit import SENT_LOG
+    from fedbus.agents.tools.sites.audit_text import audit_lines
 
     if site and out:
         raise typer.BadParameter("SITE is for the coordinator, and --out for a site; give only one")

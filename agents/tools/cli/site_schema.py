@@ -22,7 +22,8 @@ from fedbus.agents.tools.cli.async_commands import asynchronous
 from fedbus.agents.tools.cli.bus_commands import reached
 from fedbus.agents.tools.cli.token_options import for_researchers
 from fedbus.artifacts.options import FEW_PHOTOS_MODEL, TEXT_MODEL
-from fedbus.bus.process.files import check_output, write_atomically
+from fedbus.bus.process.files import write_atomically
+from fedbus.bus.process.outputs import check_output
 from fedbus.data.wording import listed, one_line, some_of
 
 if TYPE_CHECKING:
@@ -61,7 +62,7 @@ async def schema(
     """Agree on how the sites encode their data, from their counts and sums, and name conflicts."""
     # Imported here, because the other commands of sites need no reader of files.
     from fedbus.agents.runtime.run_control.site_budgets import SiteBudgets
-    from fedbus.agents.tools.sites.summaries import merged_schema
+    from fedbus.agents.tools.sites.common_schema import merged_schema
     from fedbus.data.sites.merged_label import REPAIR
     from fedbus.data.sites.schema_files import read_schema
 

@@ -19,7 +19,7 @@ from typing import Annotated
 import typer
 
 from fedbus.agents.runtime.errors import WrongUsageError
-from fedbus.agents.tools.analysis.text_tables import plain_table
+from fedbus.agents.tools.analysis.terminal_tables import plain_table
 from fedbus.agents.tools.cli.console import console
 from fedbus.agents.tools.sites.audit import SHOWN_DIGEST, check_site_folder
 from fedbus.agents.tools.sites.budget import Ledger

@@ -10,7 +10,7 @@ import time
 from collections.abc import Callable
 from pathlib import Path
 
-from fedbus.agents.runtime.address import TRYING_AGAIN
+from fedbus.agents.runtime.connection_failures import TRYING_AGAIN
 from fedbus.agents.tools.cli.stall_diagnosis import NO_CLIENT
 from fedbus.agents.tools.system.client_mix import ClientMix
 

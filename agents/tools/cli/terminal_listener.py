@@ -20,7 +20,8 @@ import typer
 from fedbus.agents.runtime.run_control.prepared_data import PreparedData
 from fedbus.agents.tools.cli.command_groups import spelled
 from fedbus.agents.tools.cli.console import errors, print_notice, print_warnings
-from fedbus.agents.tools.cli.data_messages import prepare_command, print_line, print_prepared, print_summary
+from fedbus.agents.tools.cli.data_messages import print_line, print_prepared, print_summary
+from fedbus.agents.tools.cli.data_suggestions import prepare_command
 from fedbus.agents.tools.cli.interruption import INTERRUPTED, until_interrupted
 from fedbus.agents.tools.cli.preparation_progress import progress_of_steps
 from fedbus.agents.tools.cli.progress_bar import stages

@@ -24,7 +24,7 @@ from fedbus.agents.gateway.origins import page_origin
 from fedbus.agents.runtime.connection import DEFAULT_GATEWAY_URL, read_connection
 from fedbus.agents.runtime.run_control.accountability import revoke_token, store_token
 from fedbus.agents.runtime.run_control.run_lookup import first_event
-from fedbus.agents.tools.analysis.text_tables import plain_table
+from fedbus.agents.tools.analysis.terminal_tables import plain_table
 from fedbus.agents.tools.cli.async_commands import asynchronous
 from fedbus.agents.tools.cli.bus_commands import connected, warn_of_restore
 from fedbus.agents.tools.cli.console import console, errors

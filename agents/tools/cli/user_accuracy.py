@@ -31,7 +31,8 @@ from fedbus.agents.tools.cli.run_source import RunOrRecording, opened_run
 from fedbus.agents.tools.cli.shared_options import Workers
 from fedbus.agents.tools.cli.token_options import for_researchers
 from fedbus.bus.errors import ObjectMissingError
-from fedbus.bus.process.files import check_output, write_atomically
+from fedbus.bus.process.files import write_atomically
+from fedbus.bus.process.outputs import check_output
 
 
 @for_researchers

@@ -31,10 +31,10 @@ from fedbus.agents.tools.cli.async_commands import asynchronous
 from fedbus.agents.tools.cli.bus_commands import reached
 from fedbus.agents.tools.cli.console import console, print_notice, print_warnings
 from fedbus.agents.tools.cli.event_lines import detailed_line, log_line
+from fedbus.agents.tools.cli.redrawing import keep_drawing
 from fedbus.agents.tools.cli.report import print_rare_classes
 from fedbus.agents.tools.cli.shared_options import RunArgument
 from fedbus.agents.tools.cli.stall_diagnosis import NO_CLIENT, QUIET_S, stall_diagnosis
-from fedbus.agents.tools.cli.terminal_layout import keep_drawing
 from fedbus.agents.tools.cli.token_options import for_researchers
 from fedbus.agents.tools.cli.waiting_lines import progress_line
 from fedbus.agents.tools.cli.watch_view import RunPicture

@@ -6,7 +6,8 @@ from collections.abc import Sequence
 
 from rich.cells import cell_len
 
-from fedbus.agents.tools.analysis.text_tables import TextTable, ruled_table
+from fedbus.agents.tools.analysis.terminal_tables import ruled_table
+from fedbus.agents.tools.analysis.text_tables import TextTable
 from fedbus.agents.tools.cli.console import console
 
 HEADING = 12

@@ -35,7 +35,8 @@ from fedbus.agents.tools.dashboard.data_jobs import (
     JobStatus,
 )
 from fedbus.agents.tools.dashboard.photo_choices import LABELLER_OPTION, MODEL_OPTION, TRUTH, asking_again, choose
-from fedbus.agents.tools.dashboard.worker_process import UploadListener, problem_of, serve, without_folder
+from fedbus.agents.tools.dashboard.upload_listener import UploadListener
+from fedbus.agents.tools.dashboard.worker_process import problem_of, serve, without_folder
 from fedbus.agents.tools.starting.raw_sources import photo_classes, prepare_raw
 from fedbus.artifacts.errors import ExportError
 from fedbus.artifacts.suggested_build import build_command

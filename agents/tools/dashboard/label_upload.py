@@ -20,8 +20,9 @@ from fedbus.agents.tools.dashboard.data_jobs import (
     JobStatus,
 )
 from fedbus.agents.tools.dashboard.photo_choices import LABELLER_OPTION, asking_again
-from fedbus.agents.tools.dashboard.worker_process import UploadListener, problem_of, serve
-from fedbus.agents.tools.starting.raw_sources import label_held_out
+from fedbus.agents.tools.dashboard.upload_listener import UploadListener
+from fedbus.agents.tools.dashboard.worker_process import problem_of, serve
+from fedbus.agents.tools.starting.photo_labels import label_held_out
 from fedbus.bus.errors import FedbusError
 from fedbus.data.dataset import HELD_OUT
 

@@ -15,8 +15,9 @@ from fedbus.agents.runtime.run_control.resolving import PreparedRun
 from fedbus.agents.runtime.run_control.run_commands import begin_run
 from fedbus.agents.runtime.run_control.run_lookup import CONNECT_S
 from fedbus.agents.tools.dashboard.data_jobs import JobRequest, JobStatus
+from fedbus.agents.tools.dashboard.upload_listener import UploadListener
 from fedbus.agents.tools.dashboard.visitor_form import VisitorForm
-from fedbus.agents.tools.dashboard.worker_process import UploadListener, serve
+from fedbus.agents.tools.dashboard.worker_process import serve
 from fedbus.agents.tools.starting.preparer import RunPreparer
 from fedbus.bus.broker.settings import BusSettings
 from fedbus.bus.client import Bus

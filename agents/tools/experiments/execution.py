@@ -15,7 +15,8 @@ from fedbus.agents.runtime.machine import available_cores
 from fedbus.agents.tools.experiments.cluster_runner import ClusterRunner
 from fedbus.agents.tools.experiments.local_runner import LocalRunner
 from fedbus.agents.tools.experiments.planned_run import PlannedRun
-from fedbus.agents.tools.experiments.recordings import Claims, RunRecordings
+from fedbus.agents.tools.experiments.recordings import RunRecordings
+from fedbus.agents.tools.experiments.run_claims import Claims
 from fedbus.agents.tools.experiments.run_progress import (
     RunAdvanced,
     RunBegan,

@@ -28,7 +28,8 @@ from fedbus.agents.tools.experiments.sides import EXPERIMENTS
 from fedbus.agents.tools.experiments.state_file import STATE, EntryState, read_state
 from fedbus.agents.tools.experiments.sweep_plan import SweepEntry
 from fedbus.bus.errors import FedbusError
-from fedbus.bus.process.files import check_output, write_atomically
+from fedbus.bus.process.files import write_atomically
+from fedbus.bus.process.outputs import check_output
 from fedbus.bus.recording.files import is_recording_name
 from fedbus.bus.schemas.values import Frozen, optional
 

@@ -2,8 +2,6 @@
 
 A recording is a file with the events of one run. Its name ends in the run's digest, a hash of all that decides the
 result, so a repeated experiment finds it and does not simulate that run again.
-
-Several processes can fill the same folder. Each *claims* a run before it simulates it, so that no run is done twice.
 """
 
 from __future__ import annotations
@@ -16,10 +14,8 @@ from fedbus.agents.tools.experiments.run_scores import RunScores
 from fedbus.agents.tools.experiments.scores import read_scores
 from fedbus.agents.tools.experiments.user_scores import users_file
 from fedbus.bus.errors import MalformedRecordingError
-from fedbus.bus.process.file_locks import try_lock, unlock_byte
 
 ENDING = ".jsonl.gz"
-CLAIMS = ".claims"
 DIGITS = 12
 """Hexadecimal digits of the digest in a file's name. With 48 bits, a collision among 10,000 runs is very unlikely."""
 MAX_NAME = 64
@@ -69,32 +65,6 @@ class RunRecordings:
         """Use the newest recording of this run from now on, which this process or another one has written."""
         if paths := _by_age(self.folder, run.digest[:DIGITS]):
             self._by_digest[run.digest[:DIGITS]] = paths[-1]
-
-
-class Claims:
-    """Locks with which experiments in the same folder share their runs. Use it as a context manager.
-
-    To claim a run, a process locks one byte of an empty file, at the offset that the run's digest gives. Locks may lie
-    beyond the end of a file. The system releases the locks of a process when it ends, however it ends.
-    """
-
-    def __init__(self, folder: Path) -> None:
-        folder.mkdir(parents=True, exist_ok=True)
-        self._file = (folder / CLAIMS).open("ab")
-
-    def __enter__(self) -> Claims:
-        return self
-
-    def __exit__(self, *_: object) -> None:
-        self._file.close()
-
-    def take(self, run: PlannedRun) -> bool:
-        """Claim a run, and return False if another process has it. Without file locks, every claim succeeds."""
-        return try_lock(self._file.fileno(), byte=int(run.digest[:DIGITS], 16))
-
-    def release(self, run: PlannedRun) -> None:
-        """Let other processes claim a run."""
-        unlock_byte(self._file.fileno(), int(run.digest[:DIGITS], 16))
 
 
 def _by_age(folder: Path, digest: str = "") -> list[Path]:

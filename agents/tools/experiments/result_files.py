@@ -12,7 +12,8 @@ from typing import TYPE_CHECKING
 from fedbus.agents.tools.analysis.result_table import ResultTable, as_csv
 from fedbus.agents.tools.analysis.text_tables import TextTable, as_latex, as_markdown
 from fedbus.agents.tools.experiments.results_text import text_table
-from fedbus.bus.process.files import HEAD_BYTES, check_output, write_atomically
+from fedbus.bus.process.files import write_atomically
+from fedbus.bus.process.outputs import HEAD_BYTES, check_output
 
 if TYPE_CHECKING:
     from fedbus.agents.tools.experiments.results import SweepResults

@@ -27,7 +27,8 @@ from fedbus.agents.tools.experiments.results_text import cell_text
 from fedbus.agents.tools.experiments.run_progress import ExperimentProgress
 from fedbus.agents.tools.experiments.run_scores import RunScores
 from fedbus.agents.tools.experiments.sweep_plan import SweepPlan
-from fedbus.bus.process.files import check_output, write_atomically
+from fedbus.bus.process.files import write_atomically
+from fedbus.bus.process.outputs import check_output
 from fedbus.bus.schemas.problems import describe_error
 from fedbus.bus.schemas.values import Frozen
 

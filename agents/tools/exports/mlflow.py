@@ -15,7 +15,8 @@ from typing import Any
 
 from fedbus.agents.core.views.run import RunView
 from fedbus.agents.tools.analysis.report.content import RoundReport
-from fedbus.agents.tools.exports.tracked_values import round_metrics, settings, time_of
+from fedbus.agents.tools.exports.tracked_settings import settings
+from fedbus.agents.tools.exports.tracked_values import round_metrics, time_of
 from fedbus.agents.tools.exports.trackers import TrackerRefusedError, connect_directly, errors_of
 from fedbus.bus.process.installation import import_package
 from fedbus.bus.process.logs import without_login

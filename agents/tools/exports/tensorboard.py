@@ -11,7 +11,8 @@ from typing import Any
 
 from fedbus.agents.core.views.run import RunView
 from fedbus.agents.tools.analysis.report.content import RoundReport
-from fedbus.agents.tools.exports.tracked_values import round_metrics, settings, time_of
+from fedbus.agents.tools.exports.tracked_settings import settings
+from fedbus.agents.tools.exports.tracked_values import round_metrics, time_of
 from fedbus.bus.process.installation import import_package
 
 EXTRA = "fedbus[tensorboard]"

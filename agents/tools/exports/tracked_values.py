@@ -1,8 +1,8 @@
-"""Flatten a run into the named values that experiment trackers log: its settings, and the metrics of each round.
+"""Flatten each round of a run into the named metrics that experiment trackers log.
 
 The exports to MLflow, TensorBoard and Weights & Biases share these, so that a metric has the same name in all of them.
-``view`` is the state of the run, computed from its events so far, and the flags in ``view.has`` tell its kind. A
-``row`` has the figures of one round. A *site* is an institution that scores each model on its own examples.
+``view`` is the state of the run, computed from its events so far. A ``row`` has the figures of one round. A *site* is
+an institution that scores each model on its own examples.
 """
 
 from __future__ import annotations
@@ -11,15 +11,11 @@ import re
 from datetime import datetime
 
 from fedbus.agents.core.schemas.criterion import CLASS_MEASURES
-from fedbus.agents.core.schemas.setting_tables import flat
 from fedbus.agents.core.views.run import RunView
 from fedbus.agents.tools.analysis.report.class_text import MAX_CLASSES
 from fedbus.agents.tools.analysis.report.content import RoundReport
 from fedbus.agents.tools.analysis.tables import classes_table, rounds_table
 
-Setting = bool | int | float | str
-SKIPPED_SETTINGS = "training.augmentation"
-"""Group of settings to leave out: the ranges of the random changes to augmented copies."""
 LONGEST_CLASS_NAME = 100
 """Characters of a class's name that the name of a metric keeps."""
 
@@ -92,33 +88,3 @@ def time_of(row: RoundReport, view: RunView) -> datetime:
         return view.started_at
     latest_first = (round_view.evaluated_at, round_view.published_at, round_view.ended_at, round_view.started_at)
     return next(filter(None, latest_first), view.started_at)
-
-
-def settings(view: RunView) -> dict[str, Setting]:
-    """Return the run's config with flat names such as ``training.epochs``, without null values and lists.
-
-    The partition and the digests of dataset and artifacts are included, because two runs may differ only in these. So
-    are the helpers of a run with secure aggregation.
-    """
-    assert view.started is not None
-    started = view.started
-    overrides = {"partition": started.partition, "data": started.dataset.sha256, "artifacts": started.artifacts.sha256}
-    if view.has.helpers:
-        overrides["protection.helper_names"] = " ".join(view.has.helpers)
-        overrides["training.encoding"] = started.config.encoding
-    # None removes a setting that does not apply to the run.
-    if view.real_users:
-        overrides["sites"] = " ".join(view.real_users)
-        overrides["images_per_user"] = None
-    if not view.has.labels:
-        # Sites and the visitors of a website label their examples themselves.
-        overrides["labelling"] = None
-    if not view.has.pace and started.config.is_endless:
-        # A run without a pace waits for visitors. If it is endless, its number of rounds is only a placeholder.
-        overrides["rounds"] = None
-    values = flat(started.config.model_dump(mode="json") | overrides)
-    return {
-        name: value
-        for name, value in values
-        if isinstance(value, Setting) and not name.startswith(f"{SKIPPED_SETTINGS}.")
-    }

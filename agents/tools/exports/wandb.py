@@ -16,7 +16,8 @@ from typing import Any
 
 from fedbus.agents.core.views.run import RunView
 from fedbus.agents.tools.analysis.report.content import RoundReport
-from fedbus.agents.tools.exports.tracked_values import round_metrics, settings
+from fedbus.agents.tools.exports.tracked_settings import settings
+from fedbus.agents.tools.exports.tracked_values import round_metrics
 from fedbus.agents.tools.exports.trackers import ExportOccupiedError, causes_of, errors_of
 from fedbus.agents.tools.exports.wandb_offline import EXTRA, IDENTITY_FILE, earlier_folders
 from fedbus.bus.process.installation import import_package

@@ -13,8 +13,8 @@ from functools import partial
 from pathlib import Path
 
 from fedbus.agents.runtime.machine import cache_folder
+from fedbus.agents.tools.lesson.loss import head_loss
 from fedbus.agents.tools.lesson.messages import FEWEST_THINGS, MOST_THINGS
-from fedbus.agents.tools.lesson.recipe import head_loss
 from fedbus.artifacts.errors import ArtifactIntegrityError, ExportError, ManifestError
 from fedbus.artifacts.manifest import STEP, load_manifest
 from fedbus.artifacts.missing_packages import missing_package_error

@@ -18,7 +18,6 @@ The pupils have to see three effects: the model learns at once, shouting saboteu
 from __future__ import annotations
 
 from collections.abc import Mapping
-from typing import TYPE_CHECKING
 
 from fedbus.agents.core.learning.augment import default_augmentation
 from fedbus.agents.core.learning.encodings import clipped_parts
@@ -26,9 +25,6 @@ from fedbus.agents.core.schemas.run_config import LabellingSpec, RunConfig, Trai
 from fedbus.agents.core.schemas.visitors import VisitorSpec
 from fedbus.agents.core.strategies.krum import MultiKrum
 from fedbus.agents.tools.lesson.messages import MAX_PHOTOS
-
-if TYPE_CHECKING:
-    from torch import Tensor
 
 FEWEST_TO_CHEAT = 3
 """Fewest phones for a round with a saboteur. With fewer, the honest phones would be no majority."""
@@ -97,20 +93,3 @@ def ignored_users(config: RunConfig, updates: Mapping[str, bytes], parameters: i
 def saboteurs_among(phones: int) -> int:
     """Return how many of so many phones cheat: 1 of 3 to 6, 2 of 7 to 11, and 6 of 30."""
     return 0 if phones < FEWEST_TO_CHEAT else (phones + 3) // 5
-
-
-def head_loss(logits: Tensor, targets: Tensor, *, feature_length: float) -> Tensor:
-    """Return the cross-entropy at a high temperature, for logits and class probabilities [photos, things].
-
-    Each thing counts the same, whatever its number of photos. ``feature_length`` is the L2 norm of the features that
-    the head gets. The last factor makes the learning rate independent of that norm and of the temperature.
-
-    This loss is built into the cached model. After changing it, increase the number in ``model_folder._BUILD``.
-    """
-    things = logits.shape[1]
-    # The weights grow with the temperature, which predictions do not apply. With this value, a phone shows a clear
-    # winner for a clear photo.
-    temperature = 16 * things
-    log_probabilities = (logits / temperature).log_softmax(1)
-    mean_by_thing = (targets * log_probabilities).sum(0) / targets.sum(0).clamp(min=1)
-    return -mean_by_thing.mean() * (temperature / feature_length) ** 2

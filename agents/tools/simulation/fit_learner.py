@@ -19,7 +19,8 @@ from fedbus.agents.core.learning.task import NO_DELTA, TaskResult
 from fedbus.agents.core.schemas.events import TaskAssigned
 from fedbus.agents.core.schemas.fits import FitName
 from fedbus.agents.core.schemas.run_dataset import on_server
-from fedbus.agents.runtime.fit_examples import FitScorer, PreparedRows
+from fedbus.agents.runtime.fit_examples import FitScorer
+from fedbus.agents.runtime.prepared_rows import PreparedRows
 from fedbus.agents.tools.simulation.custom_training import metrics_of
 from fedbus.agents.tools.simulation.learner import RunData, SimulatedLearner
 from fedbus.agents.tools.simulation.round_data import (

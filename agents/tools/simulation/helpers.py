@@ -19,7 +19,8 @@ from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 from cryptography.hazmat.primitives.asymmetric.x25519 import X25519PrivateKey
 
 from fedbus.agents.core.privacy.masks import RandomBytes, key_stream
-from fedbus.agents.core.privacy.seals import SealContext, public_key_of, sign
+from fedbus.agents.core.privacy.seals import SealContext, public_key_of
+from fedbus.agents.core.privacy.signed_statements import sign
 from fedbus.agents.core.rounds.helper_rules import HelperRun, NewAnswer, ReadSpec, statement_for
 from fedbus.agents.core.rounds.run_protection import protection_of
 from fedbus.agents.core.rounds.user_selection import round_since_origin

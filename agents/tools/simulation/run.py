@@ -52,7 +52,7 @@ from fedbus.agents.tools.simulation.crews import Crew
 from fedbus.agents.tools.simulation.dataless_users import populate
 from fedbus.agents.tools.simulation.held_out_evaluations import Evaluations
 from fedbus.agents.tools.simulation.helpers import SimulatedHelpers
-from fedbus.agents.tools.simulation.kept_objects import KeptStates
+from fedbus.agents.tools.simulation.kept_states import KeptStates
 from fedbus.agents.tools.simulation.round_data import BEFORE_TRAINING, RoundEnd, RoundInputs, Vector
 from fedbus.bus.interface import DEFAULT_TYPE, reference_to
 from fedbus.bus.memory.log import EventLog

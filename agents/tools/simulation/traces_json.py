@@ -14,7 +14,8 @@ from fedbus.agents.tools.simulation.fleet import DAY_S, FleetError
 from fedbus.agents.tools.simulation.traces_columns import meaning_of
 from fedbus.data.encodings import read_text
 from fedbus.data.formats.table_files import MAX_BYTES
-from fedbus.data.tables.table import Table, as_column
+from fedbus.data.tables.column_arrays import as_column
+from fedbus.data.tables.table import Table
 
 _DEVICE_FIELDS = frozenset({"computation", "communication", "active", "down_u", "up_u", "messages", "periods"})
 """Fields that JSON files with devices have, and plain tables do not."""

@@ -25,8 +25,9 @@ import numpy as np
 from fedbus.agents.tools.sites import table_fit
 from fedbus.agents.tools.sites.learner import SiteProblemError, SiteRun, SiteSetup
 from fedbus.agents.tools.sites.own_schema import note_mapped_values, write_own_schema
+from fedbus.artifacts.example_form import form_of
 from fedbus.artifacts.manifest import TOKENIZER, ArtifactManifest
-from fedbus.artifacts.model_input import form_of, input_of
+from fedbus.artifacts.model_input import input_of
 from fedbus.data.class_names import as_classes
 from fedbus.data.dataset import Dataset
 from fedbus.data.errors import PreparationError

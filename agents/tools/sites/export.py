@@ -18,7 +18,8 @@ from pathlib import Path
 from fedbus.agents.runtime.run_control.run_models import find_models
 from fedbus.agents.tools.analysis.fit_result import result_in
 from fedbus.agents.tools.analysis.model_export import check_folder, possible_formats, write_model
-from fedbus.agents.tools.analysis.report.write import recorded_to_view, write_site_report
+from fedbus.agents.tools.analysis.report.embedded_recording import recorded_to_view
+from fedbus.agents.tools.analysis.report.write import write_site_report
 from fedbus.agents.tools.analysis.run_model import fetched_model
 from fedbus.agents.tools.sites.learner import SiteRun, Vector
 from fedbus.agents.tools.sites.participant import Participant

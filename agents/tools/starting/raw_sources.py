@@ -2,10 +2,6 @@
 
 Such files are called raw. They become two datasets: one on which the simulated users train, and one that is held out
 for evaluation. Artifacts are the files of a trainable model. A ``listener`` shows the progress to the operator.
-
-Labels come from the files themselves (the provider "truth"), or from a labeller, which is a larger model or an API.
-Labelling is a step of its own. The dashboard runs it in another process, so that no process has both the uploaded
-files and the key of an API.
 """
 
 from __future__ import annotations
@@ -15,15 +11,14 @@ from difflib import get_close_matches
 from pathlib import Path
 
 from fedbus.agents.core.schemas.fits import FITS
-from fedbus.agents.core.schemas.run_config import EXAMPLE_MODEL, LabellingSpec
-from fedbus.agents.labeller.settings import LabellerSettings
 from fedbus.agents.runtime.run_control.data_preparation import prepare_data
 from fedbus.agents.runtime.run_control.prepared_data import PreparedData
-from fedbus.agents.runtime.run_control.pretrained_artifacts import DEFAULT_MODEL, build_pretrained, check_input
+from fedbus.agents.runtime.run_control.pretrained_artifacts import build_pretrained
+from fedbus.agents.runtime.run_control.pretrained_input import check_input
 from fedbus.agents.tools.starting.listener import PreparationListener
 from fedbus.bus.process.temporary_folders import temporary_folder
 from fedbus.data.class_names import labels_in, sorted_names
-from fedbus.data.dataset import JOURNAL_NAME, MANIFEST_NAME, USERS, DatasetManifest, load_dataset
+from fedbus.data.dataset import JOURNAL_NAME, MANIFEST_NAME, USERS
 from fedbus.data.errors import PreparationError
 from fedbus.data.formats.archives import is_archive, unpack
 from fedbus.data.images.decoding import image_suffixes
@@ -118,35 +113,3 @@ def _text_classes(source: Path, options: SourceOptions) -> tuple[str, ...] | Non
     if len(classes) < 2:
         raise PreparationError(f"all texts of {source} have one class", hint="add texts of another class")
     return classes
-
-
-def check_labels(dataset: DatasetManifest, labelling: LabellingSpec) -> None:
-    """Raise PreparationError if photos have no labels, and the run lacks a labeller or a model that names classes."""
-    has_labeller = labelling.provider != "truth"
-    if dataset.image is None:
-        # The examples are not photos.
-        return
-    # A labeller chooses among the dataset's classes. Without one, the photos need labels of their own.
-    classes = dataset.classes if has_labeller else labels_in(dataset.images)
-    if not classes:
-        raise PreparationError(
-            f"the photos of {dataset.name} have no labels",
-            hint=f"use a folder for each class, or both `sources.model={DEFAULT_MODEL}` and "
-            f"`labelling.provider=model:{EXAMPLE_MODEL}`",
-        )
-
-
-def label_held_out(folder: Path, labelling: LabellingSpec, listener: PreparationListener) -> None:
-    """Label a dataset with a run's labeller, and remove the examples without a label. Raise as ``label_dataset``."""
-    # Imported here, because the client of the API takes seconds to import.
-    from fedbus.agents.labeller.label_images import label_dataset, why_unlabelled
-
-    settings = LabellerSettings()
-    total = len(load_dataset(folder, verify=False))
-    labelled = listener.run_labeller(
-        lambda progress: label_dataset(folder, labelling, settings, progress=progress, drop_unlabelled=True)
-    )
-    if labelled < total:
-        line = f"{total - labelled} of {total} held-out examples got no label, and are left out"
-        reason = why_unlabelled(labelling, settings)
-        listener.note(f"{line} ({reason})" if reason else line)

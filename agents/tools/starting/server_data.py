@@ -49,7 +49,8 @@ from fedbus.agents.runtime.run_control.manifest_cache import manifest_in
 from fedbus.agents.runtime.run_control.resolving import resolve
 from fedbus.agents.runtime.run_control.run_sources import RunSources
 from fedbus.agents.runtime.run_control.unused_examples import unused_in
-from fedbus.agents.tools.starting.raw_sources import check_labels, is_raw, label_held_out, prepare_raw
+from fedbus.agents.tools.starting.photo_labels import check_labels, label_held_out
+from fedbus.agents.tools.starting.raw_sources import is_raw, prepare_raw
 from fedbus.agents.tools.starting.request import RunRequest
 from fedbus.agents.tools.starting.workspace import Workspace
 from fedbus.artifacts.task_type_names import OWN_CODE

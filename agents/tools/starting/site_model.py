@@ -1,4 +1,4 @@
-"""Derive a run's model, data format and criterion from a schema, because its sites or visitors keep their examples.
+"""Derive a run's model and its input format from a schema, because its sites or visitors keep their examples.
 
 A schema is the file of ``--like``. It describes the data: the columns of a table, or the classes of photos or texts.
 *Artifacts* are the folder of ONNX graphs with which clients train a model. If the run names no model, fedbus builds a
@@ -15,17 +15,15 @@ from importlib.metadata import version
 from pathlib import Path
 from typing import Any
 
-from fedbus.agents.core.learning.confusion import MAX_DENSE_CLASSES
-from fedbus.agents.core.schemas import fields
-from fedbus.agents.core.schemas.draft import Draft
 from fedbus.agents.core.schemas.fits import FITS
 from fedbus.agents.runtime.errors import WrongUsageError
 from fedbus.agents.runtime.machine import cache_folder
 from fedbus.agents.runtime.run_control.data_checks import DataMismatchError, check_form
-from fedbus.agents.runtime.run_control.pretrained_artifacts import build_pretrained, check_input
+from fedbus.agents.runtime.run_control.pretrained_artifacts import build_pretrained
+from fedbus.agents.runtime.run_control.pretrained_input import check_input
 from fedbus.agents.tools.starting.listener import PreparationListener
+from fedbus.artifacts.example_form import form_of
 from fedbus.artifacts.manifest import MANIFEST_NAME, load_manifest
-from fedbus.artifacts.model_input import form_of
 from fedbus.artifacts.suggested_build import build_command, build_suggested, describe_suggested
 from fedbus.data.dataset import SCHEMA_NAME, DatasetManifest
 from fedbus.data.sites.schema_files import read_schema
@@ -35,22 +33,6 @@ def dataset_fields(like: Path) -> dict[str, Any]:
     """Return the fields of ``RunDataset`` with which sites encode their data. Raise PreparationError for a bad file."""
     dataset, examples = read_schema(like)
     return {"classes": dataset.classes, "table": dataset.table, "scaling": dataset.scaling, "examples": examples}
-
-
-def with_criterion(draft: Draft, like: Path) -> Draft:
-    """Make the AUC the default criterion for the best round, if the run trains the suggested classifier of a table.
-
-    If a class is rare, accuracy would prefer an early model that always predicts the frequent class. A run that stops
-    at a target (``stop_at``) keeps accuracy, because another criterion would change what the target means. Call this
-    only for runs without own code.
-    """
-    dataset, _ = read_schema(like)
-    # There is no AUC for regression, whose label is a `quantity`, or for very many classes.
-    has_auc = dataset.table is not None and dataset.quantity is None and len(dataset.classes) <= MAX_DENSE_CLASSES
-    is_suggested = not draft.is_on(fields.ARTIFACTS)
-    if has_auc and is_suggested and not draft.is_on(fields.STOP_AT):
-        return draft.with_defaults(fields.BEST_BY.to("auc"))
-    return draft
 
 
 def artifacts_for(

@@ -35,7 +35,8 @@ from fedbus.agents.tools.starting.code_settings import code_of, has_own_model, p
 from fedbus.agents.tools.starting.fit_run import with_task_type
 from fedbus.agents.tools.starting.request import RunRequest
 from fedbus.agents.tools.starting.run_kind import RunKind
-from fedbus.agents.tools.starting.site_model import artifacts_for, dataset_fields, with_criterion
+from fedbus.agents.tools.starting.site_criterion import with_criterion
+from fedbus.agents.tools.starting.site_model import artifacts_for, dataset_fields
 from fedbus.artifacts.code_manifest import CodeManifest
 from fedbus.artifacts.manifest import load_manifest
 from fedbus.data.sites.schema_files import read_schema

@@ -2,7 +2,7 @@
 
 `TorchSteps` takes three steps with torch. `check_parity` repeats them with a `StepEngine`, which runs the ONNX files,
 and compares the results. The engine takes features, which are the results of the model's frozen layers. Further checks
-cover what this comparison misses: the model's initial weights, unusual batches, and frozen layers in float16 or int8.
+cover what this comparison misses: the model's initial weights, and unusual batches.
 
 The engine's `begin` loads parameters and a learning rate. `predict` and `train_step` take features, and the latter
 returns the loss before its step. On both sides, the trained parameters are one flat float32 vector.
@@ -25,7 +25,6 @@ from fedbus.artifacts.building.step.torch_reference import TorchReference, plain
 from fedbus.artifacts.building.trainable_model import TrainableModel
 from fedbus.artifacts.engines.step import StepEngine
 from fedbus.artifacts.errors import SelfCheckError
-from fedbus.artifacts.manifest import ReducedAs, ReducedPrefix
 from fedbus.artifacts.options import BuildOptions
 
 # Largest accepted relative difference for steps in float32. Summing float32 values in another order changes results by
@@ -34,9 +33,6 @@ TOLERANCE = 1e-3
 FLOAT16_TOLERANCE = 0.05
 """Largest accepted relative difference for steps in float16. This format has three significant digits, and a model as
 deep as ViT-base loses one of them."""
-REDUCED_TOLERANCE = 0.25
-"""Largest accepted L2 norm of the difference in the activations of a float16 or int8 backbone, relative to their norm.
-int8 causes 0.01 to 0.05."""
 # Batch sizes of the compared steps.
 _BATCH_SIZES = (3, 5, 3)
 _PERTURBATIONS = (2e-2, 2e-3, 2e-4, 2e-5)
@@ -253,28 +249,6 @@ def largest(values: Iterable[float]) -> float:
 
 def _relative_error(difference: float, magnitude: float) -> float:
     return float(difference / max(float(magnitude), 1e-9))
-
-
-def compare_reduced(
-    exact: StepEngine, reduced: StepEngine, stored: ReducedAs, inputs: NDArray[np.float32]
-) -> ReducedPrefix:
-    """Compare an engine whose backbone is `stored` as float16 or int8 with one that has the float32 backbone.
-
-    Both must have begun a task with the same parameters. Raises SelfCheckError when the activations differ by more than
-    REDUCED_TOLERANCE.
-    """
-    expected = exact.features(inputs)
-    features = reduced.features(inputs)
-    error = float(np.linalg.norm(features - expected) / max(float(np.linalg.norm(expected)), 1e-9))
-    # Written with `not`, so that NaN fails too.
-    if not error <= REDUCED_TOLERANCE:
-        raise SelfCheckError(
-            f"the activations of the frozen layers as {stored} differ from float32 by {error:.2g} of their norm",
-            hint="some weights are too large for this format, or their magnitudes vary too much: "
-            "leave out --backbone-dtype",
-        )
-    same = exact.predict(expected).argmax(-1) == reduced.predict(features).argmax(-1)
-    return ReducedPrefix(stored=stored, features_error=error, same_predictions=float(same.mean()))
 
 
 def check_first_step(trainer: StepEngine, expected: TorchSteps, features: NDArray[np.float32]) -> None:

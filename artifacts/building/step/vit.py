@@ -23,7 +23,7 @@ from torch import Tensor
 from torch.nn import functional
 
 from fedbus.artifacts.building.folder import path_of
-from fedbus.artifacts.building.step.parity_check import REDUCED_TOLERANCE
+from fedbus.artifacts.building.step.reduced_check import REDUCED_TOLERANCE
 from fedbus.artifacts.manifest import VIT_PREFIX
 
 PANEL = 16

@@ -22,14 +22,15 @@ from fedbus.artifacts.engines import why_no_training_build
 from fedbus.artifacts.errors import ExportError
 from fedbus.artifacts.graph_names import ACTIVATIONS, PIXELS
 from fedbus.artifacts.manifest import ORT_TRAINING, BackboneSpec
-from fedbus.artifacts.options import BuildOptions, TrainMode, parse_mode
+from fedbus.artifacts.options import BuildOptions
 from fedbus.artifacts.ort_training.building.graphs import (
     NamedParameters,
-    build_optimizer,
     export_forward,
     export_prefix,
     write_training_graphs,
 )
+from fedbus.artifacts.ort_training.building.optimizer_graph import build_optimizer
+from fedbus.artifacts.train_mode import TrainMode, parse_mode
 
 
 def wants_training_files(model: torch.nn.Module, options: BuildOptions, loss: object) -> bool:

@@ -17,7 +17,8 @@ from torch.nn import Module
 from fedbus.artifacts.errors import SelfCheckError
 from fedbus.artifacts.manifest import TRAINABLE, ArtifactManifest
 from fedbus.artifacts.options import BuildOptions
-from fedbus.artifacts.ort_training.building.graphs import NamedParameters, build_optimizer
+from fedbus.artifacts.ort_training.building.graphs import NamedParameters
+from fedbus.artifacts.ort_training.building.optimizer_graph import build_optimizer
 from fedbus.artifacts.ort_training.engine import NativeTrainer
 
 # Largest accepted relative differences. Summing float32 values in another order changes results by about 1e-6. A wrong

@@ -139,7 +139,7 @@ export class Client {
     });
   }
 
-  /** Delete the kept example with this id, or all. The visitor's name and consent are deleted with the last one. */
+  /** Delete the kept example with this id, or all. Consent ends with the last one, and the random name stays. */
   async forget(id?: string): Promise<void> {
     if (this.#visitor !== null) return this.#visitor.forget(id);
     const survey = await this.#gateway().survey();

@@ -177,7 +177,7 @@ export class TaskRunner {
     const scale = own?.scale;
     if (scale !== undefined) result.delta.set(result.delta.map((value) => scale * value));
     // `withVerdicts` adds a visitor's running totals of predicted and of misclassified examples.
-    const counted = own ? withVerdicts(result.metrics, own, isRegression(manifest)) : result.metrics;
+    const counted = own ? withVerdicts(result.metrics, own, hasQuantity(manifest)) : result.metrics;
     const metrics = { ...counted, fetch_s: (engineReadyAt - started) / 1000 };
     const upload = await pack({ ...result, metrics }, /* isOwn */ own !== null);
     const sha256 = await sha256Hex(upload.bytes);
@@ -274,4 +274,4 @@ function userObjects({ shard, state }: Task): readonly Ref[] {
   return [shard, state].filter((ref) => ref !== null);
 }
 
-const isRegression = ({ model }: Manifest): boolean => 'quantity' in model && Boolean(model.quantity);
+const hasQuantity = ({ model }: Manifest): boolean => 'quantity' in model && Boolean(model.quantity);

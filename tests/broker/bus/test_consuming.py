@@ -13,7 +13,8 @@ from fedbus.bus.client import Bus
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.subjects import events_of
-from fedbus.bus.workers.consumer import Backlog, EventDelivery, PullConsumer
+from fedbus.bus.workers.backlogs import Backlog
+from fedbus.bus.workers.consumer import EventDelivery, PullConsumer
 from fedbus.bus.workers.worker import Handler, work
 from tests.broker.bus.conftest import failed
 from tests.conftest import wait_for

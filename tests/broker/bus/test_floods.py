@@ -10,8 +10,8 @@ from typing import Any
 import pytest
 
 from fedbus.agents.core.schemas.events import RoundStarted
-from fedbus.bus.broker.direct_get import stream_state
 from fedbus.bus.broker.server import embedded_server
+from fedbus.bus.broker.stream_contents import stream_state
 from fedbus.bus.broker.topology import DLQ_STREAM, MAX_DEAD_LETTER_BYTES, MAX_DEAD_LETTERS, NEWEST_DEAD_LETTERS
 from fedbus.bus.client import Bus, CaughtUp
 from fedbus.bus.schemas.subjects import EVENTS, flood_subject, sender_of

@@ -9,9 +9,9 @@ from urllib.parse import urlsplit
 import pytest
 
 from fedbus.agents.core.schemas.events import Heartbeat, Progress, RoundFailed
-from fedbus.bus.broker.direct_get import stream_state
 from fedbus.bus.broker.server import EmbeddedServer, embedded_server
 from fedbus.bus.broker.settings import BusSettings
+from fedbus.bus.broker.stream_contents import stream_state
 from fedbus.bus.client import Bus, CaughtUp
 from fedbus.bus.errors import BrokerUnavailableError
 from fedbus.bus.schemas.envelope import Stored

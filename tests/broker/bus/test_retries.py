@@ -14,8 +14,8 @@ import pytest
 from nats.js import JetStreamContext
 
 from fedbus.agents.core.schemas.events import RoundStarted
-from fedbus.bus.broker.direct_get import stream_state
 from fedbus.bus.broker.server import EmbeddedServer, embedded_server
+from fedbus.bus.broker.stream_contents import stream_state
 from fedbus.bus.broker.topology import DLQ_STREAM
 from fedbus.bus.client import Bus
 from fedbus.bus.errors import FedbusError

@@ -10,7 +10,7 @@ import httpx
 import pytest
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 
-from fedbus.agents.core.privacy.seals import sign
+from fedbus.agents.core.privacy.signed_statements import sign
 from fedbus.agents.core.rounds.helper_rules import AnsweredRound, statement_for
 from fedbus.agents.core.schemas.events import HelperJoined, MasksSummed, RoundClosed, RunFinished, SealsChecked
 from fedbus.agents.core.schemas.protection import HelpedRuns

@@ -12,7 +12,8 @@ import numpy as np
 import pytest
 
 from fedbus.agents.core.labels.label_file import LabelFile, match_answers
-from fedbus.agents.core.labels.sources import image_digest, simulated_labels
+from fedbus.agents.core.labels.simulated import simulated_labels
+from fedbus.agents.core.labels.sources import image_digest
 from fedbus.agents.core.schemas.events import Heartbeat, ImagesLabelled, RunFinished, RunStarted
 from fedbus.agents.core.schemas.run_config import LabellingSpec
 from fedbus.agents.core.schemas.run_dataset import RunDataset

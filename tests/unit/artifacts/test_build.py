@@ -15,11 +15,12 @@ from fedbus.artifacts.building.trainable_model import TrainableModel
 from fedbus.artifacts.default_task import DEFAULT_DIRECTORY
 from fedbus.artifacts.errors import ArtifactIntegrityError, ExportError, ManifestError, SelfCheckError, TrainModeError
 from fedbus.artifacts.manifest import ORT_TRAINING, ArtifactManifest, load_manifest
-from fedbus.artifacts.options import BuildOptions, parse_mode
+from fedbus.artifacts.options import BuildOptions
 from fedbus.artifacts.ort_training.building import self_check
 from fedbus.artifacts.ort_training.building.graphs import export_forward
 from fedbus.artifacts.ort_training.engine import NativeTrainer
 from fedbus.artifacts.sources.image_classifier import ImageModel
+from fedbus.artifacts.train_mode import parse_mode
 from fedbus.data.dataset import DatasetManifest, ImageEntry, load_dataset, write_dataset
 from fedbus.data.errors import DatasetError
 from tests.unit.artifacts.conftest import SHARED_OPTIONS, Built, tiny_model

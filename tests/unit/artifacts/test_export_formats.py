@@ -18,7 +18,8 @@ from fedbus.agents.tools.analysis.model_comparison import open_exported
 from fedbus.artifacts.building.build import build_artifacts
 from fedbus.artifacts.engines.step import StepEngine
 from fedbus.artifacts.errors import ModelExportError
-from fedbus.artifacts.exported.inference import InferenceModel, inference_model
+from fedbus.artifacts.exported.image_prediction import InferenceModel
+from fedbus.artifacts.exported.inference import inference_model
 from fedbus.artifacts.exported.pretrained import (
     find_config,
     read_pretrained,

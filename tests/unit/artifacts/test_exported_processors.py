@@ -15,7 +15,8 @@ from transformers import AutoImageProcessor, ViTForImageClassification
 
 from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS
 from fedbus.artifacts.building.build import build_artifacts
-from fedbus.artifacts.exported.inference import InferenceModel, inference_model
+from fedbus.artifacts.exported.image_prediction import InferenceModel
+from fedbus.artifacts.exported.inference import inference_model
 from fedbus.artifacts.exported.pretrained import find_config, write_pretrained
 from fedbus.artifacts.exported.usage import PICTURE, usage_section
 from fedbus.artifacts.manifest import STEP, ArtifactManifest, artifact_paths, load_manifest

@@ -14,7 +14,7 @@ import pytest
 from fedbus.artifacts.building.folder import staging
 from fedbus.artifacts.default_task import DEFAULT_DIRECTORY
 from fedbus.artifacts.manifest import MANIFEST_NAME, load_manifest
-from fedbus.bus.process.files import OutputTakenError
+from fedbus.bus.process.outputs import OutputTakenError
 
 USER_CONTENT = "a user's file without a copy"
 SHIPPED = {file.path for file in load_manifest(DEFAULT_DIRECTORY, verify=False).files.values()}

@@ -13,7 +13,7 @@ from onnx import numpy_helper
 
 from fedbus.artifacts.errors import OptimizerModelError
 from fedbus.artifacts.graph_names import LEARNING_RATE_INITIALIZER
-from fedbus.artifacts.ort_training.building.graphs import build_optimizer
+from fedbus.artifacts.ort_training.building.optimizer_graph import build_optimizer
 from fedbus.artifacts.ort_training.learning_rate import with_learning_rate
 
 RATES = st.floats(min_value=2**-149, max_value=float(np.finfo(np.float32).max), width=32) | st.floats(1e-38, 1e38)

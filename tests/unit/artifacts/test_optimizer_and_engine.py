@@ -12,10 +12,10 @@ from numpy.typing import NDArray
 from fedbus.artifacts.building.trainable_model import TrainableModel
 from fedbus.artifacts.errors import EngineError
 from fedbus.artifacts.manifest import artifact_paths
-from fedbus.artifacts.options import parse_mode
 from fedbus.artifacts.ort_training.engine import NativeTrainer
 from fedbus.artifacts.ort_training.learning_rate import with_learning_rate
 from fedbus.artifacts.sources.image_classifier import ImageModel
+from fedbus.artifacts.train_mode import parse_mode
 from tests.unit.artifacts.conftest import ADAMW, Built
 from tests.unit.artifacts.optimizers import DecoupledSgd, OrtAdamW
 

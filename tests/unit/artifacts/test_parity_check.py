@@ -16,8 +16,9 @@ from fedbus.artifacts.building.trainable_model import TrainableModel
 from fedbus.artifacts.engines.step import StepEngine
 from fedbus.artifacts.errors import SelfCheckError
 from fedbus.artifacts.manifest import STEP, artifact_paths
-from fedbus.artifacts.options import BuildOptions, parse_mode
+from fedbus.artifacts.options import BuildOptions
 from fedbus.artifacts.sources.declared_model import Model, Vectors
+from fedbus.artifacts.train_mode import parse_mode
 
 WIDTH = 8
 

@@ -12,8 +12,8 @@ from numpy.typing import NDArray
 
 from fedbus.artifacts.building.build import build_artifacts
 from fedbus.artifacts.building.step import quantize
-from fedbus.artifacts.building.step.parity_check import REDUCED_TOLERANCE, compare_reduced
 from fedbus.artifacts.building.step.quantize import quantize_columns, write_quantized
+from fedbus.artifacts.building.step.reduced_check import REDUCED_TOLERANCE, compare_reduced
 from fedbus.artifacts.engines.sessions import InferenceSession, ort
 from fedbus.artifacts.engines.step import StepEngine
 from fedbus.artifacts.errors import ExportError, SelfCheckError, TrainModeError

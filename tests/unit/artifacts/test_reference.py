@@ -18,8 +18,9 @@ from fedbus.artifacts.building.step.torch_reference import TorchReference
 from fedbus.artifacts.building.trainable_model import TrainableModel
 from fedbus.artifacts.errors import SelfCheckError
 from fedbus.artifacts.manifest import STEP
-from fedbus.artifacts.options import BuildOptions, parse_mode
+from fedbus.artifacts.options import BuildOptions
 from fedbus.artifacts.sources.declared_model import Model, Vectors
+from fedbus.artifacts.train_mode import parse_mode
 
 
 class Between(nn.Module):

@@ -7,7 +7,7 @@ import torch
 
 from fedbus.artifacts.building.model_checks import check_outputs
 from fedbus.artifacts.errors import ExportError
-from fedbus.artifacts.model_input import form_of
+from fedbus.artifacts.example_form import form_of
 from fedbus.artifacts.model_specs import QuantitySpec, VectorSpec
 from fedbus.artifacts.sources.declared_model import Images, Model, Vectors, with_labels
 from fedbus.artifacts.sources.suggested_models import _rate_for_vectors, suggest_model

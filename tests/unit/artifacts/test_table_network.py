@@ -14,9 +14,10 @@ from fedbus.agents.core.schemas.events import ModelEvaluated
 from fedbus.agents.core.schemas.fields import BEST_BY
 from fedbus.agents.tools.analysis.model_export import write_model
 from fedbus.agents.tools.analysis.run_model import ExportFormat, fetched_model
+from fedbus.agents.tools.sites.common_schema import merged_schema
 from fedbus.agents.tools.sites.learner import SiteSetup
-from fedbus.agents.tools.sites.summaries import merged_schema, summary_of
-from fedbus.agents.tools.starting.site_model import with_criterion
+from fedbus.agents.tools.sites.summaries import summary_of
+from fedbus.agents.tools.starting.site_criterion import with_criterion
 from fedbus.artifacts.engines.sessions import InferenceSession
 from fedbus.artifacts.graph_names import INPUTS
 from fedbus.artifacts.sources.suggested_models import MANY_NUMBERS, suggest_model

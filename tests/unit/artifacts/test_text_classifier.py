@@ -23,9 +23,10 @@ from fedbus.artifacts.exported.pretrained import find_config, is_own, write_pret
 from fedbus.artifacts.exported.usage import usage_section
 from fedbus.artifacts.manifest import FROM_NAMES_KEY, STEP, ArtifactManifest, artifact_paths
 from fedbus.artifacts.model_specs import TextClassifierSpec
-from fedbus.artifacts.options import BuildOptions, parse_mode
+from fedbus.artifacts.options import BuildOptions
 from fedbus.artifacts.sources.declared_model import Model, Text
 from fedbus.artifacts.sources.text_models import is_text_classifier, load_text_classifier
+from fedbus.artifacts.train_mode import parse_mode
 from fedbus.artifacts.weights import read_weights, whole_model_roles
 from fedbus.data.tokens import TOKENIZER_NAME, open_tokenizer
 

@@ -11,7 +11,7 @@ from torch import Tensor, nn
 
 from fedbus.artifacts.building.trainable_model import TrainableModel
 from fedbus.artifacts.errors import TrainModeError
-from fedbus.artifacts.options import parse_mode
+from fedbus.artifacts.train_mode import parse_mode
 
 
 class Blocks(nn.Module):

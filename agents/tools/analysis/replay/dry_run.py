@@ -3,9 +3,6 @@
 The logic of rounds only decides, and a *driver* does what it asks for: the driver stores objects and publishes events.
 ``DryRun`` overrides the methods that ``Driver`` calls for these effects. It keeps events in a list, and only computes
 the references of new objects. A *fit* is a statistical model that is solved from sums over the rows of tables.
-
-Two types have the same name: ``interface.Objects`` is an object store, and ``Objects`` is a recording's bytes by
-SHA-256. ``RecordedStore`` makes the first from the second.
 """
 
 from __future__ import annotations
@@ -20,11 +17,9 @@ from fedbus.agents.core.rounds.aggregation import RoundAggregation
 from fedbus.agents.core.schemas.fits import FitProgress, FitResult
 from fedbus.agents.core.schemas.task_spec import TaskSpec
 from fedbus.agents.runtime.driver import Driver
-from fedbus.agents.tools.analysis.replay.recorded import Objects, find_object
 from fedbus.bus import interface
-from fedbus.bus.errors import FedbusError, ObjectCorruptError
+from fedbus.bus.errors import FedbusError
 from fedbus.bus.interface import JSON_TYPE, reference_to
-from fedbus.bus.memory.objects import MemoryObjects
 from fedbus.bus.schemas.envelope import Event
 from fedbus.bus.schemas.payload import Payload
 from fedbus.bus.schemas.values import Ref
@@ -105,20 +100,3 @@ class DryRun(Driver):
 
 def _reference(data: memoryview, media_type: str) -> Ref:
     return reference_to(hashlib.sha256(data).hexdigest(), data.nbytes, media_type)
-
-
-class RecordedStore(MemoryObjects):
-    """The objects of a recording, with errors that name the recording."""
-
-    def __init__(self, objects: Objects) -> None:
-        super().__init__()
-        self._recorded = objects
-
-    def read(self, ref: Ref) -> bytes:
-        """Return the content of an object, or raise ObjectMissingError."""
-        return find_object(self._recorded, ref)
-
-    async def expect(self, ref: Ref) -> None:
-        """Raise ObjectCorruptError if an object has another size than its reference states."""
-        if (size := len(self.read(ref))) != ref.size:
-            raise ObjectCorruptError(f"model {ref.sha256} has {size} bytes, but {ref.size} according to the plan")

@@ -9,7 +9,7 @@ from __future__ import annotations
 from fedbus.agents.core.labels.errors import LabellingError
 from fedbus.agents.core.labels.labels import UserLabels, images_labelled, reconstruct_answers, settle
 from fedbus.agents.core.labels.matching import LabelMatcher
-from fedbus.agents.core.labels.sources import SimulatedLabeller
+from fedbus.agents.core.labels.simulated import SimulatedLabeller
 from fedbus.agents.core.schemas.events import (
     ImagesLabelled,
     RunStarted,

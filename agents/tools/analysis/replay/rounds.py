@@ -38,9 +38,10 @@ from fedbus.agents.core.schemas.events import (
     UpdateSubmitted,
 )
 from fedbus.agents.runtime.driver import without_waiting
-from fedbus.agents.tools.analysis.replay.dry_run import DryRun, RecordedStore
+from fedbus.agents.tools.analysis.replay.dry_run import DryRun
 from fedbus.agents.tools.analysis.replay.outcome import EventOrReason, Replay
 from fedbus.agents.tools.analysis.replay.recorded import Objects
+from fedbus.agents.tools.analysis.replay.recorded_store import RecordedStore
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.payload import Payload
 

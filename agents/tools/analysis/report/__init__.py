@@ -5,9 +5,11 @@ named ``…_in_words`` and ``…_table`` format parts of it as sentences and tab
 """
 
 from fedbus.agents.tools.analysis.report.build import build_report
-from fedbus.agents.tools.analysis.report.class_text import baseline_in_words, sides_in_a_line
+from fedbus.agents.tools.analysis.report.class_changes import sides_in_a_line
+from fedbus.agents.tools.analysis.report.class_text import baseline_in_words
 from fedbus.agents.tools.analysis.report.content import RunReport
 from fedbus.agents.tools.analysis.report.details import read_details
+from fedbus.agents.tools.analysis.report.embedded_recording import recorded_to_view
 from fedbus.agents.tools.analysis.report.rare_classes import rare_classes_summary
 from fedbus.agents.tools.analysis.report.rounds_text import summary_table
 from fedbus.agents.tools.analysis.report.text import (
@@ -18,7 +20,7 @@ from fedbus.agents.tools.analysis.report.text import (
     results_in_words,
 )
 from fedbus.agents.tools.analysis.report.user_text import lowest_users_table, users_caption, users_table
-from fedbus.agents.tools.analysis.report.write import check_report_outputs, recorded_to_view, write_report
+from fedbus.agents.tools.analysis.report.write import check_report_outputs, write_report
 
 __all__ = [
     "RunReport",

@@ -15,7 +15,8 @@ from fedbus.agents.core.views.best import name_of
 from fedbus.agents.core.views.classes import FEW_CLASS_EXAMPLES, SHOWN_RARE_CLASSES, ClassResults, rare_classes
 from fedbus.agents.core.views.run import RunView
 from fedbus.agents.tools.analysis.report.class_text import quoted_name, shown_name
-from fedbus.agents.tools.analysis.text_tables import NONE, ruled_table
+from fedbus.agents.tools.analysis.terminal_tables import ruled_table
+from fedbus.agents.tools.analysis.text_tables import NONE
 
 
 def _cells(values: dict[str, float | None]) -> list[str]:

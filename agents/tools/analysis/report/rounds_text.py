@@ -28,7 +28,8 @@ from fedbus.agents.core.views.metric import (
 )
 from fedbus.agents.tools.analysis.report.content import RoundReport, RunReport
 from fedbus.agents.tools.analysis.report.real_text import pooled_table
-from fedbus.agents.tools.analysis.text_tables import NONE, ruled_table
+from fedbus.agents.tools.analysis.terminal_tables import ruled_table
+from fedbus.agents.tools.analysis.text_tables import NONE
 
 FURTHER_WIDTH = 12
 """Width of the column with a further criterion. Its heading breaks into lines."""

@@ -13,7 +13,7 @@ from rich.table import Table
 from fedbus.agents.core.schemas.counting import number_of
 from fedbus.agents.core.schemas.measures import ACCURACY
 from fedbus.agents.core.views.user_statistics import MeasuredOn, UserSummary
-from fedbus.agents.tools.analysis.text_tables import ruled_table
+from fedbus.agents.tools.analysis.terminal_tables import ruled_table
 
 _MEASURED_EXAMPLES: dict[MeasuredOn, str] = {
     "held-back": "the examples that the run held back from each user",

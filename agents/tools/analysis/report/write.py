@@ -1,60 +1,25 @@
 """Write a report as report.json and report.html. The HTML file is the dashboard with the run's events embedded.
 
-The events are embedded as a *recording*. That is a JSON Lines file with a header, the events of one run, and the stored
-objects to which they refer. A recording of the kind "view" has only the objects that are needed to display the run.
+The events come as a *recording*, which is a compressed JSON Lines file from ``embedded_recording.py``.
 """
 
 from __future__ import annotations
 
 import base64
-import gzip
 from collections.abc import Sequence
 from html import escape
 from pathlib import Path
 
-from fedbus.agents.core.schemas.events import ModelEvaluated, ModelPublished, RunStarted
-from fedbus.agents.core.schemas.fits import FitProgress
 from fedbus.agents.core.views.user_statistics import UserSummary
 from fedbus.agents.runtime.bundled_files import PAGE
 from fedbus.agents.runtime.photos import Photos
 from fedbus.agents.tools.analysis.report.content import RunReport
-from fedbus.bus.errors import ObjectMissingError
-from fedbus.bus.interface import EventBus
-from fedbus.bus.process.files import check_output
-from fedbus.bus.recording.lines import lines_before_objects, object_line
-from fedbus.bus.schemas.envelope import Stored
-from fedbus.bus.schemas.values import Ref
+from fedbus.bus.process.outputs import check_output
 
 VIEWER = PAGE / "viewer.html"
 """The dashboard as a single file that works offline. The build of the browser client creates it."""
 _RUNS_MARK = "<!-- runs -->"
 """Comment in the viewer that is replaced by the recordings."""
-
-
-async def recorded_to_view(bus: EventBus, events: Sequence[Stored]) -> bytes:
-    """Return a run as a compressed recording for the dashboard, without models and examples.
-
-    Besides the events, it contains the JSON objects that the dashboard shows: the model's manifest, the estimates of a
-    statistical fit, and the details of each evaluation.
-    """
-    refs: dict[str, Ref] = {}
-    for stored in events:
-        match stored.event.data:
-            case RunStarted() as data:
-                refs[data.artifacts.sha256] = data.artifacts
-            case ModelPublished(fit=FitProgress(result=Ref() as result)):
-                refs[result.sha256] = result
-            case ModelEvaluated() as data if data.details:
-                refs[data.details.sha256] = data.details
-    objects = []
-    for ref in refs.values():
-        try:
-            objects.append(object_line(ref, await bus.objects.get(ref)))
-        except ObjectMissingError:
-            # The dashboard can show the run without this object.
-            continue
-    lines = lines_before_objects(events[0].event.data.run, "view", events, len(objects))
-    return gzip.compress(b"".join((*lines, *objects)), mtime=0)
 
 
 def check_report_outputs(out_dir: Path) -> None:

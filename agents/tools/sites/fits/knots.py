@@ -12,8 +12,8 @@ from __future__ import annotations
 import numpy as np
 
 from fedbus.agents.core.fits.basis import Basis, Curve, Term
-from fedbus.agents.core.fits.derivatives import effective_count
 from fedbus.agents.core.fits.interface import Floats
+from fedbus.agents.core.fits.row_support import effective_count
 from fedbus.agents.core.fits.study import Rows
 
 

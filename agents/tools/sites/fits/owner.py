@@ -21,12 +21,13 @@ import numpy as np
 from pydantic import BaseModel
 
 from fedbus.agents.core.fits.basis import Basis, Curve
-from fedbus.agents.core.fits.derivatives import EXTREME_PREDICTOR, Derivatives, Support, packed_length
+from fedbus.agents.core.fits.derivatives import Derivatives, packed_length
 from fedbus.agents.core.fits.description import Totals
 from fedbus.agents.core.fits.families import family_of
 from fedbus.agents.core.fits.interface import LARGEST_TOTAL, Floats
 from fedbus.agents.core.fits.model import TableModel
 from fedbus.agents.core.fits.owner import Owner
+from fedbus.agents.core.fits.row_support import EXTREME_PREDICTOR, Support
 from fedbus.agents.core.schemas.fits import MAX_STEPS
 from fedbus.agents.tools.sites.fits.knots import fewest_parameters, with_full_knots
 from fedbus.agents.tools.sites.fits.rows import ROWS_PER_PARAMETER, SiteRows

@@ -19,7 +19,7 @@ import numpy as np
 
 from fedbus.agents.core.fits.interface import LARGEST_TOTAL, Floats
 from fedbus.agents.core.fits.study import Rows, Study
-from fedbus.agents.runtime.fit_examples import PreparedRows
+from fedbus.agents.runtime.prepared_rows import PreparedRows
 from fedbus.agents.tools.sites.data_files import opened_data
 from fedbus.agents.tools.sites.encoder import Encoder
 from fedbus.agents.tools.sites.learner import SiteProblemError, SiteRun, SiteSetup

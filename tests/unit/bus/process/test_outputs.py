@@ -10,7 +10,8 @@ from pathlib import Path
 
 import pytest
 
-from fedbus.bus.process.files import NO_CONTENT, OutputTakenError, check_output, write_atomically
+from fedbus.bus.process.files import write_atomically
+from fedbus.bus.process.outputs import NO_CONTENT, OutputTakenError, check_output
 
 
 def packed(content: bytes) -> bytes:

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
+from fedbus.agents.core.client_protocol.device_speeds import MAX_HALVINGS, SPEEDS_WINDOW, Speeds
 from fedbus.agents.core.client_protocol.messages import MAX_SPEED, MIN_SPEED
-from fedbus.agents.core.client_protocol.reputation import MAX_HALVINGS, SPEEDS_WINDOW, Speeds
 
 
 def speeds(*learned: float | None) -> Speeds:

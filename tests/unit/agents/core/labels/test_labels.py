@@ -7,7 +7,7 @@ import pytest
 
 from fedbus.agents.core.labels.labels import Answer, UserLabels, images_labelled, reconstruct_answers, settle
 from fedbus.agents.core.labels.matching import LabelMatcher
-from fedbus.agents.core.labels.sources import simulated_labels
+from fedbus.agents.core.labels.simulated import simulated_labels
 from fedbus.agents.core.schemas.run_config import LabellingSpec
 from fedbus.agents.core.schemas.run_dataset import UserShard
 from tests.builders import ANY_REF, RUN, config, labelled, run_started

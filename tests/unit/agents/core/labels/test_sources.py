@@ -9,7 +9,8 @@ from fedbus.agents.core.labels.errors import LabelsFileError, TruthMissingError
 from fedbus.agents.core.labels.label_file import LabelFile
 from fedbus.agents.core.labels.labels import Answer, UserLabels
 from fedbus.agents.core.labels.matching import LabelMatcher
-from fedbus.agents.core.labels.sources import RecordedAnswers, SimulatedLabeller, image_digest, simulated_labels
+from fedbus.agents.core.labels.simulated import SimulatedLabeller, simulated_labels
+from fedbus.agents.core.labels.sources import RecordedAnswers, image_digest
 
 CLASSES = ("cat", "dog", "cot")
 IMAGES = np.arange(2 * 4 * 4, dtype=np.uint8).reshape(2, 4, 4, 1)

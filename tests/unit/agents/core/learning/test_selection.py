@@ -5,7 +5,8 @@ from __future__ import annotations
 import numpy as np
 import pytest
 
-from fedbus.agents.core.learning.selection import ExampleCounts, account, choose, shuffled_batches, steps_taken
+from fedbus.agents.core.learning.example_counts import ExampleCounts, account, steps_taken
+from fedbus.agents.core.learning.selection import choose, shuffled_batches
 from fedbus.agents.core.schemas.run_config import Steps
 
 LABELS = (0, 2, None, 1, 2)

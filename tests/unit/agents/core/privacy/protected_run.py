@@ -11,7 +11,8 @@ from fedbus.agents.core.learning.task import TaskResult
 from fedbus.agents.core.privacy.client_rules import ClientPolicy, check_task
 from fedbus.agents.core.privacy.client_uploads import uploads_for
 from fedbus.agents.core.privacy.masks import blank_metrics
-from fedbus.agents.core.privacy.seals import public_key_of, sign
+from fedbus.agents.core.privacy.seals import public_key_of
+from fedbus.agents.core.privacy.signed_statements import sign
 from fedbus.agents.core.rounds.aggregation import RunAggregation
 from fedbus.agents.core.rounds.helper_rules import HelperRun, NewAnswer, ReadSpec, opened_with, statement_for
 from fedbus.agents.core.rounds.plan import RunState

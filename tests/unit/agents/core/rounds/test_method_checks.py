@@ -7,7 +7,8 @@ from typing import Any
 import pytest
 
 from fedbus.agents.core.learning.augment import default_augmentation
-from fedbus.agents.core.rounds.settings import SettingsConflictError, check_methods, check_settings
+from fedbus.agents.core.rounds.model_requirements import check_methods
+from fedbus.agents.core.rounds.settings import SettingsConflictError, check_settings
 from fedbus.agents.core.schemas.run_config import AsynchronousSpec, RunConfig, TrainingSpec
 from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS
 from fedbus.artifacts.manifest import load_manifest

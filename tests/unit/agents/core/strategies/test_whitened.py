@@ -8,8 +8,9 @@ import numpy as np
 import pytest
 
 from fedbus.agents.core.learning.encodings import encoded_size
+from fedbus.agents.core.rounds.model_requirements import check_methods
 from fedbus.agents.core.rounds.server_update import in_memory, server_update
-from fedbus.agents.core.rounds.settings import SettingsConflictError, check_methods
+from fedbus.agents.core.rounds.settings import SettingsConflictError
 from fedbus.agents.core.schemas.draft import Draft
 from fedbus.agents.core.schemas.setting_tables import nested, tables_merged
 from fedbus.agents.core.strategies import stored_updates

@@ -13,7 +13,7 @@ from fedbus.agents.runtime.run_control import data_preparation
 from fedbus.agents.runtime.run_control.data_preparation import prepare_data
 from fedbus.agents.runtime.run_control.prepared_data import PreparedData
 from fedbus.artifacts.model_specs import VectorSpec
-from fedbus.bus.process.files import OutputTakenError
+from fedbus.bus.process.outputs import OutputTakenError
 from fedbus.data.dataset import load_dataset
 from fedbus.data.errors import PreparationError, QuestionError, TableError
 from fedbus.data.preparing.options import Preparation

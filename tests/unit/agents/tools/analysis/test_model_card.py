@@ -17,7 +17,7 @@ from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS
 from fedbus.agents.tools.analysis.model_export import DEFAULT_FORMS, INFERENCE, possible_formats, write_model
 from fedbus.agents.tools.analysis.run_model import ExportFormat, RunModel
 from fedbus.artifacts.errors import ModelExportError
-from fedbus.artifacts.exported.inference import InferenceModel
+from fedbus.artifacts.exported.image_prediction import InferenceModel
 from fedbus.artifacts.exported.pretrained import write_card
 from fedbus.artifacts.exported.usage import PICTURE, usage_section
 from fedbus.artifacts.manifest import ArtifactManifest, artifact_paths, load_manifest

@@ -9,7 +9,7 @@ import logging
 from rich.live import Live
 
 from fedbus.agents.tools.cli.console import PlainConsole
-from fedbus.agents.tools.cli.terminal_layout import HOLD, SHOW, keep_drawing
+from fedbus.agents.tools.cli.redrawing import HOLD, SHOW, keep_drawing
 from fedbus.bus.process.logs import configure
 from tests.conftest import wait_for
 

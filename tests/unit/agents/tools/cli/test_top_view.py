@@ -17,7 +17,7 @@ from fedbus.agents.tools.cli.console import PlainConsole
 from fedbus.agents.tools.cli.listed_runs import update_summaries
 from fedbus.agents.tools.cli.stall_diagnosis import QUIET_S
 from fedbus.agents.tools.system import AGENTS
-from fedbus.bus.workers.consumer import Backlog
+from fedbus.bus.workers.backlogs import Backlog
 from fedbus.bus.workers.measuring import Measured
 from tests.builders import RUN, START, config, labelled, run_started
 from tests.vectors.view_case import Case, evaluated

@@ -17,7 +17,8 @@ from fedbus.agents.tools.experiments.execution import simulate_runs
 from fedbus.agents.tools.experiments.free_memory import available_memory
 from fedbus.agents.tools.experiments.local_runner import runs_that_fit, share_of
 from fedbus.agents.tools.experiments.planned_run import PlannedRun
-from fedbus.agents.tools.experiments.recordings import Claims, RunRecordings
+from fedbus.agents.tools.experiments.recordings import RunRecordings
+from fedbus.agents.tools.experiments.run_claims import Claims
 from fedbus.agents.tools.experiments.run_progress import (
     ExperimentProgress,
     RunAdvanced,

@@ -23,7 +23,7 @@ from fedbus.agents.tools.experiments.results import SweepResults
 from fedbus.agents.tools.experiments.results_text import text_table
 from fedbus.agents.tools.experiments.scores import scores_of
 from fedbus.agents.tools.experiments.spread import spread_of
-from fedbus.bus.process.files import HEAD_BYTES, OutputTakenError
+from fedbus.bus.process.outputs import HEAD_BYTES, OutputTakenError
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.testing import simulate
 from tests.unit.agents.tools.experiments.made_up import results, scores

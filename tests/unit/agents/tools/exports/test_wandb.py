@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from fedbus.agents.tools.exports.exporter import exporter, settled
-from fedbus.agents.tools.exports.tracked_values import settings
+from fedbus.agents.tools.exports.tracked_settings import settings
 from fedbus.agents.tools.exports.trackers import ExportOccupiedError, TrackerRefusedError
 from fedbus.bus.recording.files import RecordingContent
 from tests.exporting import export, foreign, view_of

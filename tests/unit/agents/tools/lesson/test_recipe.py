@@ -11,15 +11,9 @@ from fedbus.agents.core.rounds.settings import check_settings
 from fedbus.agents.core.strategies.registry import create_strategy
 from fedbus.agents.core.strategies.strategy import Step
 from fedbus.agents.tools.lesson.classroom import Phone, quorum_among
+from fedbus.agents.tools.lesson.loss import head_loss
 from fedbus.agents.tools.lesson.messages import MAX_PHONES
-from fedbus.agents.tools.lesson.recipe import (
-    FEWEST_TO_CHEAT,
-    LOUDNESS,
-    head_loss,
-    ignored_users,
-    run_config,
-    saboteurs_among,
-)
+from fedbus.agents.tools.lesson.recipe import FEWEST_TO_CHEAT, LOUDNESS, ignored_users, run_config, saboteurs_among
 
 
 def combined(phones: int, updates: list[float], *, is_defended: bool) -> float:

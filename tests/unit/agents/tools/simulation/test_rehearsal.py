@@ -9,8 +9,9 @@ import pytest
 
 import fedbus
 from fedbus.agents.core.schemas.events import ModelPublished, UserEvaluated
+from fedbus.agents.tools.sites.common_schema import merged_schema
 from fedbus.agents.tools.sites.learner import SiteProblemError, SiteSetup
-from fedbus.agents.tools.sites.summaries import merged_schema, summary_of
+from fedbus.agents.tools.sites.summaries import summary_of
 from fedbus.bus.errors import FedbusError
 from tests.commands.federation import STUDY, only, patients
 

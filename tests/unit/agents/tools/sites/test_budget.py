@@ -17,11 +17,11 @@ from fedbus.agents.core.privacy.row_budget import epsilon_spent
 from fedbus.agents.core.schemas.events import ModelEvaluated
 from fedbus.agents.core.schemas.protection import ProtectionSpec
 from fedbus.agents.tools.sites.budget import Budget
+from fedbus.agents.tools.sites.common_schema import merged_schema
 from fedbus.agents.tools.sites.learner import SiteProblemError, SiteSetup
 from fedbus.agents.tools.sites.opening import first_summary
 from fedbus.agents.tools.sites.private.releases import Releases
 from fedbus.agents.tools.sites.private.summary import pay_for_summary
-from fedbus.agents.tools.sites.summaries import merged_schema
 from fedbus.bus.errors import FedbusError
 from fedbus.data.sites.single_cells import cells_of, numbers_of
 from fedbus.data.tables.data_frames import table_of_frame

@@ -16,7 +16,8 @@ from fedbus.agents.core.schemas.protection import ProtectionSpec
 from fedbus.agents.core.schemas.run_config import QuorumSpec
 from fedbus.agents.runtime.errors import WrongUsageError
 from fedbus.agents.tools.cli.site_studies import approve, refuse, studies
-from fedbus.agents.tools.sites.audit import SENT_LOG, audit_lines
+from fedbus.agents.tools.sites.audit import SENT_LOG
+from fedbus.agents.tools.sites.audit_text import audit_lines
 from fedbus.agents.tools.sites.budget import Budget
 from fedbus.agents.tools.sites.connection import SiteGateway, SiteSocket
 from fedbus.agents.tools.sites.consent import Consent, PausedError

@@ -15,8 +15,9 @@ from typer.testing import CliRunner
 import fedbus
 from fedbus.agents.core.schemas.events import ModelEvaluated, ModelPublished, UserEvaluated
 from fedbus.agents.tools.cli.main import app
+from fedbus.agents.tools.sites.common_schema import merged_schema
 from fedbus.agents.tools.sites.learner import SiteSetup
-from fedbus.agents.tools.sites.summaries import merged_schema, summary_of
+from fedbus.agents.tools.sites.summaries import summary_of
 from fedbus.bus.errors import FedbusError
 from tests.fits import assert_as_pooled, cohort
 

@@ -22,10 +22,11 @@ from fedbus.agents.runtime.run_control.data_checks import DataMismatchError
 from fedbus.agents.runtime.run_control.data_preparation import prepare_data
 from fedbus.agents.tools.cli.artifacts import app as artifacts_app
 from fedbus.agents.tools.cli.data import app as data_app
+from fedbus.agents.tools.sites.common_schema import merged_schema
 from fedbus.agents.tools.sites.graph_learner import GraphLearner
 from fedbus.agents.tools.sites.learner import LocalTask, SiteProblemError, SiteRun, SiteSetup
 from fedbus.agents.tools.sites.site_data import read_examples
-from fedbus.agents.tools.sites.summaries import merged_schema, summary_of
+from fedbus.agents.tools.sites.summaries import summary_of
 from fedbus.agents.tools.starting.listener import PreparationListener
 from fedbus.agents.tools.starting.site_model import artifacts_for, dataset_fields
 from fedbus.artifacts.code_manifest import CodeManifest

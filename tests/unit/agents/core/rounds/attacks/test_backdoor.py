@@ -5,7 +5,7 @@ from __future__ import annotations
 import numpy as np
 import pytest
 
-from fedbus.agents.core.rounds.attacks.hostile_users import patched_examples, with_patch
+from fedbus.agents.core.rounds.attacks.backdoor_patch import patched_examples, with_patch
 from fedbus.agents.core.rounds.task_labels import with_task_labels
 from fedbus.agents.core.schemas.attacks import AttackSpec
 from tests.builders import config, labelled, run_started

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from fedbus.agents.core.labels.labels import UserLabels, images_labelled
-from fedbus.agents.core.labels.sources import SimulatedLabeller
+from fedbus.agents.core.labels.simulated import SimulatedLabeller
 from fedbus.agents.core.schemas.events import ImagesLabelled
 from fedbus.agents.core.schemas.results import DroppedImage
 from fedbus.agents.core.schemas.run_config import LabellingSpec

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from fedbus.agents.tools.analysis.report.class_text import both_sides, in_points, sides_in_a_line
+from fedbus.agents.tools.analysis.report.class_changes import both_sides, in_points, sides_in_a_line
 from fedbus.agents.tools.analysis.report.content import ClassReport
 
 

@@ -1,0 +1,40 @@
+"""Add tasks to a round in which the visitors of a website send more than one update.
+
+A *place* is a task that any visitor may take, and it accepts only one update. With *class sums*, an update is the
+summed features of a visitor's examples, and is sent again after each new example. So the dispatcher adds a place for
+each one that a returning visitor has used. In events, ``user`` names the place, and ``client`` the visitor.
+"""
+
+from __future__ import annotations
+
+from fedbus.agents.core.schemas.events import RoundPlanned, UpdateSubmitted
+from fedbus.agents.core.schemas.run_config import RunConfig
+from fedbus.bus.schemas.payload import Payload
+
+
+class FurtherPlaces:
+    """The places that the dispatcher adds to a run's newest round. Only visitors with class sums need any."""
+
+    def __init__(self, config: RunConfig) -> None:
+        self._are_needed = config.visitors is not None and config.has_class_sums
+        self._planned_places = config.users
+        self._round = 0
+        self._filled: set[str] = set()
+        self._visitors: set[str] = set()
+
+    def fold(self, data: Payload) -> None:
+        """Apply one event of the run. Applying it twice changes nothing."""
+        if isinstance(data, RoundPlanned) and data.round > self._round:
+            self._round = data.round
+            self._filled.clear()
+            self._visitors.clear()
+        elif self._are_needed and isinstance(data, UpdateSubmitted) and data.round == self._round:
+            self._filled.add(data.user)
+            self._visitors.add(data.client)
+
+    def of_round(self, number: int) -> tuple[str, ...]:
+        """Return the further places so far, named like the users of the run's dataset."""
+        # Each visitor's first update uses a planned place. Every other update needs a further one.
+        count = len(self._filled) - len(self._visitors) if number == self._round else 0
+        first = self._planned_places + 1
+        return tuple(f"place-{first + offset}" for offset in range(count))

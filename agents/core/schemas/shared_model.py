@@ -1,0 +1,38 @@
+"""Define the response from which a web page learns which of a run's models to use.
+
+A *visitor* is anybody who opens the page, and may train there on private examples. A round has a number of *places*,
+each for one visitor's update. With the strategy of *class sums*, visitors send the summed features of each class
+instead of trained weights. A `Ref` names a stored object that the page can download.
+"""
+
+from __future__ import annotations
+
+from pydantic import Field
+
+from fedbus.bus.schemas.values import Frozen, Ref
+
+
+class Places(Frozen):
+    """The newest round of an open run with visitors."""
+
+    round: int = Field(ge=0, description="number of the round; 0 until the operator starts the first one")
+    count: int = Field(ge=1, description="number of its places")
+    taken: int = Field(ge=0, description="places that have an update")
+    max_examples: int = Field(ge=1, description="most examples that a visitor trains for one update")
+
+
+class SharedModel(Frozen):
+    """The response to ``GET /runs/{run}/model``: the model that pages use now."""
+
+    artifacts: Ref = Field(description="JSON object: the manifest, whose files are the same in all rounds")
+    weights: Ref = Field(description="raw little-endian float32: the trained parameters")
+    round: int = Field(ge=0, description="round that made them; 0 for the base model; falls if the operator goes back")
+    is_open: bool = Field(description="false once the run has ended")
+    places: Places | None = Field(default=None, description="only for an open run with visitors")
+    answers: int | None = Field(
+        default=None,
+        ge=0,
+        description="only with visitors: their examples in this model; without class sums, an example counts in each "
+        "round that trains it, and a masked update counts as one",
+    )
+    trusted: int = Field(default=0, ge=0, description="only with class sums: the operator's examples in this model")

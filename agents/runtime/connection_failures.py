@@ -1,0 +1,42 @@
+"""Explain why a connection to the gateway has failed, with advice for the usual mistakes with TLS."""
+
+from __future__ import annotations
+
+import ssl
+
+from fedbus.bus.process.logs import without_login
+
+TRYING_AGAIN = "; trying again"
+"""End of the log lines of a client that cannot join its gateway. Commands that start clients search for it in the
+logs."""
+
+_WRONG_NAME = frozenset({62, 64})
+"""OpenSSL's codes for a certificate without the host's name or address."""
+_UNKNOWN_AUTHORITY = frozenset({18, 19, 20, 21})
+"""OpenSSL's codes for a certificate of an authority that this machine does not trust."""
+
+
+def certificate_problem(error: BaseException | None) -> str:
+    """Return the problem with the gateway's certificate and its solution, or "" for any other error."""
+    while error is not None and not isinstance(error, ssl.SSLCertVerificationError):
+        # HTTP clients wrap the error of OpenSSL in their own exceptions.
+        error = error.__cause__ or error.__context__
+    if error is None:
+        return ""
+    reason = error.verify_message.rstrip(".")
+    if error.verify_code in _WRONG_NAME:
+        return (
+            f"{reason}: create a certificate with this host as subjectAltName, or use an address that the certificate "
+            "contains"
+        )
+    if error.verify_code in _UNKNOWN_AUTHORITY:
+        return f"its certificate is not trusted ({reason}): set FEDBUS_GATEWAY_CA to the PEM file of its authority"
+    return f"its certificate is refused: {reason}"
+
+
+def why_unreachable(error: Exception) -> str:
+    """Return the reason of a failed connection, without a token that a URL in the text may contain."""
+    # OpenSSL gives this reason for an answer in plain text. HTTP clients keep it only in their message.
+    if "WRONG_VERSION_NUMBER" in str(error):
+        return "it answers without TLS: check the port, or use http:// if the gateway runs on this machine"
+    return certificate_problem(error) or without_login(str(error)) or type(error).__name__

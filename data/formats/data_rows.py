@@ -1,0 +1,101 @@
+"""Build a table from parsed columns, without empty rows, repeated headers and totals.
+
+A reader first finds the header with `find_layout`, and then parses the rows below it. The `TableLayout` has the
+header's cells, the names of the columns, and in `first` the index of the first parsed row, counted from 0.
+
+A `Table` is immutable: `at` returns it with fewer rows, and `noting` with further notes for the user. Its columns of
+text have the dtype `object`.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Sequence
+from typing import Any
+
+import numpy as np
+from numpy.typing import NDArray
+
+from fedbus.data.errors import incomplete_table_error
+from fedbus.data.formats.layout import TableLayout
+from fedbus.data.tables.table import Table
+from fedbus.data.wording import count_of, quoted
+
+_TOTAL = re.compile(
+    r"(grand |sub)?totals?|sum|summe|(gesamt|end)summe|gesamt|insgesamt|totale|total général|somme|suma", re.I
+)
+_LAST_ROWS = 3
+"""Number of rows at the end of a table in which totals are looked for. Averages may follow the sum."""
+
+
+def tidy_table(source: str, columns: Sequence[NDArray[Any]], layout: TableLayout, *, commas: bool = False) -> Table:
+    """Return a table of the columns below a header, in which empty cells are "" or None.
+
+    `source` is the path of the file, for messages. `commas` is true if commas separate its cells.
+
+    Raises TableError if no row is left.
+    """
+    notes = [*layout.notes]
+    empty = np.arange(len(columns[0]))
+    for column in columns:
+        # Only rows that are empty so far need to be looked at in the next column.
+        empty = empty[np.array([_is_empty(cell) for cell in column[empty].tolist()], bool)]
+    kept = np.ones(len(columns[0]), bool)
+    kept[empty] = False
+    if repeated := _repeated_headers(columns, layout):
+        kept[repeated] = False
+        notes.append(f"skipped {count_of(len(repeated), 'repeated header')}")
+    if not kept.any():
+        raise incomplete_table_error(source, "rows below its header")
+    # `numbers` are the rows' numbers in the file, and `numbered` means that the columns have no header.
+    table = Table(
+        source,
+        dict(zip(layout.names, columns, strict=True)),
+        numbers=np.arange(len(kept)) + layout.first + 1,
+        nameless=layout.nameless,
+        numbered=not layout.header,
+        commas=commas,
+        notes=tuple(notes),
+    ).at(kept)
+    return _without_totals(table)
+
+
+def _is_empty(cell: Any) -> bool:
+    if isinstance(cell, str):
+        return not cell or cell.isspace()
+    return cell is None
+
+
+def _repeated_headers(columns: Sequence[NDArray[Any]], layout: TableLayout) -> list[int]:
+    """Return the rows that repeat the header, as they do where files were joined. A single name could be data."""
+    named = [(column, name) for column, name in zip(columns, layout.header, strict=False) if name]
+    if len(named) < 2:
+        return []
+    first_column, first_name = named[0]
+    if first_column.dtype != object:
+        return []
+
+    def is_header(row: int) -> bool:
+        return all(str(column[row]).strip() == name for column, name in named)
+
+    candidates = np.flatnonzero(first_column == first_name).tolist()
+    return list(filter(is_header, candidates))
+
+
+def _without_totals(table: Table) -> Table:
+    """Return the table without rows at its end that sum up the others, such as `Total;4531,84;`."""
+    kept = np.ones(len(table), bool)
+    notes = []
+    # A total has at least two rows above it.
+    last_rows = range(max(2, len(table) - _LAST_ROWS), len(table))
+    for row in reversed(last_rows):
+        cells = [(column, column[row]) for column in table.columns.values() if column.dtype == object]
+        for column, cell in cells:
+            # A word that recurs in its column is a category.
+            if isinstance(cell, str) and _TOTAL.fullmatch(cell.strip(" :")) and np.count_nonzero(column == cell) == 1:
+                kept[row] = False
+                notes.append(f"{table.row(row)} sums up the others and was skipped: {quoted(cell)}")
+                break
+    if kept.all():
+        return table
+    return table.at(kept).noting(*notes)
