@@ -3,17 +3,13 @@
 The DLQ is a log. A dead letter, a request to retry its event, and the record that the event was handled later are
 separate messages. ``dead_letter_index`` derives the list of open dead letters from them.
 
-The broker does not record who published a message, so all messages of one event type count as those of one sender. The
-size of the DLQ is limited in total and per sender, so that a flood of malformed messages cannot displace other dead
-letters. The first ``MAX_OWN_SUBJECTS`` malformed messages of a sender get dead letters on their own subjects. Further
-ones count as a flood: their dead letters share a subject, which keeps only the newest ones and the number of all.
+The DLQ's size is limited, and malformed messages must not displace other dead letters. So they are limited by *sender*.
+The broker does not record who published a message, so all messages of one event type count as those of one sender:
 
-A client can name a subject of the DLQ for the reply to a request, and so make the broker write a message there.
-``is_broker_reply`` recognises these forgeries, which never count as dead letters.
+1. A sender's first ``MAX_OWN_SUBJECTS`` malformed messages get dead letters on subjects of their own.
+2. Further ones count as a *flood*. Their dead letters share one subject, which keeps only the newest ones.
 
-A *sequence* is a message's position in the event stream, and a *DLQ sequence* its position in the DLQ. A ``DlqSubject``
-consists of a kind, a consumer and the event's sequence. Dead letters copy their events, so this module also erases
-those of erased events.
+A *sequence* is a message's position in the event stream, and a *DLQ sequence* its position in the DLQ.
 """
 
 from __future__ import annotations
@@ -105,8 +101,11 @@ async def _gets_own_subject(connection: BrokerConnection, sender: str, sequence:
     separate = _separate.setdefault(connection, {})
     if sender not in separate:
         last = await connection.last_message(DLQ_STREAM, flood_subject(sender))
+        # A client can forge a dead letter by naming this subject for the reply to a request, which the broker then
+        # writes here. ``is_broker_reply`` recognises that.
         flooded = last is not None and not is_broker_reply(last)
-        # During a flood, fill the set with impossible sequences, so that no other dead letter gets its own subject.
+        # If a flood began before this connection, the sender has no subjects left. Negative numbers fill its set,
+        # because they match no real sequence.
         separate[sender] = set(range(-MAX_OWN_SUBJECTS, 0)) if flooded else set()
     if sequence not in separate[sender] and len(separate[sender]) >= MAX_OWN_SUBJECTS:
         return False
@@ -125,7 +124,7 @@ async def _put_in_flood(
         if int_header(previous, SEQUENCE) >= sequence:
             if await _is_genuine(connection, sender, last):
                 return False
-            # Every role may write dead letters. A forged one with a high sequence must not suppress real ones.
+            # Every agent's login may write dead letters. A forged one with a high sequence must not suppress real ones.
             previous = {}
         numbers = {SEQUENCE: str(sequence), COUNT: str(int_header(previous, COUNT) + 1)}
         replaces = last.seq if last and last.seq else 0
@@ -193,5 +192,6 @@ async def erase_dead_letters(connection: BrokerConnection) -> None:
 
 def _event_of(letter: DirectMessage) -> int:
     """Return the sequence of the event that a dead letter copies, or 0. An advisory of the broker copies none."""
+    # A dead letter's own subject contains the sequence. The shared subject of a flood does not, so a header has it.
     subject = parse_dlq_subject(letter.subject)
     return subject.sequence if subject else int_header(letter.headers, SEQUENCE)

@@ -1,15 +1,8 @@
 """Find labels that are not what a model takes them for, which is one class or one exact quantity for each example.
 
 A quantity is a number to estimate by regression. Each rule returns a `Finding`, a warning with evidence and advice, or
-None. The rules read a `Survey` of the prepared examples:
-
-- `label` is the name of the label column, `classes` has its distinct values, and `options` are those of the command.
-- `labels` has each example's index in `classes`, unless the label `is_quantity`.
-- `origin` is the table that the examples came from, if any. That table may also list texts or images.
-  `origin.contents` has its parsed columns by name, and `columns` has those that the checks examine.
-- `schema` is set only if the table's columns are the model's inputs.
-
-`finding` takes the name of the check, the evidence, the advice, and any command-line arguments that end the advice.
+None. The rules read a `Survey`, which describes the prepared examples. Its `label` is the name of the label column, and
+`classes` has that column's distinct values.
 """
 
 from __future__ import annotations
@@ -64,6 +57,7 @@ def _single_class(survey: Survey) -> Finding | None:
     if len(survey.classes) != 1 or not survey.classes[0]:
         return None
     advice = "add examples of other classes"
+    # `origin` is the table that the examples came from, if any. Only then is there another column to choose.
     if survey.origin:
         advice += ", or choose another --label"
     return finding("labels", f"all examples have the label {quoted(survey.classes[0])}", advice)
@@ -73,6 +67,7 @@ def _amounts_as_classes(survey: Survey) -> Finding | None:
     """Find a table whose label was guessed to have classes, although its numbers look like amounts, such as ages."""
     if not survey.has_amounts:
         return None
+    # `finding` takes the name of the check, the evidence, the advice, and any command-line arguments that end it.
     return finding("labels", _near_misses(survey), "if they are amounts, add", "--predict", "quantity")
 
 
@@ -83,9 +78,11 @@ def _scores_as_classes(survey: Survey) -> Finding | None:
     Limits: it misses short scales, and is wrong about codes with a point, such as the diagnosis 250.1.
     """
     classes = survey.classes
+    # `schema` is set only if a table's columns are the model's inputs. `_amounts_as_classes` covers that case.
     if survey.schema or len(classes) <= FEW_CLASSES or not all(map(is_value, classes)):
         return None
     has_fractions = any("." in name for name in classes)
+    # `survey.labels` has each example's index in `classes`, so this passes the size of each class.
     if not (has_fractions or are_amounts(classes, np.bincount(survey.labels))):
         return None
     advice = f"if they are scores, divide them into a few classes, as in {OTHER_DATA}"
@@ -119,6 +116,7 @@ def _combinations(classes: list[str]) -> list[str]:
     separators = Counter(sign for text in labels for sign in _SEPARATOR.findall(text))
     for separator in sorted(separators, key=lambda sign: (-separators[sign], sign))[:_MAX_SEPARATORS]:
         lists = _split_names(bare_names, separator)
+        # A name such as `cat|dog` is the best evidence if `cat` and `dog` are classes too.
         combined = [name for name, items in lists.items() if labels.issuperset(items)]
         if separator in _LIST_SIGNS:
             are_lists = bool(combined) or _have_item_at_both_ends(lists)
@@ -158,8 +156,9 @@ def _one_column_for_each_class(survey: Survey) -> Finding | None:
     label = survey.label
     candidates = {label, *(column.name for column in survey.columns)}
     if survey.schema:
-        # The survey has only some columns of a wide table.
+        # In a wide table, `survey.columns` has only some of the inputs, so add the rest.
         candidates.update(column.name for column in survey.schema.columns)
+    # `contents` has the parsed columns by name, in the table's order.
     names = [name for name in survey.origin.contents if name in candidates]
     if label not in names:
         return None

@@ -3,9 +3,8 @@
 `read_folder` tries the kinds from the most specific to the most general. A reader returns the content by part, such as
 train and test, with `WHOLE` as the only part of an undivided dataset. An empty result means "not of my kind".
 
-`options` are those of `fedbus data prepare`. Their `speaker` is `--user-pattern`, which finds the users in a running
-text. `wants_windows` is true if they ask for a language model, which learns from windows of such a text.
-`reject_except` raises an error for options that do not apply to the detected kind. `note` reports a guess to the user.
+`options` are those of `fedbus data prepare`. Their method `reject_except` raises an error if any but the listed options
+is set. Its second argument describes the data for that message. `note` reports a guess to the user.
 """
 
 from __future__ import annotations
@@ -74,13 +73,13 @@ def read_folder(folder: Path, options: SourceOptions, *, leave_out: Path | None,
     if published := _read_published(folder, candidates, options):
         return published
 
-    # 2. Tables or arrays.
+    # 2. Tables or arrays. `speaker` is --user-pattern, which finds users in running text and so rules these out.
     if not has_images and options.read_as != "text" and options.speaker is None:
         tables = _read_tabular(folder, files, first_files, options, note)
         if tables:
             return tables
 
-    # 3. Texts to classify, or else prose for a language model.
+    # 3. Texts to classify, or else prose. `wants_windows` means that the options ask for a language model.
     if not has_images and not options.wants_windows:
         classified = read_text_classes(folder, _without_descriptions(files()), options, note)
         if classified:
@@ -95,6 +94,7 @@ def read_folder(folder: Path, options: SourceOptions, *, leave_out: Path | None,
 
     # 5. Images, with labels from a table or else from their folders.
     if options.label:
+        # --label names a column, so look for a table that lists the images.
         table = table_of((path.name for path in first_files), folder)
         if table:
             note(f"{table} chooses the images and their labels; to use another table, prepare that file")
@@ -132,6 +132,7 @@ def _read_published(folder: Path, files: Sequence[Path], options: SourceOptions)
     (dataset,) = outermost
     if any(map(is_batch, dataset.iterdir())):
         return read_cifar(dataset, options)
+    # IDX is the format of MNIST, to which no option applies.
     options.reject_except((), "IDX files")
     return read_mnist_folder(dataset)
 
@@ -188,6 +189,8 @@ def _size(files: Iterable[Path]) -> int:
 
 def _table_parts(folder: Path, files: Sequence[Path], options: SourceOptions, note: Note) -> dict[str, Part]:
     """Stack the tables of each part that their paths mention, or else all tables."""
+    # `groups` has the paths by part, with those that name no part under `WHOLE`. It is empty unless there are
+    # tables both for training and for evaluation.
     groups = group_by_part(path.relative_to(folder).as_posix() for path in files)
     if not groups:
         return {WHOLE: read_tables(folder, files, options)}
@@ -217,6 +220,7 @@ def _read_prose(
 
 
 def _refuse_if_mostly_sound(folder: Path, files: Iterable[Path], options: SourceOptions) -> None:
+    """Raise an error if recordings far outnumber images, outside the files and folders that --without names."""
     skipped = set(options.without)
     endings = [path.suffix.lower() for path in files if skipped.isdisjoint(path.parts)]
     sounds = sum(map(is_sound, endings))

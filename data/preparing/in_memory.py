@@ -3,10 +3,11 @@
 These are pairs (x, y), dictionaries of columns or of splits, data frames, and datasets of torch and Hugging Face. They
 are recognised by their attributes, so that none of these libraries has to be installed or imported.
 
-A "part" is a split that the object brings along, such as train or test. A "user" is the owner of some examples.
+`with_tables` works in three steps:
 
-A `Table` has arrays as its `columns`, and can name one as its `label` and one as its `user`. `noting` returns
-it with further notes for the caller. A `Preparation` has the source, and the `SourceOptions` on how to read it.
+1. `_table` turns an object into a `Table`, whose `columns` are arrays.
+2. `_parts` makes one table for each *part*, which is a split that the object brings along, such as train or test.
+3. The parts are chosen or merged to give the training data and the held-out data.
 """
 
 from __future__ import annotations
@@ -47,13 +48,17 @@ def with_tables(request: Preparation, users: Any = None) -> Preparation:
     """Return a request with tables in place of the Python objects that are its source and its held-out examples.
 
     `request.held_out` is a share of the source, a separate source, or None to use the source's own part for evaluation.
-    `users` has the user of each example of the source. Raises TableError for objects of an unknown form.
+    `users` names the owner of each example of the source. Raises TableError for objects of an unknown form.
+
+    A request is also a `SourceOptions`, and is passed on as the options for reading.
     """
     source: Any = request.source
     held_out: Any = request.held_out
     ranges: _PixelRanges = {}
     if not isinstance(source, Path):
         parts = _parts(source, request, ranges, users)
+        # `merge_parts` and `choose_parts` are written for files, so they get `_NAME` as the path for their messages.
+        # They report their decisions as notes, which `noting` attaches to the table for the caller to show.
         notes: list[str] = []
         # If the request asks for its own split (a share, by user, or the latest rows), the existing parts are pooled.
         divides_anew = isinstance(held_out, float) or request.split or (request.latest and held_out is None)
@@ -67,11 +72,13 @@ def with_tables(request: Preparation, users: Any = None) -> Preparation:
             source = parts.get(TRAIN, next(iter(parts.values())))
         source = source.noting(*notes)
         # Name the y of a pair (x, y) as the label. Otherwise, a column of x with a name like "class" could be guessed.
+        # If `text` names a column of texts, the label stays unset.
         if not request.label:
             request = replace(request, label=None if request.text else source.label)
     elif users is not None:
         raise TableError(f"{source} is not in memory, so user must be the name of a column")
     if not isinstance(held_out, float | Path | Table | None):
+        # The held-out examples are still a Python object. All of its parts serve for evaluation.
         held_out = merge_parts(Path(_NAME), _parts(held_out, request, ranges), request)
     return replace(request, source=source, held_out=held_out)
 
@@ -79,6 +86,7 @@ def with_tables(request: Preparation, users: Any = None) -> Preparation:
 def _parts(source: Any, options: SourceOptions, ranges: _PixelRanges, users: Any = None) -> dict[str, Table]:
     """Return a table for each part of an object, such as train and test."""
     if isinstance(source, Mapping) and TRAIN in source:
+        # This is a dictionary of splits. Its keys name the parts, whatever the inner call names them.
         tables = {}
         for part, split in _splits(source).items():
             for table in _parts(split, options, ranges, users).values():
@@ -101,7 +109,10 @@ def _parts(source: Any, options: SourceOptions, ranges: _PixelRanges, users: Any
 
 
 def _splits(source: Mapping[str, Any]) -> dict[str, Any]:
-    """Return the entries by part, training first. A key such as "val" counts, but not one with more, like "x_val"."""
+    """Return the entries by part, training first.
+
+    `part_name` divides a key into a part and the `rest`. A key such as "val" has no rest and counts, unlike "x_val".
+    """
     splits = {}
     for key in (TRAIN, *source):
         parsed = part_name(key)
@@ -119,6 +130,7 @@ def _table(source: Any) -> Table:
     if _is_frame(source):
         return table_of_frame(source)
     is_hugging_face = hasattr(source, "with_transform") and hasattr(source, "features")
+    # Hugging Face's `features` declare the columns' types. `with_features` takes class names and pixels from them.
     features = source.features.to_dict() if is_hugging_face else {}
     # A dataset with a transform has the format "custom", and has to be read item by item.
     if features and source.format["type"] != "custom":
@@ -193,6 +205,7 @@ def _cell(value: Any) -> Any:
 
 def _column(name: str, values: Any) -> NDArray[Any]:
     """Convert a series, a tensor, an array or a list into an array [n, ...]. Raise TableError if that is impossible."""
+    # A nested dictionary or a Hugging Face dataset suggests a dictionary of splits that lacks the one for training.
     if isinstance(values, Mapping) or hasattr(values, "with_transform"):
         raise TableError(f"{name} is not a column, and there is no split {TRAIN!r}", hint=_HINT)
     if hasattr(values, "to_frame"):

@@ -4,9 +4,8 @@ A site, such as a hospital, sends the server a summary of each column, from whic
 With a privacy budget, it sends only noisy counts: of words, or of numbers in a histogram with the bins `POINTS`. One
 site's counts are mostly noise, so all such sites get the same estimate, from the sum of their counts.
 
-A `ColumnSummary` describes one column at one site. `count` is its number of filled cells, `frequent` counts its
-categories, and `sums` give its mean and deviation. A noisy one has the histogram `magnitudes` instead of sums, and
-`noise` is the standard deviation of each count. The first `DIGITS` bins are for 0 to 9, and the others for powers of 4.
+A `ColumnSummary` describes one column at one site. Three of its fields get estimates: the `count` of filled cells, the
+counts of its `frequent` values, and the `sums` that give its mean and deviation.
 """
 
 from __future__ import annotations
@@ -31,6 +30,7 @@ def with_estimates(columns: BySite) -> BySite:
     """Return a column as each site describes it, with estimates in place of noisy counts."""
     has_exact_sums = any(column.sums for column in columns.values())
     estimated = dict(columns)
+    # `noise` is the standard deviation of each count, and 0 in an exact summary.
     noisy = {site: column for site, column in columns.items() if column.noise}
     # Sites can disagree about a column's type. Only the counts of those that agree can be added.
     for kind in {column.type for column in noisy.values()}:
@@ -39,7 +39,8 @@ def with_estimates(columns: BySite) -> BySite:
         pooled = pool(list(alike.values()))
         changes: dict[str, object] = {"count": pooled.count, "frequent": pooled.frequent, "sums": pooled.sums}
         if has_exact_sums:
-            # Use only the exact sums. A rough mean beside an exact one could be reported as a difference in units.
+            # If any site has exact sums, use only those. The merging warns of different units if the sites' means are
+            # far apart, and a rough estimate could cause a false warning.
             changes["sums"] = ()
         if kind == "yes-no":
             # The column turns into one of words if the sites have other values than yes and no.
@@ -51,8 +52,10 @@ def with_estimates(columns: BySite) -> BySite:
 def _pooled_words(columns: Sequence[ColumnSummary]) -> ColumnSummary:
     """Add up the counts of words.
 
-    A column of yes and no keeps its type if all its words are among their spellings, `ANSWERS`. It gets the sums of
-    one yes and one no, so that missing cells are later filled with the mean 0.5.
+    A yes-no column keeps its type if all its words are in `ANSWERS`, the spellings of yes and no. It then gets the sums
+    of one yes and one no, so that missing cells are later filled with the mean 0.5.
+
+    The result needs no name, because the caller only copies single fields from it.
     """
     counts = sum((Counter(column.frequent or {}) for column in columns), Counter[str]())
     pooled = ColumnSummary(name="", type="words", count=counts.total(), frequent=dict(counts))
@@ -64,6 +67,8 @@ def _pooled_words(columns: Sequence[ColumnSummary]) -> ColumnSummary:
 
 def _pooled_numbers(columns: Sequence[ColumnSummary]) -> ColumnSummary:
     """Estimate sums from the added histograms. If only the digits 0 to 9 occur, list them as possible classes."""
+    # `magnitudes` is a site's histogram, and `POINTS` has the number that each bin stands for. The first `DIGITS` bins
+    # are for 0 to 9, and the others for powers of 4. A histogram of another length is ignored.
     valid = [column for column in columns if len(column.magnitudes) == len(POINTS)]
     total = sum((np.array(column.magnitudes) for column in valid), np.zeros(len(POINTS)))
     # The variances of the sites' noise add up. Bins that do not stand out from that noise are set to 0.

@@ -3,9 +3,6 @@
 A site, an institution with its own data, may pass anything that `fedbus data prepare` reads or writes. The result has
 one of a few forms (`SitePart`), from which the site computes its summary and later its examples.
 These forms are a `Table`, a list of image files, running texts by user, and `Examples` that are encoded already.
-
-`Contents` parses a table's columns on demand. Each parsed column has a `kind`, its cells as `numbers` (NaN if missing),
-the count of its `unreadable` cells, and the row and the cell of the first of these (`example`).
 """
 
 from __future__ import annotations
@@ -55,11 +52,13 @@ def open_source(data: Path, held_out: Path | None, without: Sequence[str], note:
             if is_archive(path):
                 path = unpack(path, stack.enter_context(temporary_folder("unpacked"))).content
             if (path / MANIFEST_NAME).is_file():
+                # The empty tuple allows no option, so `--without` is refused for data that are encoded already.
                 options.reject_except((), "a prepared dataset")
                 parts.append(_prepared(path))
             else:
-                # `has_schema` keeps tables as rows, without guessing their use. With `own_parts`, a source's own test
-                # part becomes the held-out data.
+                # There is no schema yet, but `has_schema` keeps the reader from guessing what a table is for.
+                # Each path is read alone, so None stands for no second file. With `own_parts`, a source that has its
+                # own test split returns that as a second part. Otherwise its splits are merged.
                 parts += read_sources(path, None, options, has_schema=True, own_parts=held_out is None, note=note)
         source = _source_of(parts, without, note)
         if (data / MANIFEST_NAME).is_file():
@@ -79,8 +78,10 @@ def _source_of(parts: Sequence[Part], without: Sequence[str], note: Note) -> Sit
     return SiteSource(
         _site_part(first, without, note),
         _site_part(others[0], without, note) if others else None,
-        # An earlier run may have divided the rows by columns that `without` now removes, so those stay available.
+        # An earlier run may have chosen its held-out rows by columns that `without` now removes. Repeating that
+        # choice needs the table with all its columns.
         whole_table=whole_table if without else None,
+        # `_without_unit_row` returns the very same object unless it has removed a row.
         has_unit_row=first is not parts[0],
     )
 
@@ -108,6 +109,8 @@ def _without_unit_row(part: Part, note: Note) -> Part:
         if len(cells) != len(part):
             # An NPZ file can contain shorter arrays, which do not belong to the rows.
             continue
+        # This parses the column. `numbers` has NaN for missing cells, and `unreadable` counts those of another type.
+        # `example` is the row and the text of the first unreadable cell.
         content = contents[name]
         if content.kind not in ("number", "date"):
             continue
@@ -143,6 +146,7 @@ def _site_part(part: Part, without: Sequence[str], note: Note) -> SitePart:
         return part
     kept = {name: cells for name, cells in part.columns.items() if name not in (*without, part.user)}
     # A site is a single user, so the file's own division into users does not apply.
+    # `numbered` would let a schema find the columns of a file without a header by their positions.
     table = replace(part.with_columns(kept), user=None, numbered=False, notes=())
     table.check_lengths([*kept])
     path = Path(part.source)
@@ -152,6 +156,7 @@ def _site_part(part: Part, without: Sequence[str], note: Note) -> SitePart:
         use = find_use(table, SourceOptions(), folder, note=lambda sentence: None)
         # In these tables, each row has an image: as pixel values, as the bytes of a file, or as the name of a file.
         if use.kind in ("pixels", "encoded", "files"):
+            # Without `has_schema`, the reader turns the table into images. Its first part is that for training.
             images = read_sources(table, held_out=None, options=SourceOptions(), note=note)[0]
             return _site_part(images, without=(), note=note)
     return table

@@ -1,25 +1,19 @@
 """Choose which of the waiting clients gets a task.
 
-Any client with free capacity may get an *open* task, which has no lease, or an *overdue* one, whose clients all
-exceeded its timeout or have been disconnected for some seconds. If a task merely takes a while, an *idle* client may
-back it up (Dean and Ghemawat, MapReduce, OSDI 2004). A client is idle after it has waited ``IDLE_S`` seconds while no
-open task existed that it takes.
+A *lease* is a client's right to do a task. A task has at most two leases (``MOST_HOLDERS``), which the code calls its
+``holders``. The state of these leases decides who else may get the task:
 
-A *lease* is a client's right to do a task. It is ``shareable`` once it is overdue or has lasted long enough for a
-backup, and ``committing`` while the gateway stores its update. The ``holders`` of a task are its current leases, of
-which it has at most two (``MOST_HOLDERS``). A *fetch* is one batch of tasks that the gateway pulls from the broker.
+1. An *open* task has no lease. Any client with free capacity may get it.
+2. While a lease is new, nobody else gets the task.
+3. After a while, the lease becomes ``shareable``. An *idle* client, which has found no open task for ``IDLE_S``, may
+   then do the task too, as a backup (Dean and Ghemawat, MapReduce, OSDI 2004).
+4. After its timeout, or some seconds without a connection, the lease is also ``overdue``. If all leases are, any client
+   with free capacity may get the task again.
+5. While the gateway stores a lease's update, the lease is ``committing``, and nobody else gets the task.
 
-A client's capacity and rank depend on its faults and on the speed of its device. A client is *proven* if it has had an
-accepted update since it last exceeded a timeout.
-
-A client *takes* the tasks of a run unless its token is for another run, it has refused the run, or the run uses secure
-aggregation and the client cannot mask. The location of a task's examples narrows the choice further:
-
-- If the server stores them, ``task.shard`` refers to them, and any client but a site or a visitor can download them.
-- If they stay with their owner, ``task.holder`` names the only token that may get the task. It is unrelated to the
-  ``holders`` above. Such an owner can be a *site*, which is an institution with its own data.
-- The *visitors* of a website take only *places*, which are tasks that they fill with their own examples. They get them
-  in the order in which they have asked, as far as ``PlaceRules`` allows.
+Clients queue up through ``request``. The gateway pulls ``fetch_count`` tasks from the broker in one *fetch*, makes a
+``ranked_queue`` for each run, and calls ``choose`` for each task. That prefers *proven* clients, which have had an
+accepted update since they last exceeded a timeout.
 """
 
 from __future__ import annotations
@@ -76,7 +70,7 @@ class RankedQueue:
             draws for each task that it requests. Among equal ranks, the lowest ticket wins.
 
     Attributes:
-        has_open_task: ``TaskScheduler.open_task`` was called for this fetch.
+        has_open_task: this fetch has already restarted the clients' time until they are idle. Once is enough.
     """
 
     def __init__(self, run: str, waiting: Iterable[tuple[str, Rank, Iterable[int]]]) -> None:
@@ -194,6 +188,7 @@ class TaskScheduler:
         free_of_token = dict[str, int]()
         for client, tickets in self._tickets.items():
             connection = self._clients.get(client)
+            # Fetch nothing for a client that could use no task at present.
             if not connection or self._runs.has_nothing_for(connection):
                 continue
             if connection.is_visitor and not self.place_rules.has_any_for(connection):
@@ -223,7 +218,10 @@ class TaskScheduler:
         return next_at
 
     def open_task(self, queue: RankedQueue, now: float) -> None:
-        """Restart the time until the clients that take a run are idle, because more open tasks may follow this one."""
+        """Restart the time until the run's clients are idle, so that they begin no backup while open tasks arrive.
+
+        The gateway calls this before ``choose`` for each task without a lease.
+        """
         if not queue.has_open_task:
             queue.has_open_task = True
             self._idle = {client for client in self._idle if not self._takes(client, queue.run)}
@@ -253,10 +251,12 @@ class TaskScheduler:
         return self._leases.count_of_token(connection.token) < self._reputation.token_capacity(connection.token)
 
     def _is_site(self, client: str) -> bool:
+        """Return whether the client is an institution that trains only on its own data."""
         connection = self._clients.get(client)
         return connection is not None and bool(connection.site)
 
     def _takes(self, client: str, run: str) -> bool:
+        """Return False if the client's token is for another run, it has refused the run, or cannot mask as needed."""
         connection = self._clients.get(client)
         return connection is not None and self._runs.admits(connection, run)
 
@@ -287,11 +287,14 @@ class TaskScheduler:
         connection = self._clients.get(client)
         if connection is None or not self._takes(client, task.run):
             return False
+        # ``task.holder`` is unrelated to the holders of leases. If the examples stay with their owner, it names the
+        # only token that may get the task.
         if connection.is_visitor:
+            # A website's visitor brings its own examples. ``place_rules`` limits which tasks (places) it may fill.
             return task.holder in (None, connection.token) and self.place_rules.allows(connection, task.run, task.round)
         if task.holder:
             return task.holder == connection.token
-        # Any client but a site can train examples that the server stores.
+        # ``task.shard`` refers to examples that the server stores. Any client but a site can download them.
         return connection.site is None and task.shard is not None
 
     def may_join(self, task: TaskAssigned, client: str, required: Eligibility) -> bool:
@@ -351,6 +354,7 @@ class TaskScheduler:
         best_rank: tuple[int, ...] | None = None
         key = key_of(task)
         required = self.required(key)
+        # ``waiting`` repeats a client for each of its tickets, and ``fromkeys`` keeps only the first.
         for client, eligibility in dict.fromkeys(self.waiting()):
             if eligibility < required or not self.may_join(task, client, required):
                 continue
@@ -393,6 +397,7 @@ class TaskScheduler:
         return able
 
     def _is_proven(self, client: str) -> bool:
+        """Return whether the client has had an accepted update since it last exceeded a timeout."""
         return self._reputation.last_accepted_at(client) > -inf
 
     def _replaceable(self, holders: Sequence[Lease]) -> Lease | None:

@@ -1,13 +1,14 @@
-"""Define the model of a fit of a table. It is JSON, and has all that the fit keeps from one round to the next.
+"""Define the JSON model that a regression over several sites keeps from one round to the next.
 
-A *fit* solves a regression by Newton's method, with one step in each round. The ``Study`` names its variables, and the
-``Basis`` the columns of its design matrix. Sites download the model and answer it with sums over their rows.
+Such a regression is called a *fit*. It uses Newton's method, with one step in each round. The sites (institutions with
+their own rows) download the model, and send sums over their rows. The model goes through three states:
 
-A *term* of the basis has the columns of one input: ``Levels`` for categories, and for a number a ``Slope`` in a linear
-model or a ``Curve`` in an additive one. The fit begins a new *attempt* whenever the sites' rows have changed.
-A site *refuses* a step whose sums would rest on too few of its rows. A fit *with noise* has differential privacy.
+1. At first, it has only the ``study``, which names the variables. Sites send counts and moments of their rows.
+2. It then gets a ``basis``, which defines the design matrix's columns, and ``coefficients``. Sites send the gradient
+   and the Hessian there. Each step moves the coefficients, and keeps the previous ones in ``origin``.
+3. With ``has_converged``, it is the result.
 
-A model has one *output* for a numeric label, and otherwise one for each class but the first.
+If the sites' rows change on the way, the fit begins a new ``attempt``.
 """
 
 from __future__ import annotations
@@ -59,6 +60,7 @@ class TableModel(Frozen):
     """
 
     version: Literal[1] = 1
+    # The kind of model: "linear" or "additive".
     fit: FitName
     study: Study
     attempt: int = Field(default=0, ge=0, le=MAX_ATTEMPTS)
@@ -66,11 +68,14 @@ class TableModel(Frozen):
     rows_digest: str = ""
     absent: tuple[str, ...] = ()
     basis: Basis | None = None
+    # A model has one output for a numeric label, and otherwise one for each class but the first.
     coefficients: tuple[float, ...] = Field(default=(), max_length=MAX_COEFFICIENTS)
     smoothing: dict[str, float] = Field(default_factory=dict)
     origin: Origin | None = None
+    # A site refuses a step whose sums would rest on too few of its rows.
     refusals: int = 0
     has_converged: bool = False
+    # Set only if the sites add noise for differential privacy. The intermediate coefficients are then kept in here.
     noisy: NoisyState | None = Field(default=None, exclude_if=lambda state: state is None)
 
     @model_validator(mode="after")
@@ -86,6 +91,7 @@ class TableModel(Frozen):
             return self
         if not 0 < len(self.coefficients) == self.basis.width * self.study.outputs:
             raise ValueError("the basis has another number of coefficients")
+        # A term makes the design matrix's columns for one input. A categorical input has ``levels``, its categories.
         numeric_term = Slope if self.fit == "linear" else Curve
         allowed_terms = {
             index: Levels if variable.levels else numeric_term for index, variable in enumerate(self.study.inputs)

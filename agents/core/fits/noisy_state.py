@@ -1,9 +1,11 @@
 """Define what a fit with noise keeps in its model from one round to the next.
 
-Such a fit is a regression whose sites add noise to their sums, for the differential privacy of each row. Its first
-rounds find a histogram of each variable. The later ones measure a Hessian, and then a series of gradients. A *gap* is a
-missing value, a *quantity* is a numeric label, and *knots* are the points between which a feature is linear.
-A *site* is an institution with its own rows. The ``Study`` lists the variables, which are the inputs and the label.
+Such a fit is a regression whose sites (institutions with their own rows) add noise to their sums, for the differential
+privacy of each row. ``NoisyState`` fills up in this order:
+
+1. The first ``COUNT_ROUNDS`` rounds find a ``Histogram`` of each variable, which means each input and the label.
+2. The state then gets a ``Predictor``: piecewise linear features of the inputs, and their coefficients.
+3. The sites send a Hessian, which is kept as the ``Curvature``. Later rounds add a ``Gradient`` to it.
 
 Sites get this state from a server that they need not trust. So it is validated before they touch their rows: an
 overflow or an error that only certain rows cause would reveal these rows, in spite of the noise.
@@ -38,6 +40,7 @@ def _ascending(knots: tuple[float, ...]) -> tuple[float, ...]:
 
 
 Knots = Annotated[tuple[Number, ...], Field(min_length=1, max_length=MAX_COEFFICIENTS), AfterValidator(_ascending)]
+"""Ascending values of a variable, between which histograms and features interpolate linearly."""
 
 
 class Histogram(Frozen):
@@ -47,6 +50,7 @@ class Histogram(Frozen):
     """
 
     knots: Knots
+    # One count for each knot, and a last one for the rows whose value is missing (a gap).
     counts: tuple[float, ...] = ()
 
 
@@ -78,6 +82,7 @@ class Predictor(Frozen):
     constant: Factor
     features: tuple[Features, ...]
     coefficients: tuple[Factor, ...] = Field(max_length=MAX_COEFFICIENTS)
+    # These two apply to a numeric label (a quantity), which the model sees as (label - centre) / reach.
     centre: Number = 0.0
     reach: float = Field(default=1.0, ge=1 / LARGEST_NUMBER, le=LARGEST_NUMBER)
     # A row's share of the Hessian is bounded for privacy. Scaling it up to that bound makes the noise relatively small.
@@ -103,7 +108,8 @@ class Gradient(Frozen):
     values: tuple[float, ...]
     noise: float
     squares: float
-    # 1, unless the gradient comes from another set of sites than the Hessian, and so from another number of rows.
+    # If other sites were absent than for the Hessian, the two cover different numbers of rows. ``values``, ``noise``
+    # and ``squares`` were then multiplied by this factor, to match the Hessian's rows. Otherwise it is 1.
     enlarged: float
 
 
@@ -115,6 +121,7 @@ class Curvature(Frozen):
         rows, absent: the number of its rows, and the sites that it lacks.
     """
 
+    # The matrix is symmetric, so only one triangle is stored, as a flat list.
     hessian: tuple[float, ...]
     noise: float
     rows: float
@@ -136,7 +143,10 @@ class NoisyState(Frozen):
     curvature: Curvature | None = None
 
     def check(self, study: Study) -> None:
-        """Raise ValueError unless the state fits a study. No later error can then depend on a site's rows."""
+        """Raise ValueError unless the state matches the variables that ``study`` lists.
+
+        After this check, no error can depend on a site's rows.
+        """
         if len(self.histograms) != len(study.variables):
             raise ValueError("each variable has one histogram")
         if self.stage < COUNT_ROUNDS:

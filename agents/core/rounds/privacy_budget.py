@@ -1,12 +1,11 @@
 """The dispatcher's rules on who may take part in a round, and on which terms, with and without a privacy budget.
 
 In a protected run, clients clip and mask their updates, and *helpers* add noise to each round's sum. The privacy loss
-grows with each round of a user, so each helper signs a *statement* that limits the number of these rounds. The run's
-``terms`` are the limits that the helpers enforce: the noise, the fewest users in a sum, and the most rounds of a user.
-A *plain* run has neither masks nor helpers.
+grows with each round of a user, so each helper signs a *statement* that limits the number of these rounds. A *plain*
+run has neither masks nor helpers.
 
-For each round, the dispatcher asks a ``Budget`` whether there is a ``reason_to_end``, lets it ``select`` the users, and
-then calls ``plan``. Only the verification of a recorded run calls ``contradicts``.
+The dispatcher passes each helper's statement to a ``Budget`` through ``join``, until none is ``awaited``. For each
+round, it then asks for a ``reason_to_end``, lets the budget ``select`` the users, and calls ``plan``.
 """
 
 from __future__ import annotations
@@ -54,7 +53,10 @@ def largest_clip_norm(config: RunConfig) -> float:
 
 
 class RoundTerms(NamedTuple):
-    """The parts of ``round.planned`` and of the tasks' settings that only protected runs have."""
+    """The privacy settings of one round, such as its clip norm. Both fields are None in a plain run.
+
+    ``planned`` goes into the event ``round.planned``, and ``for_clients`` into the settings that clients download.
+    """
 
     planned: RoundProtection | None = None
     for_clients: TaskProtection | None = None
@@ -77,7 +79,7 @@ class Budget:
         self._started = started
 
     def join(self, event: HelperJoined) -> None:
-        """Apply a helper's first ``helper.joined``."""
+        """Record a helper's statement. A plain run has no helpers, so this does nothing."""
 
     def reason_to_end(self, number: int, users: Iterable[str], busy: UsersOfRound) -> str:
         """Return why the run ends before round ``number``, or an empty text. ``busy`` users have an open task."""
@@ -102,7 +104,10 @@ class Budget:
         return RoundTerms()
 
     def contradicts(self, plan: RoundPlanned, spec: TaskSpec) -> bool:
-        """Return whether the clients of a round got other terms than its events have."""
+        """Return whether the privacy settings that clients got in ``spec`` differ from those in the run's events.
+
+        Only the verification of a recorded run calls this.
+        """
         return False
 
 
@@ -144,6 +149,7 @@ class PrivacyBudget(Budget):
         super().__init__(started)
         self._assigned = assigned
         self.terms = terms_of(started.config)
+        """The helpers' limits for the whole run: the noise, the fewest users in a sum, and a user's most rounds."""
         self.min_users, self.awaited = self.terms.min_users, self.terms.helpers
         self._statements: dict[str, SignedStatement] = {}
         self._tasks = Counter[str]()
@@ -158,6 +164,7 @@ class PrivacyBudget(Budget):
     def _tasks_before(self, number: int) -> Counter[str]:
         """Return each user's number of tasks before round ``number``. A call only counts the rounds since the last."""
         if number < self._next_round:
+            # The cached counts reach beyond this round, so count again from the start.
             self._tasks = Counter()
             self._next_round = 1
         for earlier in range(self._next_round, number):
@@ -229,6 +236,7 @@ class PrivacyBudget(Budget):
 
     def reason_to_end(self, number: int, users: Iterable[str], busy: UsersOfRound) -> str:
         """Return the reason of ``run.finished`` if too few users may take part again, or else an empty text."""
+        # ``busy`` returns the users with an open task. Its update can still count, even if it has spent their budget.
         if len({*self._with_budget(users, number), *busy(number)}) >= self.min_users:
             return ""
         terms = self.terms

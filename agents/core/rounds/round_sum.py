@@ -3,10 +3,11 @@
 ``RoundAggregation`` passes each update in as it arrives, so that a mean never needs all updates in memory. ``RoundSum``
 is the sum of a plain run. Its subclasses add masked updates (``unmasking.py``) and integer sums (``integer_sum.py``).
 
-A ``PendingUpdate`` has the submitted event (``update``), its position in the stream (``sequence``) and its ``weight``.
-It is *stale* if it was trained in an earlier round of an asynchronous run. ``RunningMean`` is the accumulator with an
-exact integer sum, which can therefore subtract and merge. The plan's ``largest_value`` bounds each value of an update,
-so that this sum cannot overflow. A *helper* is a party that removes the masks of secure aggregation.
+The caller adds the ``outstanding`` updates with ``add`` or ``add_together``, and calls ``finish`` once the round has
+closed. If several aggregators share a round, one of them takes the ``total`` of the others through ``merge``.
+
+Only the accumulator ``RunningMean`` can subtract and merge, because it keeps an exact integer sum. The plan's
+``largest_value`` bounds each value of an update, so that this sum cannot overflow.
 """
 
 from __future__ import annotations
@@ -46,12 +47,14 @@ class RoundSum:
     """The added updates of one round. ``Protection.new_sum`` creates it.
 
     Args:
+        state: the round according to its events, with its ``plan`` and, at last, the event that has ``closed`` it.
         strategy: the run's strategy, or why this machine cannot create it.
 
     Attributes:
-        added: for each added update, by its stream sequence: the limit of its L2 norm, or None if it needed none.
-        limit: ``limit.of`` returns the L2 norm to which an update has to be clipped, or None. If it follows the round's
-            median norm, it changes as updates arrive, and clipped updates have to be added again.
+        added: the L2 norm to which each added update was clipped, or None if it was not. The key is the update's
+            ``sequence``, its position in the event stream.
+        limit: the clipping rule. ``limit.of`` returns the norm to which an update has to be clipped now, or None.
+            A limit that follows the round's median norm changes as updates arrive, so some have to be added again.
         privacy: what ``model.published`` says about privacy. Only the ``finish`` of a masked sum sets it.
     """
 
@@ -86,6 +89,7 @@ class RoundSum:
         # ``add`` explains why an update of another size is invalid.
         if any(len(data) != _FLOAT32_BYTES * self._parameters for _, data in updates):
             return False
+        # Nothing is merged here, but ``can_merge`` creates the accumulator and checks that it is a ``RunningMean``.
         if not self.can_merge:
             return False
         assert isinstance(self._accumulator, RunningMean)
@@ -180,6 +184,7 @@ class RoundSum:
         accumulator = self._ready_accumulator()
         assert isinstance(accumulator, RunningMean)
         assert bound is not None
+        # A limit that follows the median is final only once the round has closed.
         assert self._state.closed is not None or self._config.clip_to_median is None
         assert not any(map(self.has, updates))
         accumulator.merge(total, [pending.weight for pending in updates], bound)
@@ -187,7 +192,10 @@ class RoundSum:
 
     @contextlib.contextmanager
     def without(self, pending: PendingUpdate, data: Buffer) -> Iterator[None]:
-        """Subtract an update that stops counting within the block, to measure its effect. It is not added back.
+        """Take an update out of the sum, for an analysis of the model that the round would have without it.
+
+        The caller removes the update from the round's state for the duration of the block. Afterwards it counts again,
+        but stays ``outstanding`` until the caller adds it back.
 
         Only a mean can subtract. Other accumulators keep the update, and ``RoundAggregation`` then fills a new one.
         """
@@ -225,12 +233,15 @@ class RoundSum:
         )
 
     def scale_of(self, pending: PendingUpdate) -> np.float32 | None:
-        """Return the factor for the values of a stale update, or None if it is 1."""
+        """Return the factor for a stale update (from an earlier round of an asynchronous run), or None if it is 1."""
         return staleness_factor(self._config.asynchronous, self._state.round - pending.update.round)
 
     @property
     def helper_sums(self) -> list[Ref] | None:
-        """The helpers' sums of masks that ``finish`` needs, or None while one is missing. A plain round needs none."""
+        """The sums of masks that ``finish`` needs, or None while one is missing.
+
+        In secure aggregation, parties called helpers send them. A round without masks needs none.
+        """
         return []
 
     def finish(self, helper_sums: Sequence[Buffer]) -> Accumulator | None:

@@ -38,8 +38,12 @@ class VisitorRound(RoundState):
     period_s: float = 0.0
 
     def fold(self, stored: Stored) -> PendingUpdate | Rejection | None:
-        """Apply one event: see ``RoundState.fold``. The weights are final once the round is closed."""
+        """Apply one event. Return the update that it has made count, its rejection, or None.
+
+        The weights are capped when the round closes, because only then is their median known.
+        """
         verdict = super().fold(stored)
+        # The base class keeps the closing event in ``closed``. It is the same object only if that has happened now.
         has_just_closed = stored.event.data is self.closed
         if has_just_closed and self.counted:
             self._cap_weights()
@@ -67,9 +71,11 @@ class VisitorRound(RoundState):
             # A closed round with masked updates can still fail, if the parties that unmask its sum do not do so.
             return self._failure_of_helpers(now)
         if len(self.counted) + len(self.excluded) < self.plan.users:
+            # Places are still free. ``due`` is None until the round has its quorum.
             due = self.next_decision_at()
             if due is None or self._latest_time(now) < due:
                 return None
+            # ``_close`` returns the closing event, which states this word as its reason.
             return self._close("period" if self.period_s else "quorum")
         # All places are used up, so waiting cannot bring further updates.
         if 2 * len(self.counted) > self.plan.quorum:

@@ -4,10 +4,7 @@ A site can limit the ε of differential privacy that all runs together spend on 
 in *fits* (linear or additive models from sums), and adds noise to its sums. This module chooses the run's ε, and
 forecasts what the noise costs. It takes the numbers of rows from the *summaries* in which sites describe their data.
 
-Values of ε do not add up over runs. So ``cost_of`` converts an ε into a cost that does, and ``epsilon_affordable``
-converts back. A ``Study`` describes the input columns and the label of a fit.
-
-This only spares the coordinator a run that would stall. Each site enforces its budget itself.
+This only spares the coordinator, who starts the run, a run that would stall. Each site enforces its budget itself.
 """
 
 from __future__ import annotations
@@ -40,7 +37,12 @@ from fedbus.data.wording import listed
 
 
 class SiteBudgets:
-    """The budgets of those sites that have one, and the numbers of rows as far as summaries tell them."""
+    """The budgets of a run's sites.
+
+    Args:
+        states: all of the run's sites. A site's ``budget``, if it has one, states the ε that is ``left``.
+        rows: the number of rows of each site for which it is known, from its budget or else from its summary.
+    """
 
     def __init__(self, states: Sequence[SiteState], rows: Sequence[float]) -> None:
         self._sites = len(states)
@@ -99,12 +101,17 @@ class SiteBudgets:
         return config.model_copy(update={"row_epsilon": epsilon, "share_noise": sharing if sharing > 1 else None})
 
     def notices(self, fit: NoisyFit, study: Study) -> Iterator[Notice]:
-        """Yield what a fit spends, and what its noise costs. Raise FedbusError if it would fail."""
-        # This raises an error if the fit cannot take the study.
+        """Yield how much budget a fit spends, and how much precision its noise takes away.
+
+        ``study`` describes the input columns and the label. Raise FedbusError if the fit would fail.
+        """
+        # This call only checks the study, and raises an error if the fit cannot take it.
         fit.start(study)
         who = f"{fit.sharing} sites together add" if fit.sharing > 1 else "Each site adds"
         yield Notice(f"{who} noise for ε = {fit.epsilon:g}, in {len(fit.stages)} rounds. Only the last gets scores.")
         if self._budgets:
+            # Values of ε do not add up over runs. ``cost_of`` converts an ε into an amount that does, and
+            # ``epsilon_affordable`` converts back.
             after = epsilon_affordable(cost_of(self._left) - cost_of(fit.epsilon))
             if after >= MIN_ROW_EPSILON:
                 yield Notice(f"After this run, a further one can have `row_epsilon={after:g}`.")
@@ -116,6 +123,7 @@ class SiteBudgets:
         if not self._rows:
             yield Notice("No site has sent a summary, so the cost of the noise is unknown.", is_warning=True)
             return
+        # This "cost" is the loss of precision, as in "9,000 rows with this noise tell roughly as much as 800".
         forecast = cost_in_words(fit, study, self._all_rows)
         # Refuse a fit whose training rows are so few that the noise would drown them.
         if self._all_rows * (1 - HELD_OUT_SHARE) < fit.fewest_rows(study):
@@ -166,6 +174,7 @@ async def within_budgets(
 async def _base_model(run: PreparedRun, objects: Objects) -> bytes | None:
     """Read the fit's initial model, which contains its study, from a file or the store, if it exists."""
     sources = run.sources
+    # ``SiteSources`` has the model in a local folder, and ``RunObjects`` names one in the object store.
     if isinstance(sources, SiteSources):
         return (sources.artifacts / sources.manifest.files[TRAINABLE].path).read_bytes()
     ref = await objects.info(sources.base_model) if isinstance(sources, RunObjects) else None

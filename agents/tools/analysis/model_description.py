@@ -1,11 +1,7 @@
 """Describe an exported model for its README: where it comes from, and how good it is.
 
-The *criterion* is the measure that selects a run's best round. If possible, the round is selected on one *half* of the
-held-out examples, so that its score on the other half is unbiased. ``Criterion()`` is the default: accuracy or R².
-
-A ``RunModel`` has the exported model's ``round`` and ``score``, and the run's ``best`` round. Of that round, ``score``
-is measured on all held-out examples, and ``reported`` on the unbiased half if the run has ``halves``. A *site* is an
-institution that keeps its examples, and ``best.users`` names the sites that have scored that round.
+A run selects its best round by a measure, the *criterion*. If possible, it uses only one half of the held-out examples
+for that, so that the score on the other half is unbiased. The exported model need not be that of the best round.
 """
 
 from __future__ import annotations
@@ -34,6 +30,7 @@ def describe_best(model: RunModel) -> str:
 def introduction(model: RunModel) -> str:
     """Return the first paragraphs of the README as Markdown: warnings, the model's origin, score and privacy."""
     name = f"global model after round {model.round}" if model.round else "base model"
+    # `doubts` are sentences on why the score may mean little. `privacy` describes any masking and noise.
     text = "".join(f"**Warning:** {markdown_text(line)}\n\n" for line in model.doubts)
     text += (
         f"{EXPORT_MARK} this is the {name} of the fedbus run {markdown_text(model.run)}. "
@@ -53,13 +50,15 @@ def score_in_words(model: RunModel) -> str:
     """Return the README's sentences on the score of the model and of the run's best one, if it was evaluated."""
     if model.score is None:
         return ""
-    # `scored_by` names the sites that measured the score. It is empty if the server has the held-out examples.
+    # `scored_by` names the sites (institutions) that measured the score on their own examples. It is empty if the
+    # server has the held-out examples.
     sites = first_of(model.scored_by, 10)
     pooled = f"Scores that {sites} measured on their own held-out examples, pooled: {measures_text(model.score)}."
     # A statistical fit, such as a linear model, has only its final result and no best round.
     if model.fitted:
         return pooled if model.scored_by else f"Scores on held-out examples: {measures_text(model.score)}."
-    # Scores from different sets of sites are measured on different examples, and cannot be compared.
+    # `best.users` names the sites that scored the best round. If they differ, so do the examples, and the two scores
+    # cannot be compared.
     if model.best is None or model.best.users != model.scored_by:
         return pooled if model.scored_by else ""
     text = pooled if model.scored_by else _held_out_sentences(model.score, model.manifest.kind)
@@ -81,12 +80,15 @@ def _held_out_sentences(score: Score, task_type: str) -> str:
 
 
 def _comparison_with_best(model: RunModel, score: Score, best: ScoredRound) -> str:
-    """Name the run's best model. If that is this one, say what to expect of it on new data."""
+    """Name the run's best model. If that is the exported one, say what to expect of it on new data.
+
+    ``score`` belongs to the exported model. Like ``best.score``, it is measured on all held-out examples.
+    """
     criterion = best.criterion
     name = criterion.metric(metric_of(model.manifest.kind)).name
 
     def quality(of: Score) -> str:
-        # `criterion_text` includes the name of every criterion except the default one.
+        # `criterion_text` names every criterion except the default `Criterion()`, which is the accuracy or R².
         value = criterion_text(criterion, of)
         return f"an {name} of {value}" if criterion == Criterion() else value
 
@@ -98,11 +100,13 @@ def _comparison_with_best(model: RunModel, score: Score, best: ScoredRound) -> s
         which = "the base model" if best.round == 0 else f"the one after {best.name}"
         sentences.append(f"The best model of this run is {which}, with {quality(best.score)}.")
         # On all examples, this model can beat the one that was best on one half. That needs an explanation.
+        # A higher `merit` is better, also if the criterion is a loss.
         seems_better = criterion.merit(score) > criterion.merit(best.score)
         if seems_better:
             sentences.append("It was selected on one half of these examples.")
         return " ".join(sentences)
     if best.halves:
+        # The examples were divided, and `reported` is the score on the half that did not select the round.
         return (
             "This is the best model of its run. It was selected on one half of these examples, and has "
             f"{quality(best.reported)} on the other half. That estimates its {name} on new data, roughly if "

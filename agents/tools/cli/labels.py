@@ -1,8 +1,11 @@
 """``fedbus data labels``: the commands that make, review and apply a label file.
 
-A model *answers* for each image with a free text. The label file has the answers that were *matched* to a class, and
-those that were *set aside* as ambiguous or unknown. A review *settles* these by choosing their classes.
-``match`` and ``run`` first read any *earlier* label file at their output path, so that its reviewed labels survive.
+The commands are used in this order:
+
+1. ``run`` asks a model about each image, and matches its free-text *answers* to classes. ``match`` does the same with
+   answers from a file. Both write a label file, in which ambiguous and unknown answers are *set aside*.
+2. ``review`` lets a person *settle* these answers by choosing their classes.
+3. ``apply`` writes the labels into the dataset.
 """
 
 from __future__ import annotations
@@ -79,6 +82,8 @@ def match(
     """Match answers to classes. Ambiguous and unknown answers are kept for review, with candidates."""
     check_label_output(out)
     given_answers = read_answers(answers)
+    # ``read_earlier`` returns any label file at ``out``, so that its reviewed labels survive. It takes the images' ids
+    # and their digests by id. Without a dataset, the ids are the keys of the answers, and no digests are known.
     if dataset is None:
         names = _class_names(classes)
         earlier = read_earlier(out, given_answers, {}, names)
@@ -88,6 +93,7 @@ def match(
         ids = [image.id for image in opened.manifest.images]
         names = _class_names(classes, opened)
         images = _digests(opened)
+        # This has an entry for each image of the dataset, which is None if the image has no answer.
         known_answers = answers_about(ids, given_answers)
         earlier = read_earlier(out, ids, images, names)
         file = match_answers(known_answers, names, threshold=threshold)
@@ -177,6 +183,7 @@ def run(
     opened = load_dataset(dataset)
     names = _class_names(classes, opened)
     images = _digests(opened)
+    # ``images`` is passed twice: for the ids, which are its keys, and for the digests.
     earlier = read_earlier(out, images, images, names)
     if not len(opened):
         raise NothingLabelledError(f"{dataset} has no images")
@@ -192,6 +199,7 @@ def run(
     settings = LabellerSettings()
     if max_cost is not None:
         settings = settings.model_copy(update={"max_cost": max_cost})
+    # If the model is a local folder, resolve its path from the working directory.
     spec = with_absolute_model(spec, Path())
     file = asyncio.run(_run(opened, names, spec, settings, dry_run=dry_run))
     if file is not None:
@@ -226,7 +234,8 @@ def _digests(dataset: Dataset) -> dict[str, str]:
 def _replace(earlier: LabelFile | None, file: LabelFile, out: Path) -> None:
     """Write a new label file with the reviewed labels of the earlier one, and print a summary.
 
-    If the earlier file does not record which labels were reviewed, and its labels differ, a copy of it is kept.
+    ``earlier.settled`` is None if that file does not record which labels were reviewed. If its labels differ, the call
+    of ``kept_aside`` within the message preserves it under another name.
     """
     if earlier is not None:
         if earlier.settled is None and earlier.matched != file.matched:

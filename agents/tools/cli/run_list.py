@@ -23,14 +23,17 @@ BEST_WIDTH = 79
 wrapped."""
 
 
+# The decorator adds --gateway and --token, for researchers who have no access to the broker.
 @for_researchers
 def run_list(
     open_only: Annotated[bool, typer.Option("--open", help="List only unfinished runs.")] = False,
 ) -> None:
     """List the runs of this bus, oldest first."""
     try:
+        # The wildcard selects all runs.
         summaries = asyncio.run(read_summaries("*"))
     except NoStreamsError:
+        # fedbus has not used this broker yet.
         summaries = []
     if open_only:
         summaries = [summary for summary in summaries if not summary.finished]
@@ -46,11 +49,13 @@ def _runs_table(summaries: list[ListedRun]) -> Table:
         "run": [summary.started.run for summary in summaries],
         "started": [short_date(summary.time, is_wide) for summary in summaries],
         "status": [summary.status for summary in summaries],
+        # ``models`` counts the rounds that have a model, shown as in "3/10". ``quality`` is a text such as "74.2%".
         "rounds": [summary.of_rounds(summary.models) for summary in summaries],
         heading: [summary.quality for summary in summaries],
     }
     # Each character aligns one column: "<" to the left, and ">" to the right.
     sides = "<<<>>"
+    # ``spent`` is the ε of differential privacy so far, as text. It is empty for a run without a privacy budget.
     epsilons = [summary.spent for summary in summaries]
     if any(epsilons):
         columns["ε"] = epsilons

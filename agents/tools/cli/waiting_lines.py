@@ -1,13 +1,11 @@
 """Describe in one line what an open run is waiting for, as far as its events tell.
 
-``fedbus watch`` shows this line. ``stall_diagnosis.py`` finds out why the wait is long. A *real* or *named user* is a
-site, such as a hospital. A *helper* is a party that must answer in each round of a run with masked updates.
+``fedbus watch`` shows this line. ``stall_diagnosis.py`` finds out why the wait is long. A ``RunView`` is the state of a
+run after its events so far, and ``view.has`` contains flags for the kind of run.
 
-A round's phases are asked (requested, but not planned), open, closed, published and evaluated, or else failed. Its
-field ``counted`` is the number of updates that count towards its quorum, and ``users`` is the number of its tasks.
-
-A ``RunView`` is the state of a run after its events so far. ``view.has`` contains flags for what this kind of run
-offers, such as ``user_figures`` if updates report their counts and times.
+A round goes through the phases "asked" (requested), "open" (planned, and collecting updates), "closed", "published" (it
+has a model) and "evaluated", unless it has "failed". Each of its ``users`` has one task, and it can close once the
+number of ``counted`` updates has reached its ``quorum``.
 """
 
 from __future__ import annotations
@@ -32,11 +30,11 @@ def progress_line(view: RunView, now: datetime) -> str:
     planned = [number for number, round_ in view.rounds.items() if round_.planned_at is not None]
     round_ = view.rounds[max(planned)] if planned else None
     left = time_left(view, now)  # The expected seconds to the end of the round and of the run, each None if unknown.
-    # The speed of one site says nothing about that of another.
+    # ``named_users`` are sites, such as hospitals. They get no forecast, as one's speed says nothing about another's.
     if round_ is None or left.round is None or view.has.named_users:
         return waiting_line(view)
     line = f"round {round_.number}: {round_.counted} of {round_.quorum} updates"
-    # Masked updates report no times.
+    # ``user_figures`` is false if updates are masked, because they then report no counts or times.
     if view.has.user_figures:
         task_s = fmean(task.predict_s + task.train_s for task in round_.tasks.values() if task.counts)
         line += f", {task_s:.1f} s a user"
@@ -51,6 +49,7 @@ def waiting_line(view: RunView) -> str:
     round_ = view.newest_round
     if view.started is None:
         return "waiting for its first event"
+    # Before the first round, the server labels each user's examples.
     if (round_ is None or round_.phase == "asked") and view.unlabelled_users > 0:
         return f"labelling: {len(view.labelled)} of {number_of(view.users, 'users')}"
     if lines := awaited_helpers(view):
@@ -64,6 +63,7 @@ def waiting_line(view: RunView) -> str:
 
 def _phase_line(view: RunView, round_: RoundView, *, has_stop_rule: bool) -> str:
     """Return a line about what follows the present phase of the newest round."""
+    # This is the event that has reported the round's failure, or None.
     failure = round_.rules.failed
     # A run with website visitors goes on after some kinds of failure.
     if failure and not view.has.survives(failure.code):
@@ -97,6 +97,7 @@ def _phase_line(view: RunView, round_: RoundView, *, has_stop_rule: bool) -> str
 
 def awaited_users(view: RunView) -> dict[str, str]:
     """Return a line for each awaited site, by name. It names the site's problem, or else what the site has to send."""
+    # ``real_users`` has the state of each site.
     return {
         name: f"waiting for {name}: {view.real_users[name].problem or what}"
         for name, what in view.awaited_users.items()
@@ -104,7 +105,10 @@ def awaited_users(view: RunView) -> dict[str, str]:
 
 
 def awaited_helpers(view: RunView) -> dict[str, str]:
-    """Return a line for each helper that an open run waits for, by its name."""
+    """Return a line for each helper that an open run waits for, by its name.
+
+    Helpers unmask the sums of secure aggregation. Each must join before the first round, and answer in every round.
+    """
     if view.finished is not None:
         return {}
     for round_ in view.rounds.values():

@@ -4,9 +4,7 @@ Each is a ``Listing``: the number of lines that it wants, and a function that dr
 left, but never in fewer than ``least``. ``columns`` aligns rows of cells to lines. In its ``sides``, ``<`` aligns a
 column on the left and ``>`` on the right.
 
-A ``RunView`` is the state that follows from a run's events, and ``view.has`` tells which figures this kind of run
-contains. ``view.base`` is the score of the model before round 1, and ``evaluation.updated`` that of a round's model.
-*Sites* are institutions that train and score on their own data.
+A ``RunView`` is the state that follows from a run's events, and ``view.has`` contains flags for the kind of run.
 """
 
 from __future__ import annotations
@@ -49,6 +47,7 @@ def rounds_listing(view: RunView) -> Listing:
         # The visitors of a website train this run, and have a table of their own.
         latest = [round_report(view, round_) for round_ in list(view.rounds.values())[-MAX_ROUNDS:]]
         return _last_rows(visitor_rounds(latest, view.has.metric, view.users))
+    # This is the score of the model before round 1, or None until it is evaluated.
     base = view.base
     # Only the last two rounds can be unfinished: the next one may be requested while one is running.
     ended = len(view.rounds) - sum(not round_.ended for round_ in islice(reversed(view.rounds.values()), 2))
@@ -81,6 +80,7 @@ class _ScoreColumns:
     def __init__(self, view: RunView) -> None:
         self._metric = view.has.metric
         self._own_accuracy = view.own_accuracy
+        """The accuracy on the users' own examples, by round."""
         # The accuracy on the users' own examples needs figures from each update, which masked updates lack.
         self._first_columns = MetricColumns(task_type_of(view), view.has.user_figures)
         self._metric_decides = view.criterion == Criterion()
@@ -108,13 +108,18 @@ class _ScoreColumns:
     def of_round(self, round_: RoundView) -> tuple[str, ...]:
         """Return the cells of a round, which are mostly empty if it has failed or has no evaluation."""
         if round_.evaluation:
+            # ``updated`` is the score of this round's model.
             return self.of_model(round_.number, round_.evaluation.updated)
         held_out = "failed" if round_.phase == "failed" else ""
         return *self._first_columns.cells(self._own_accuracy.get(round_.number), held_out, None), ""
 
 
 def site_listings(view: RunView) -> tuple[Listing, Listing]:
-    """Return the tables of the newest rounds and of the sites, as a report has them."""
+    """Return two tables for a run at sites, which are institutions that train and score on their own data.
+
+    The first has the newest rounds with their scores over all sites. The second has a row for each site, followed by
+    lines on why sites are absent. Both come from the run's report, which needs no ``details`` for them.
+    """
     report = build_report(view, details=None)
     sites = sites_table(report, view.has)
     sides = "<".ljust(len(sites.headings), ">")
@@ -153,6 +158,7 @@ def work_listing(view: RunView) -> Listing:
         rows = [
             (
                 progress.client,
+                # This adds "(hostile)" to the name of a simulated attacker.
                 marked_user(view, progress.user),
                 WORK[progress.phase],
                 str(progress.images_seen),
@@ -181,6 +187,7 @@ def _active_progress(view: RunView) -> Iterator[Progress]:
         round_ = view.rounds[progress.round]
         task = round_.tasks.get(progress.user)
         holds_task = task is not None and task.state == "working" and task.client == client.client
+        # ``rules.open`` is true while the round accepts updates.
         if round_.rules.open and holds_task:
             yield progress
 

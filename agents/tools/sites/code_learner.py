@@ -1,15 +1,13 @@
 """Train and evaluate with a site's own code (``--code``), in child processes that start again after a failure.
 
-A site is an institution that keeps its data, and the *coordinator* runs the server. The seeds of the code depend on the
-site's *secret*, so that the coordinator cannot compute the code's random numbers. A ``check`` is a function that raises
-an error once a result is no longer needed. It is called while the site waits for a child process.
+A site is an institution that keeps its data, and the *coordinator* runs the server.
 
-For comparison, a site can also train a model on its data alone. That model has a process and a working folder of its
-own, because code can keep its state in global variables or in files.
+A child process first imports the code and gets the examples. It then serves ``Train``, ``Evaluate`` and ``Save``, each
+of which calls the code's function of that name. ``process.call`` sends such a message and waits for the reply.
+Meanwhile it calls ``check``, a function that raises an error once the result is no longer needed.
 
-The code can define ``load``, ``train``, ``evaluate`` and ``save``. ``process.call`` sends a message of the
-same name to the child, and returns its reply. ``Take`` hands over examples in place of ``load``, and ``Confine`` allows
-writes in only one folder. A *problem* is a short code for a failure, and all that the coordinator learns of it.
+For comparison, a site can also train a model on its data alone (``is_alone``). That model has a process and a working
+folder of its own, because code can keep its state in global variables or in files.
 """
 
 from __future__ import annotations
@@ -56,7 +54,7 @@ from fedbus.agents.tools.sites.split_history import read_split
 
 @contextlib.contextmanager
 def as_site_problem() -> Iterator[None]:
-    """Turn an error of the code into a problem of the site."""
+    """Turn an error of the code into SiteProblemError. The coordinator learns only its short ``problem`` code."""
     try:
         yield
     except OwnCodeError as error:
@@ -119,6 +117,7 @@ class SiteCodeLearner:
             if is_alone:
                 folder = run.folder.absolute() / "alone"
                 folder.mkdir(exist_ok=True)
+                # From now on, the process may write only in this folder.
                 process.call(Confine(str(folder)), check)
             facts = RunFacts(run.site, sorted(config.sites), config.params, layout_of(run.manifest.trainable))
             process.import_code(facts, self._seeds(config.seed, "import"), check)
@@ -136,12 +135,14 @@ class SiteCodeLearner:
             take = Take(training.examples, _labels_of(training), held_out.examples, _labels_of(held_out))
             return process.call(take, check)
         check_options(setup, process)
-        # Earlier versions had no secret, and ``by_position`` marks a run that began with one. Such a run goes on
-        # without the secret, because another seed would change which examples the code holds out.
+        # The site's secret goes into the seeds, so that the coordinator cannot compute the code's random numbers.
+        # A run that an earlier version began without a secret is marked by ``by_position`` in its stored split. It
+        # goes on without one, because another seed would change which examples the code holds out.
         began_without_secret = read_split(self._run).by_position
         secret = b"" if began_without_secret else setup.secret
         load = Load(
-            # This seed is the same in all runs, so that a random split holds out the same examples after `--from`.
+            # The public seed is 0 in all runs. So a run that continues another one (`--from`) holds out the same
+            # examples, even if the code splits them at random.
             seeds=seeds_for(secret, 0, "load"),
             data=str(setup.data.absolute()),
             held_out=str(setup.held_out.absolute()) if setup.held_out else None,
@@ -209,6 +210,7 @@ class SiteCodeLearner:
         with as_site_problem():
             # This checks the code's result, and subtracts the parameters that it began with.
             delta, state = update_in(trained, parameters, tensors, has_control=task.spec.has_control)
+        # If loading gave no count, as in a Flower app, use the one that came with the result.
         examples = self._loaded.training or trained.measured.examples
         return Trained(delta, examples, state, self._metrics.of_training(trained.measured, examples))
 

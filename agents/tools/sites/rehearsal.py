@@ -54,9 +54,11 @@ def rehearse(
         SiteProblemError: a site cannot read its data, or its code fails.
     """
     _check_options(options)
+    # Updates arrive in the order of their tasks, and none is late.
     arrivals = InOrder()
     objects = MemoryObjects()
     bus = MemoryBus(EventLog(arrivals.clock), objects)
+    # ``run_to_end`` only runs this coroutine, which publishes ``run.started``. ``simulation.finish`` runs the rounds.
     started = run_to_end(begin_run(bus, run, config, sources, simulated=Simulated()))
     dataset = RunDataset.model_validate_json(objects.read(started.dataset))
     with temporary_folder("sites") as folder, ExitStack() as learners:
@@ -69,6 +71,7 @@ def rehearse(
             with _naming(name):
                 learner = learners.enter_context(closing(open_learner(setup, site_run)))
                 sites.members[name] = participant_with(setup, site_run, learner)
+            # Publish the event with which a live site would join the run.
             bus.log.append(sites.members[name].joined)
         began = time.monotonic()
         cpu_before = time.process_time()
@@ -99,7 +102,10 @@ def _check_options(options: SimulationOptions) -> None:
 
 
 def _budget_of(site: str, config: RunConfig, folder: Path) -> Budget | None:
-    """Return a privacy budget of exactly the run's ε, if any. The seed gives the noise, so it protects nothing."""
+    """Return a privacy budget of exactly the run's ε, or None if the run has no noise.
+
+    The noise is derived from the run's public seed. That makes it repeatable, but it protects nothing.
+    """
     if config.row_epsilon is None:
         return None
     seed = hashlib.sha256(f"{config.seed} {site}".encode()).digest()
@@ -116,6 +122,7 @@ class _Sites:
     """
 
     engine = "site native"
+    """Name of the software that trains, as events contain it."""
 
     def __init__(
         self, started: RunStarted, dataset: RunDataset, objects: MemoryObjects, folder: Path, *, keeps_models: bool
@@ -139,14 +146,17 @@ class _Sites:
         return path
 
     def train(self, tasks: Sequence[TaskAssigned], shared: RoundInputs) -> Iterator[TrainedUpdate]:
-        """Let each site train its task, and yield the updates in order."""
+        """Let each site train its task, and yield the updates in order.
+
+        ``shared`` has the round's settings (``spec``), and the bytes that each site keeps between rounds (``states``).
+        """
         for task in tasks:
             if task.state:
                 # Put the site's state from its previous round where ``file_of`` finds it.
                 (self._folder / task.state.sha256).write_bytes(shared.states[task.user])
             with _naming(task.user):
                 result = self.members[task.user].train(task, shared.spec, lambda: None)
-            # The files of all rounds could fill the disk.
+            # Delete this task's input files, because those of all rounds could fill the disk.
             for ref in filter(None, (task.state, shared.spec.control, shared.spec.base_model)):
                 (self._folder / ref.sha256).unlink(missing_ok=True)
             yield checked_update(task.user, result, shared)
@@ -162,12 +172,14 @@ class _Sites:
         for name, member in self.members.items():
             with _naming(name):
                 message = member.evaluate(number, model, lambda: None).message
+            # The message has an event, and the sums behind its score. The event gets a reference to the stored sums.
             sums = None
             if message.sums:
                 sums = self._objects.add(message.sums.model_dump_json().encode(), JSON_TYPE)
             answers.append(message.event.model_copy(update={"sums": sums}))
         if not self._of_base:
             self._of_base = answers
+        # This is a coroutine. With objects in memory, ``without_waiting`` can run it without an event loop.
         pooled = pooled_evaluation(self._objects, self._started, self._classes, self._of_base, answers)
         self._events += [*answers, without_waiting(pooled)]
         self._models.add(number, model)
@@ -176,6 +188,7 @@ class _Sites:
         """Remove the oldest event from the queue, and return it."""
         event = self._events.popleft()
         if isinstance(event, ModelEvaluated | EvaluationFailed):
+            # The round's result decides which models are still needed.
             self._models.fold(event)
         return event
 

@@ -1,8 +1,15 @@
 """Keep the requests to a site, and its operator's decisions, in the site's folder.
 
 A site is an institution that keeps its data. The coordinator (the server) requests two things from it: a *summary* with
-counts and sums of the data, and a part in each run (a *study*). A request has the name of its run. The operator decides
-with ``fedbus site approve`` and ``refuse``. Requests and decisions also go into the site's audit log (``write_note``).
+counts and sums of the data, and a part in each run (a *study*). A request has the name of its run, and this life cycle:
+
+1. The site records it with ``enter``. If approvals are on, its ``verdict`` is "undecided", and the site waits.
+2. The operator calls ``decide`` through ``fedbus site approve`` or ``refuse``.
+3. An approval covers a fixed number of *answers*, which are trained tasks and scored models. If the run wants more,
+   ``ask_again`` makes the request undecided again.
+4. ``note_progress`` marks it as over at the end of the run.
+
+These steps also go into the site's audit log (``write_note``).
 
 The site writes the requests and the commands write the decisions, each into files of their own. So they need no lock,
 and the commands work whether or not the site is running. A decision names the digest of the content that it is for.
@@ -60,6 +67,7 @@ class Request(BaseModel):
     by: str
     digest: str
     lines: list[str]
+    # Sentences on the cells of the site's table that do not match what the run expects.
     misfits: list[str] = []
     content: str = Field(default="", exclude=True)
     time: datetime = Field(default_factory=_now)
@@ -70,7 +78,7 @@ class Request(BaseModel):
 
     @property
     def identity(self) -> str:
-        """The text that a decision must name to apply to this request."""
+        """The text that a decision must name. New content or a renewal changes it, and so ends an approval."""
         return f"{self.digest}/{self.renewals}"
 
 
@@ -121,12 +129,15 @@ class StudyBook:
 
     @property
     def held_back(self) -> str:
-        """Why the site does not answer on its data at present, for example after they have changed. Otherwise empty."""
+        """Why the site sends nothing about its data at present, for example after they have changed. Else empty."""
         path = self._files / _HELD_BACK
         return path.read_text("utf-8") if path.exists() else ""
 
     def note_held_back(self, reason: str) -> None:
-        """Keep the reason for the operator. The log does not get it, because an error can quote a cell."""
+        """Store why the site sends nothing. An empty reason means that it sends again.
+
+        The audit log records only the change, because the reason can quote a cell of the data.
+        """
         if reason != self.held_back:
             write_note(self.folder, "held_back" if reason else "released")
             self._write(self._files / _HELD_BACK, reason)
@@ -199,7 +210,8 @@ class StudyBook:
             return "approved" if decision.approves else "declined"
         if decision and not decision.approves:
             # The operator has refused other content under this name. A changed run then needs a new decision, even if
-            # approvals are off. A summary stays declined, or its new state would reveal that the data have changed.
+            # approvals are off. A summary changes with the data, so it stays declined. If it became undecided, the
+            # coordinator could tell that the data have changed.
             return "declined" if request.name == SUMMARY else "undecided"
         needs_approval = self.asks or request.renewals > 0
         return "undecided" if needs_approval else "unasked"

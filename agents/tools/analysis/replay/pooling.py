@@ -4,9 +4,8 @@ Each site measures a model on its own held-out examples, and sends *sums*, such 
 score follows from its sums, and the evaluator *pools* those of all sites into the round's score. Repeating both steps
 needs no examples, but cannot show that a sum is true.
 
-A site's *answer* is its event ``UserEvaluated``, in which ``user`` names the site and ``sums`` refers to a stored
-object. The pooled event, ``ModelEvaluated``, contains the scores of the base model (``base``) and of the round's
-(``updated``). ``outcome.expect`` records a difference unless the recorded event equals the replayed one.
+For each round, the events come in this order: ``ModelPublished``, one ``UserEvaluated`` from each site, and then the
+evaluator's ``ModelEvaluated`` or ``EvaluationFailed``. Events call a site a ``user``.
 """
 
 from __future__ import annotations
@@ -48,14 +47,18 @@ class PoolingReplay:
         """Each site's first evaluation of a model, by round and site. Round 0 is the base model."""
 
     async def check(self, stored: Stored, outcome: Replay) -> None:
-        """Take the next recorded event. If it has scores or reports their lack, add any difference to ``outcome``."""
+        """Replay the next recorded event, if it has scores or reports their lack.
+
+        ``outcome.expect`` records a difference unless the recorded event equals the replayed one.
+        """
         match data := stored.event.data:
             case ModelPublished():
                 self._models.setdefault(data.round, data.model.sha256)
             case UserEvaluated():
                 what = f"the scores of {data.user} in round {data.round}"
                 outcome.expect(stored, "evaluator", what, await self._answer(data))
-            # Only a failure for lack of scores follows from the sums. Others come from the evaluator's machine.
+            # Only a failure for lack of scores follows from the sums, and the start of its message identifies it.
+            # Other failures come from the evaluator's machine, and cannot be replayed.
             case EvaluationFailed() if not data.reason.startswith("no scores"):
                 pass
             case ModelEvaluated() | EvaluationFailed():
@@ -64,16 +67,16 @@ class PoolingReplay:
                 outcome.expect(stored, "evaluator", what, expected)
 
     def _allowing_older_versions(self, expected: Pooled, recorded: ModelEvaluated | EvaluationFailed) -> Pooled:
-        """Return the expected event, adjusted where an older evaluator would have published the recorded one.
-
-        Older evaluators pooled no round if the base model had no scores. With metrics from the sites' own code, they
-        could also choose another criterion (``best_by``), as they overlooked negative losses and accuracies in percent.
-        """
+        """Return the expected event, adjusted where an older evaluator would have published the recorded one."""
+        # An evaluation has the scores of the ``base`` model and of the round's (``updated``). Older evaluators reported
+        # a failure if the base model had none.
         if isinstance(expected, ModelEvaluated) and isinstance(recorded, EvaluationFailed):
             lacks_base = not expected.base.measures() and recorded.reason.startswith("no scores of the base model")
             return recorded if lacks_base else expected
         if not (isinstance(expected, ModelEvaluated) and isinstance(recorded, ModelEvaluated)):
             return expected
+        # ``metrics`` come from the sites' own code. Older evaluators overlooked negative losses and accuracies in
+        # percent among them, and so could choose another measure for the best round (``best_by``).
         has_named_means = expected.base.metrics or expected.updated.metrics
         if has_named_means and recorded.best_by in (self._started.config.best_by, "loss"):
             return expected.model_copy(update={"best_by": recorded.best_by})
@@ -89,6 +92,7 @@ class PoolingReplay:
         examples = 0
         if data.user not in config.sites:
             return "nothing: the run has no such user"
+        # ``sums`` refers to a stored object. It is None if the site could not score the model.
         if data.sums is not None:
             try:
                 sums = UserSums.model_validate_json(await self._objects.get(data.sums))
@@ -100,6 +104,7 @@ class PoolingReplay:
             examples = sum(part.examples for part in sums.parts)
         self._answers[data.round].setdefault(data.user, data)
         if score and data.score and _agree(score, data.score):
+            # Events are compared exactly, so adopt the recorded score if it differs only by rounding.
             score = data.score
         return data.model_copy(update={"score": score, "examples": examples, "model": self._models.get(data.round, "")})
 

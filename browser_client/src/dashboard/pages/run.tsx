@@ -35,10 +35,12 @@ export function RunPage({ run }: { run: OpenRun }): JSX.Element {
   const { view, isLive } = run.playback;
   const details = useDetails(run);
   const drawnSections = useSections(SECTION_COUNT);
-  // The results by class (`details`) can change which score `Quality` leads with, so wait for the first ones.
+  // `details` are the results by class, which load separately. They can change which score `Quality` shows first, so a
+  // placeholder stands in for it until they have first loaded or failed.
   const isSettled = details.value !== null || !details.isLoading;
   // A run learns from the visitors of websites, from sites such as hospitals, or from simulated users on the server.
   const { places: hasVisitors, shared_model: servesWebPages, labels: hasDataOnServer } = view.has;
+  // `real_users` has the state of each site.
   const hasSites = view.real_users.size > 0;
   // A model that web pages already use can be downloaded before the run ends.
   const hasDownloads = (view.finished_at !== null || servesWebPages) && roundsDone(view) > 0;
@@ -79,8 +81,11 @@ export function RunPage({ run }: { run: OpenRun }): JSX.Element {
 function Breakdown({ run, loaded }: { run: OpenRun; loaded: Loadable<ClassResults> }): JSX.Element {
   const { view } = run.playback;
   const { value: details, isLoading } = loaded;
-  // `keptRounds` lists the evaluated models, including the base model, without later ones than web pages now get.
+  // A comparison needs scores of the base model and of a later one. `keptRounds` lists the rounds with scores. If web
+  // pages use one of the run's models, it leaves out the rounds after that one.
   const hasComparison = keptRounds(view).length > 1;
+  // `areComparable` is false if different sites have scored two rounds, and so on different examples.
+  // `ReservedCards` are empty cards that keep the page from jumping while the details load.
   return (
     <>
       {details !== null && hasComparison && !areComparable(view, 0, scoredRounds(view).at(-1)!.round) && (

@@ -3,17 +3,16 @@
  * each counts only once.
  *
  * In such a run, an update contains the sum of the examples' features for each class, so an answer that counted twice
- * would weigh double for ever. A round's receipt lists the digests of the counted updates by place, the name of the
- * task that each has filled. An update is "unsettled" until the browser has seen that receipt.
+ * would weigh double for ever. The ledger, the browser's stored record, therefore follows each update:
  *
- * The ledger is the browser's stored record, with an entry for each example. `entry.index` is its current class, and
- * `entry.inModel` maps a class to the round that has counted the example with it. So a new label makes a new answer.
- * `entry.rounds` lists the rounds in which the answer was sent. `ledger.unsettled` lists the unsettled updates, the
- * oldest first. An update `isAccepted` once the gateway has confirmed its upload, but it may still not count.
+ * 1. `noteSent` adds it to `ledger.unsettled`, just before it leaves.
+ * 2. `noteAccepted` marks it once the gateway has confirmed the upload. It may still not count.
+ * 3. After the round, `review` fetches a receipt, which lists the updates that have counted. `settle` marks their
+ *    answers as part of the model, and removes all of the round's updates from `ledger.unsettled`.
  *
- * Within a round, an update has all open answers and replaces the visitor's earlier one, so sending again is safe. An
- * answer goes into another round only after the first one's receipt shows that it has not counted there. For that,
- * each update is in the ledger before it leaves. agents/core/rounds/answer_round.py has the server's part.
+ * Within a round, a new update replaces the visitor's earlier one, so it safely repeats that one's answers. An answer
+ * goes into another round only after step 3 has shown that it has not counted. agents/core/rounds/answer_round.py has
+ * the server's side.
  */
 import { UPDATES_PER_EXAMPLE, VISITOR_ROUNDS } from '../../schemas/generated/constants';
 import type { Receipt, SharedModel } from '../../schemas/generated/gateway';
@@ -28,7 +27,7 @@ export class CountOnce implements Rule {
   /** This rule limits the rounds of each answer, and never those of the whole browser. */
   readonly isSpent = false;
 
-  /** `token` is the page's public one. `receiptOf` rejects while the gateway cannot be reached. */
+  /** `token` is the page's public access token for the gateway. `receiptOf` rejects while that cannot be reached. */
   constructor(
     private readonly token: string,
     private readonly receiptOf: (round: number) => Promise<Receipt>,
@@ -61,6 +60,7 @@ export class CountOnce implements Rule {
     const { round, max_examples } = newestRound(ledger, polled);
     const open = ledger.entries.filter((entry) => this.maySend(ledger, entry, round));
     // The new update replaces the earlier one. Answers that were in that come first, so the limit never cuts them off.
+    // An entry's `rounds` are those in which it was sent. ledger_edits.ts records them.
     const sent = open.filter(({ rounds }) => rounds.includes(round));
     const unsent = open.filter(({ rounds }) => !rounds.includes(round));
     return [...sent, ...unsent].slice(0, max_examples);
@@ -69,6 +69,7 @@ export class CountOnce implements Rule {
   /** Return whether an answer can go into this round's update without the risk of counting twice. */
   maySend(ledger: Ledger, entry: Entry, round: number): boolean {
     const replaceable = this.#replaceable(ledger, round);
+    // Both lists contain the ledger's own objects, so `includes` can compare them by identity.
     const mayCountElsewhere = updatesWith(ledger, entry).some((update) => !replaceable.includes(update));
     return !mayCountElsewhere && !this.isFinished(ledger, entry);
   }
@@ -105,6 +106,7 @@ export class CountOnce implements Rule {
 
   /** Return the round that has counted an answer, or else the one whose latest accepted update has it, or null. */
   arrivedIn(ledger: Ledger, entry: Entry): number | null {
+    // The updates are in the order of sending, and a later one of the same round and token replaces an earlier one.
     const accepted = unsettled(ledger).filter(({ isAccepted }) => isAccepted);
     const isReplaced = (update: Unsettled, index: number): boolean =>
       accepted.slice(index + 1).some(({ round, token }) => round === update.round && token === update.token);
@@ -114,13 +116,15 @@ export class CountOnce implements Rule {
 
   /** Return whether an answer will not be sent again. */
   isFinished(ledger: Ledger, entry: Entry): boolean {
+    // `index` is the example's current class, and `inModel` maps a class to the round that has counted the example with
+    // it. So an example with a changed label is a new answer.
     if (entry.inModel?.[entry.index] !== undefined) return true;
-    // A consent that an earlier version has stored does not cover class sums. Nothing is sent until the visitor gives
-    // another answer, and is asked again.
+    // `agreement` is the visitor's stored consent. One from an earlier version does not cover class sums. Nothing is
+    // then sent until the visitor gives another answer, and is asked again.
     if (!ledger.agreement.offer.facts?.hasClassSums) return true;
-    // Give up after a few rounds, once no update with the answer is unsettled. With secure aggregation, the server sees
-    // only each round's total. By denying in each receipt that the answer has counted, it could otherwise get the
-    // answer into any number of totals, and isolate it by comparing them.
+    // Give up after a few rounds, once no update with the answer is unsettled. This protects secure aggregation, in
+    // which the server sees only each round's total. A hostile server could claim in every receipt that the answer has
+    // not counted. It would then get the answer in any number of totals, and could isolate it by comparing them.
     return entry.rounds.length >= VISITOR_ROUNDS && updatesWith(ledger, entry).length === 0;
   }
 
@@ -143,7 +147,7 @@ const contains = (update: Unsettled, entry: Entry): boolean =>
 const updatesWith = (ledger: Ledger, entry: Entry): Unsettled[] =>
   unsettled(ledger).filter((update) => contains(update, entry));
 
-/** Return the latest round that is known. The visitor may have had a place in one that no poll has shown yet. */
+/** Return the latest round that is known. The visitor may have sent an update for one that no poll has shown yet. */
 function newestRound(ledger: Ledger, polled: Round): Round {
   const rounds = unsettled(ledger).map(({ round }) => round);
   return { ...polled, round: Math.max(polled.round, ...rounds) };
@@ -151,6 +155,7 @@ function newestRound(ledger: Ledger, polled: Round): Round {
 
 /** Mark the answers that a round has counted, and free its other ones for the next round. */
 function settle(ledger: Ledger, round: number, receipt: Receipt): void {
+  // A place is the name of the task that an update has filled. The receipt has the counted update's digest for each.
   const counted = unsettled(ledger).filter(({ place, sha256 }) => receipt.counted[place] === sha256);
   for (const { id, index } of counted.flatMap(({ answers }) => answers)) {
     const entry = ledger.entries.find((kept) => kept.id === id);
