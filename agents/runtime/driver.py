@@ -7,8 +7,8 @@ decision that is only an event needs no change here.
 The methods are coroutines, because live agents wait for the broker. With objects in memory they never wait, and
 ``without_waiting`` runs them without an event loop.
 
-Stored *objects*, such as models, are named by a ``Ref``. ``objects.local`` gives their bytes within a block. The
-*server state* has the vectors that a strategy keeps between rounds, such as momenta.
+The *dispatcher* plans a round and assigns its tasks. While the round is open, the *aggregator* adds or rejects updates.
+Closing the round makes its accepted updates final. The round is over once its model is published, or it has failed.
 """
 
 from __future__ import annotations
@@ -51,7 +51,7 @@ LOST_OBJECT = (ObjectMissingError, ObjectCorruptError)
 
 
 class FetchedUpdate(NamedTuple):
-    """An update with its bytes, or with the error if they are missing or corrupt."""
+    """An update's event (``pending``) with its bytes, or with the error if they are missing or corrupt."""
 
     pending: PendingUpdate
     data: Buffer | FedbusError
@@ -63,6 +63,7 @@ class Driver(ABC):
     The caller applies each published event to the rules' state before the next decision.
 
     Args:
+        objects: the store of models, updates and documents. ``objects.local`` gives an object's bytes within a block.
         uses_broker: whether the objects are in a broker. The driver then computes in threads, so that the connection
             stays alive, and keeps large arrays in temporary files.
     """
@@ -99,6 +100,8 @@ class Driver(ABC):
 
         By default, they are read one by one, so that memory does not grow with their number.
         """
+        # ``wanted`` lists those that are not in the sum yet. After a failed batch, the result is still True, because
+        # the decision to fail the round is due.
         for pending in aggregation.wanted():
             async with contextlib.AsyncExitStack() as files:
                 if not await self.add_batch(aggregation, [await fetch_update(self.objects, pending, files)]):
@@ -118,7 +121,7 @@ class Driver(ABC):
         return await put_document(self.objects, result)
 
     async def store_array(self, values: NDArray[np.float32], media_type: str) -> Ref:
-        """Store a model or a server state."""
+        """Store a model, or a server state: the vectors that a strategy keeps between rounds, such as momenta."""
         if not isinstance(values, np.memmap):
             return await self.objects.put(values.data, media_type=media_type)
         assert values.filename is not None
@@ -174,6 +177,7 @@ class Driver(ABC):
         Raises:
             FedbusError: an accepted update of a closed round is invalid, or the broker does not answer.
         """
+        # The rules have already rejected these updates, but the events that report it are not published yet.
         for rejection in aggregation.refusals():
             await self.publish(rejection, cause)
         if aggregation.is_over:
@@ -182,6 +186,7 @@ class Driver(ABC):
             return False
         if not await self.add_updates(aggregation):
             return False
+        # The decision is an event that closes or fails the round, the request to compute its model, or none yet.
         decision = aggregation.decide(self.decides_at())
         if isinstance(decision, MakeModel):
             if (published := await self._make_model(aggregation)) is not None:
@@ -208,6 +213,7 @@ class Driver(ABC):
         - The round fails, if the strategy is broken, or if the bytes are lost and the round is closed.
         - Its error is raised, if the bytes are invalid although the closed round has accepted them.
         """
+        # An update is identified by its event's position in the stream. ``add_all`` returns only the failed updates.
         errors = {pending.sequence: data for pending, data in batch if isinstance(data, FedbusError)}
         readable = [(pending, data) for pending, data in batch if not isinstance(data, FedbusError)]
         errors |= {pending.sequence: error for pending, error in await self._compute(aggregation.add_all, readable)}
@@ -236,6 +242,7 @@ class Driver(ABC):
         with arrays as new_array:
             try:
                 async with contextlib.AsyncExitStack() as open_objects:
+                    # ``parent`` and ``before`` are the model and the server state with which the round began.
                     parent = await open_objects.enter_async_context(self.objects.local(model))
                     before = (
                         None if state is None else await open_objects.enter_async_context(self.objects.local(state))
@@ -262,11 +269,13 @@ class Driver(ABC):
         self.reached("aggregator.state_put")
         if made is None:
             return aggregation.published(model, state)
+        # ``negative_variances`` counts the variances of batch norms that stay as they were instead of falling below 0.
         return aggregation.published(model, state, made.negative_variances, fit, made.head)
 
     async def _store_progress(self, solved: Solved) -> FitProgress:
         """Return what a regression needs in its next round. If it has converged, store its result and refer to it."""
         result = await self.store_result(solved.result) if solved.result else None
+        # ``sums`` is the number of values in the next updates. The solver begins again if the sites' rows have changed.
         return FitProgress(sums=solved.sums, result=result, begins_again=solved.begins_again)
 
     def _fail(self, aggregation: RoundAggregation, error: RoundError) -> None:
@@ -280,6 +289,7 @@ class Driver(ABC):
 async def fetch_update(objects: Objects, pending: PendingUpdate, files: contextlib.AsyncExitStack) -> FetchedUpdate:
     """Return an update with its bytes, which are available until ``files`` is closed."""
     try:
+        # ``pending.update`` is the event, and its ``update`` refers to the stored bytes.
         return FetchedUpdate(pending, await files.enter_async_context(objects.local(pending.update.update)))
     except LOST_OBJECT as error:
         return FetchedUpdate(pending, error)

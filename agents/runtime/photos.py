@@ -6,10 +6,6 @@ one was *lost*.
 
 The page also shows one ``Correction``: a training step on a misclassified photo and its augmented copies. A *shard* is
 the stored object with all examples of one user.
-
-A ``Compared`` is the photo with the index ``at`` in the shard of a ``task``. It has the photo's label, and the classes
-that the base model (``before``) and the trained one (``after``) predict. ``Predictions`` maps each user to a task and
-to the metrics that its client reported. A *protected* run masks its updates.
 """
 
 from __future__ import annotations
@@ -104,7 +100,10 @@ class Photos(Frozen):
 
 
 async def read_photos(bus: EventBus, started: RunStarted) -> Photos:
-    """Return the photos for the best trained model, or for the nearest one whose predictions are known."""
+    """Return the photos for the best trained model, or for the nearest one whose predictions are known.
+
+    A *protected* run masks its updates, and has no photos to show.
+    """
     # The server has ``labels`` only if it stores the examples. Updates have ``user_figures`` unless they are masked.
     has = contents_of(started)
     if not has.images:
@@ -133,7 +132,7 @@ async def read_photos(bus: EventBus, started: RunStarted) -> Photos:
 
 
 async def _predictions(bus: EventBus, started: RunStarted, models: RunModels, number: int) -> Predictions:
-    """Return what the model of round ``number`` has predicted. The next round's updates report it."""
+    """Return each user's task and reported metrics in the round after ``number``. They have its model's predictions."""
     events: list[Payload] = []
     for kind in (TaskAssigned, UpdateSubmitted):
         end = len(events) + MAX_EVENTS
@@ -143,11 +142,18 @@ async def _predictions(bus: EventBus, started: RunStarted, models: RunModels, nu
                 events.append(stored.event.data)
                 if len(events) == end:
                     break
+    # Only predictions of exactly this model count, and none of users who simulate an attack.
     return predictions_of(events, models.models[number].sha256, set(started.attackers))
 
 
 async def _with_images(bus: EventBus, number: int, examples: Sequence[Compared], before: Predictions) -> Photos:
-    """Choose the photos to show, and read their pixels from the users' examples."""
+    """Choose the photos to show, and read their pixels from the users' examples.
+
+    Args:
+        number: the round of the trained model.
+        examples: the photos that both models have predicted. Each has the index ``at`` in the shard of its ``task``.
+        before: the tasks and metrics of round 1, by user.
+    """
     spec = await read_document(bus, examples[0].task.spec, TaskSpec)
     groups = {}
     for outcome in GROUPS:
@@ -159,6 +165,7 @@ async def _with_images(bus: EventBus, number: int, examples: Sequence[Compared],
     photos: dict[Compared, Photo] = {}
     correction = None
     bytes_left = MAX_READ_BYTES
+    # Read each shard once. The photos of a shard beyond the limit are counted, but not shown.
     for shard in dict.fromkeys(on_server(example.task.shard) for example in shown):
         if shard.size > bytes_left:
             continue
@@ -168,6 +175,7 @@ async def _with_images(bus: EventBus, number: int, examples: Sequence[Compared],
             if example.task.shard != shard:
                 continue
             photos[example] = await asyncio.to_thread(_photo, images, example)
+            # ``trained`` is one of the very objects in ``shown``, or None.
             if example is trained:
                 manifest = await read_document(bus, spec.artifacts, ArtifactManifest)
                 batch = await asyncio.to_thread(_batch, images, example, spec, manifest.images)
@@ -204,6 +212,7 @@ def _first_trained(shown: Sequence[Compared], before: Predictions, spec: TaskSpe
 def _has_trained_copies(example: Compared, before: Predictions, spec: TaskSpec) -> bool:
     """Return whether the client trained on copies of all chosen images. A time limit can end its training earlier."""
     _, metrics = before[example.task.user]
+    # The run trains either on all images, or only on the misclassified ones.
     chosen = metrics.examples if spec.select == "all" else metrics.mismatched_images
     # With a batch size, clients train on plain batches. Without one, each step is an image with its augmented copies.
     has_copies = spec.batch_size is None and spec.augmentations > 0

@@ -5,13 +5,8 @@ table, so that held-out rows and the tables of other sites fit the same model.
 
 A gap is a missing value, and a user is the owner of some rows. A label is a class or a quantity. A quantity is stored
 as the nearest of some fixed numbers, its levels, which then serve as classes.
-A schema column's `gap` is the number that fills its gaps, or None if rows with a gap are skipped. A gap code is a
-number such as -9 that stands for a gap. The notation is a table's decimal sign and its order of day and month.
 
-A `Table` has the raw `columns` by name. Its file can declare the `label`, the `user` column, and the `classes` of a
-column. `table.row(i)` names a row for messages. `Contents` maps a column's name to its parsed cells, and `contents.of`
-selects several columns. One column can become several values of a vector, whose slice `positions_of` yields.
-"The users' rows" are the training rows, as opposed to the held-out ones.
+"The users' rows" are the training rows, as opposed to the held-out ones. These two sets are the *parts* of a table.
 """
 
 from __future__ import annotations
@@ -75,11 +70,12 @@ def vectors_of(
     """
     # Collect the notes on details, to report them after the summary of the schema, which is known only at the end.
     details: list[str] = []
+    # An option overrides the columns that the file itself declares.
     user = options.user or table.user
     label = options.label or table.label
     _check_names(table, options, label, user)
 
-    # 1. Find the label, and empty the cells that --gap-code names.
+    # 1. Find the label, and empty the cells with a gap code: a number such as -9 that --gap-code declares as missing.
     usable_names = [name for name in table.columns if name not in (user, *options.without)]
     candidates = options.column or usable_names
     rows = _Rows(table, [*candidates, label] if label else list(candidates), options, details.append)
@@ -91,6 +87,7 @@ def vectors_of(
         details.append("warning: no cell has a number of --gap-code")
 
     # 2. Read the labels. Guess their type, unless --predict states it or the file declares class names.
+    # Emptying cells has replaced the parsed columns, so they are fetched again.
     contents = rows.contents
     is_guess = options.predict is None and label not in table.classes
     has_quantity = options.predict == "quantity"
@@ -111,9 +108,11 @@ def vectors_of(
     columns, left_out = _input_columns(rows, input_names, label, values)
     columns = tuple(_with_gap_codes(column, codes) for column in columns)
     fill = options.gaps == "fill"
+    # ``known`` means that the columns were inferred from this very table.
     rows.read_values(columns, user, fill=fill, known=True)
 
     # 4. Divide the rows. The first part is for the users, and a second one is held out.
+    # The split is stratified by class, and a quantity has none. ``origin`` supplies the column of times for --latest.
     strata = [None] * len(rows.labels) if has_quantity else rows.labels.tolist()
     users = users_of(rows.table, user)
     parts = replace(splitter, note=details.append).indices(users, strata, rows.origin)
@@ -180,14 +179,17 @@ def vectors_like(
     The columns are found by their names. Rows with a class that the schema does not have are skipped with
     `skip_unknown`. Otherwise, they raise PreparationError.
     """
+    # This table may have its users in another column than the schema's table.
     if options.user in table.columns:
         schema = schema.model_copy(update={"user": options.user})
     label = schema.label
     names = [*(column.name for column in schema.columns), label.name]
+    # A label such as "cat+dog" names one-hot columns, which are joined into one.
     # Give the table the schema's column names, where its own differ only in case or blanks.
     table = with_joined_label(table, label.name).naming([*names, *filter(None, [schema.user])])
     # This raises TableError if the table lacks the label.
     table.column(label.name, "--label")
+    # The schema's decimal sign and order of day and month apply where this table leaves them open.
     usual = Notation(schema.decimal, schema.day_first)
     rows = _Rows(table, [name for name in names if name in table.columns], options, note, usual)
     rows.clear({column.name: column.gap_codes for column in schema.columns if column.type == "number"})
@@ -210,6 +212,7 @@ def vectors_like(
                 f"skipped {count_of(len(unknown_rows), 'row')} whose class the schema does not have: {some_of(unknown)}"
             )
             rows.skip({row: f"the schema has no class {quoted(text)}" for row, text in unknown_rows.items()})
+    # The schema has already decided which gaps are filled, so this table's --gaps does not apply.
     rows.read_values(schema.columns, schema.user, fill=False, known=False)
     all_rows = list(range(len(rows.labels)))
     return rows.examples(schema, [all_rows])[0]
@@ -218,8 +221,11 @@ def vectors_like(
 class _Rows:
     """The rows of a table on their way to vectors. Each step skips the rows that it cannot use.
 
+    Call `clear`, then `read_quantities` or `read_classes`, then `read_values`, and last `examples`. The constructor's
+    `columns` only serve to detect the notation, which is the decimal sign and the order of day and month.
+
     Attributes:
-        contents: the parsed columns of `table`. Both are replaced whenever cells are emptied or rows are skipped.
+        contents: the parsed cells of `table` by column. Both are replaced when cells are emptied or rows are skipped.
         labels: class of each row as a string, or its quantity as float64 [n], once they are read.
         values: values of each row, float32 [n, values] with NaN for gaps, once they are read.
         origin: the rows of the table that these values come from, for the later checks of the data.
@@ -242,6 +248,7 @@ class _Rows:
     def clear(self, codes: GapCodes) -> bool:
         """Empty the cells that have a code for a gap, and return whether there were any."""
         table = without_codes(self.contents, codes)
+        # The same object comes back if no cell has a code.
         if table is self.table:
             return False
         self.table = table
@@ -298,6 +305,7 @@ class _Rows:
         for sentence in notes:
             self.note(sentence)
         missing = np.isnan(self.values)
+        # One column can become several values, such as one for each category. `span` is their slice of the vector.
         for column, span in positions_of(columns):
             if isinstance(column, CategoryColumn):
                 # An empty cell is encoded as all zeros, which is a valid input. It counts as missing only with `fill`,
@@ -305,6 +313,7 @@ class _Rows:
                 is_empty = ~self.values[:, span].any(axis=1, keepdims=True)
                 missing[:, span] = fill & is_empty
             elif column.gap is not None:
+                # `gap` is the number with which `examples` will fill this column's gaps.
                 missing[:, span] = False
         incomplete = np.flatnonzero(missing.all(axis=1) if fill else missing.any(axis=1)).tolist()
         if not incomplete:
@@ -329,6 +338,7 @@ class _Rows:
         """Say how many rows have a gap. This is a warning if they are many, or more than half of one class."""
         sentence = f"skipped {count_of(len(rows), 'row')} with a gap"
         of_class = ""
+        # Class names are stored as objects, and quantities as floats.
         has_classes = self.labels.dtype == object
         if has_classes:
             of_class = _describe_loss("class", self.labels.tolist(), rows, above=0.5)
@@ -340,7 +350,7 @@ class _Rows:
         return f"warning: {sentence}, {len(rows) / len(self.table):.0%} of all{of_class}{of_user}"
 
     def examples(self, schema: TableSchema, parts: Iterable[list[int]]) -> list[Examples]:
-        """Return the rows of each part, with gaps filled and labels named as in the schema."""
+        """Return the rows of each part, with gaps filled and labels named. The first also lists the skipped rows."""
         for column, span in positions_of(schema.columns):
             if not isinstance(column, CategoryColumn) and column.gap is not None:
                 values = self.values[:, span]
@@ -409,6 +419,7 @@ def _note_columns(schema: TableSchema, note: Note) -> None:
         )
     else:
         note(f"the label is {label.name}, with {len(label.classes)} classes")
+    # These two reasons mean that the person has left the column out, with --column or --without.
     unexpected = [column for column in schema.left_out if column.reason not in (NOT_CHOSEN, NOT_WANTED)]
     if unexpected:
         left_out = [f"{column.name} ({column.reason})" for column in unexpected]
@@ -442,7 +453,7 @@ def _check_names(table: Table, options: SourceOptions, label: str | None, user: 
 
 
 def _are_numbers(classes: Sequence[str] | None) -> bool:
-    """Return whether all classes may be levels of a quantity."""
+    """Return whether a model's classes may be levels of a quantity. That is also true if there are no classes."""
     try:
         return all(np.isfinite(float(name)) for name in classes or ())
     except ValueError:

@@ -4,13 +4,6 @@ Sites, such as hospitals, share no rows, so `fedbus site schema` derives the enc
 functions, `columns` maps each site's name to its summary of the same column. A summary counts the filled cells
 (`count`) and the empty ones (`gaps`), and contains `sums` for mean and deviation, or the `frequent` values. For
 privacy, sites hide values that fewer than `--min-count` rows have. `conflict` receives a sentence on each disagreement.
-
-In the schema, a column's `gap` is the number that fills its empty cells, which is the mean over all sites.
-
-A summary's `type` is "number", "date", "yes-no", "words" (categories), "text" (free text) or "id". Its `sums` contain
-one `Sums` for each number in a cell: the count (`summed`), the sum and the sum of squares. `moments` pools several of
-them into a mean and a deviation. `names_of(column)` names the model's inputs that a column becomes, such as one for
-each category.
 """
 
 from __future__ import annotations
@@ -61,6 +54,7 @@ class Input(NamedTuple):
 def merge_column(name: str, columns: BySite, sites: Sequence[str], conflict: Note) -> Input | LeftOutColumn:
     """Return a column of the schema for these sites, or the reason to leave it out."""
     # First rule out columns that cannot be inputs: ids, those on which sites disagree, free text, and hidden ones.
+    # The types are "number", "date", "yes-no", "words" (categories), "text" (free text) and "id".
     types = {column.type for column in columns.values()}
     if types == {"id"}:
         return LeftOutColumn(name=name, reason=ID)
@@ -79,6 +73,7 @@ def merge_column(name: str, columns: BySite, sites: Sequence[str], conflict: Not
     # The sites agree, so the type decides: yes and no become 1 and 0, words become categories, and the rest is scaled.
     types = {column.type for column in informative.values()}
     if "yes-no" in types:
+        # `moments` pools the sites' sums into a mean and a deviation. `gap` is the number that fills empty cells.
         mean, _ = moments(sums for column in informative.values() for sums in column.sums)
         return Input(YesNoColumn(name=name, gap=mean))
     if "words" in types:
@@ -93,15 +88,17 @@ def merge_column(name: str, columns: BySite, sites: Sequence[str], conflict: Not
 
 def _numbers_or_dates(name: str, informative: BySite, *, are_dates: bool) -> Input | None:
     """Describe a column by its pooled mean and deviation. Return None if the sums show only one value."""
-    # A cell may be an array, so this has the sums of all sites for each position in it.
+    # A cell may be an array. A site sends one `Sums` (count, sum and sum of squares) for each position in it, and this
+    # groups them by position.
     sums_by_value = [*zip(*(column.sums for column in informative.values() if column.sums), strict=False)]
     mean, deviation = moments(sums for value in sums_by_value for sums in value)
     if not deviation:
         return None
-    # Sites do not reveal their smallest and largest values, so the range is estimated from the deviation.
+    # Sites do not reveal their smallest and largest values, so the range reaches `SPREAD` deviations to each side.
     low = mean - SPREAD * deviation
     high = mean + SPREAD * deviation
     if are_dates:
+        # The model gets a date as the days since `first`.
         first = math.floor(min(max(low, _FIRST_DAY), _LAST_DAY))
         return Input(DateColumn(name=name, first=str(np.datetime64(first, "D")), gap=mean - first), sums_by_value)
     # `max` prefers any unit to the empty string of a site that names none.
@@ -121,6 +118,7 @@ def _misfit(columns: BySite, informative: BySite, sites: Sequence[str]) -> str:
     lacking = [site for site in sites if site not in columns]
     if lacking:
         return f"is missing at {listed(lacking)}"
+    # This describes differing types or units.
     if differing := difference(informative):
         return f"has {differing}"
     return ""
@@ -160,6 +158,7 @@ def _without_deviation(name: str, columns: BySite, conflict: Note) -> LeftOutCol
 
 
 def _summed(column: ColumnSummary) -> int:
+    """Return how many of a column's cells the site has included in its sums."""
     return column.sums[0].summed if column.sums else 0
 
 
@@ -169,6 +168,7 @@ def scaling_of(inputs: Sequence[Input]) -> Scaling:
     The inputs of a series, such as pixel1 and pixel2, share theirs if their magnitudes are similar. Inputs without
     sums, such as categories, get 0 and 1, which leave them as they are.
     """
+    # A column becomes one or several inputs of the model, such as one for each category. `names_of` lists them.
     # Both mappings are by the name of an input. `sums` contains the sums of all sites, and `scales` mean and deviation.
     sums = {name: value for column, by_value in inputs for name, value in zip(names_of(column), by_value, strict=False)}
     scales = {name: moments(sums.get(name, ())) for column, _ in inputs for name in names_of(column)}

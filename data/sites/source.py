@@ -3,11 +3,7 @@
 A site is an institution that trains on its own data, and `reading.py` creates its `SiteSource` from files. Each example
 has a key, a hash of its content, which decides its *side*: training or held out. A `Split` records how the keys were
 computed, so that a run divides the data alike after a restart.
-For a table, `Split.columns` names the columns that are hashed. `Keys` and `Rows` are arrays of keys and of indices.
-A *running text* is the whole text of one user for a language model, and is divided by `divide_texts`.
-
-Earlier versions of fedbus chose the side by an example's position in the file. Runs that began then keep that division
-(`Split.by_position`). For them, `Split.first_keys` records which example was at each position.
+A *part* is a set of examples of any type, such as a table. `Keys` and `Rows` are arrays of keys and of indices.
 """
 
 from __future__ import annotations
@@ -39,7 +35,7 @@ from fedbus.data.tables.spellings import folded
 from fedbus.data.tables.table import Table
 
 SitePart = Table | list[ImageSource] | Examples | Texts
-"""One of: a table (which may have texts), image files, prepared examples, or a mapping of running texts by user."""
+"""A table, image files, prepared examples, or `Texts`, which maps each user to a running text for a language model."""
 _NO_EXAMPLE = 0
 """Placeholder in `Split.first_keys` for a row of units such as "kg", which had a position but is no example."""
 
@@ -80,9 +76,12 @@ class SiteSource:
             raise PreparationError(
                 f"{len(self.data)} examples are too few to hold out a fifth", hint="add more examples"
             )
+        # A new split has no columns yet. Choose those that are hashed once, so that a later column changes no key.
         if isinstance(self.data, Table) and not split.columns:
             split = split.model_copy(update={"columns": tuple(key_columns(self.contents))})
         keys = self.keys_of(self.data, split)
+        # Earlier versions chose the side by an example's position in the file, and runs that began then keep that
+        # division. `first_keys` records which example was at each position.
         if split.by_position and not split.first_keys:
             skipped = [_NO_EXAMPLE] if self.has_unit_row else []
             split = split.model_copy(update={"first_keys": (*skipped, *keys.tolist())})
@@ -96,7 +95,9 @@ class SiteSource:
             return value_keys(part.values)
         if isinstance(part, list):
             return image_keys(part)
+        # `whole_table` belongs only to `data`. The test of identity tells that from a separate held-out table.
         table = self.whole_table if part is self.data and self.whole_table else part
+        # `folded` normalises the spelling of a name.
         wanted = {folded(name) for name in split.columns}
         names = [name for name in table.columns if folded(name) in wanted]
         # Keep only the key columns, because an array that the site leaves out may have another length than the table.

@@ -6,10 +6,6 @@ serves as a *gate*: a part whose label it finds implausible is *doubted*, and do
 
 Recent parts are stored separately, so that the operator can take a round or a website's visitor out again. Older ones
 are *merged* into one total. The solver also needs the Gram matrix of the features, to which a part adds its mean.
-
-A part is a record with its ``round``, its ``sender``, its class ``label``, its ``count`` of examples, their mean, and
-``is_doubted``. Features are scaled to length 1 before they are summed, and a total's ``length`` is the sum of their
-lengths before that.
 """
 
 from __future__ import annotations
@@ -43,10 +39,11 @@ class HeadMemory:
         names: the features of the class names, if the encoder reads texts. Each counts as an example of its class.
         gate: the weights of the head that the trusted examples alone give, if there are any.
         trusted: the number of trusted examples.
-        parts: a structured array with a record for each recent part, in the order of their rounds.
+        parts: a structured array with a record for each recent part, in the order of their rounds. A record has its
+            ``round``, ``sender``, class ``label``, ``count`` of examples, mean features, and ``is_doubted``.
         merged: the total of all other sums that count, with its Gram matrix.
         merged_vectors: the number of vectors in that matrix, each an example or the mean of a part.
-        merged_examples: the number of examples in ``merged``, whose own counts are weighted and so can be lower.
+        merged_examples: the number of examples in ``merged``. Its own counts add the parts' weights, which can be less.
         merged_doubts: the number of doubted examples that were dropped when their rounds were merged.
         first_removable: the first round of which nothing is merged.
     """
@@ -70,6 +67,7 @@ class HeadMemory:
 
     def with_trusted(self, features: Floats, labels: Integers) -> HeadMemory:
         """Return the first memory with the operator's examples, which from now on gate all new parts."""
+        # Each example becomes a part of its own, so that the Gram matrix has their true scatter.
         singles = (
             ClassSums.of([row], [label], self.shape.classes) for row, label in zip(features, labels, strict=True)
         )
@@ -86,11 +84,15 @@ class HeadMemory:
         return replace(self, parts=np.concatenate([self.parts, parts]))._within_limit()
 
     def with_total(self, total: ClassSums, number: int) -> HeadMemory:
-        """Return the memory with the total of round ``number``. It has its own Gram matrix, so it is merged at once."""
+        """Return the memory with a round's sums that include a Gram matrix, as users with many examples send them.
+
+        They are merged at once, so they pass no gate and cannot be taken out.
+        """
         return self._with_merged(total, number, vectors=total.examples, examples=total.examples)
 
     def without(self, removal: Removal) -> HeadMemory:
         """Return the memory without the parts of some rounds or visitors."""
+        # A part stores its visitor as a 64-bit number instead of a name.
         senders = np.array([sender_of(visitor) for visitor in removal.visitors], np.uint64)
         is_named = np.isin(self.parts["round"], removal.rounds) | np.isin(self.parts["sender"], senders)
         is_trusted = self.parts["round"] == _TRUSTED_ROUND
@@ -134,6 +136,7 @@ class HeadMemory:
             return solve_head(total, vectors, unit_rows(self.names)), float(np.median(lengths_of(self.names)))
         if total.examples == 0:
             return np.zeros(self.shape), 1.0
+        # Features are scaled to length 1 before they are summed. ``length`` is the sum of their lengths before that.
         return solve_head(total, vectors, None), total.length / float(total.counts.sum())
 
     def _within_limit(self) -> HeadMemory:

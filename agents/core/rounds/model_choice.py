@@ -11,6 +11,9 @@ The operator can overrule the scores in two ways, and later models are then comp
 - by a *removal*, a round without tasks that takes some *answers* (examples that visitors have labelled) out of the
   model. This needs a run with *class sums*, whose model is solved from stored sums of features instead of trained.
 
+A round is requested (``RoundStarted``), and then planned, which fixes the model that it starts from. It ends with a new
+model or a failure. The model's score comes later, possibly after further rounds have ended.
+
 The events alone decide, so gateways, views, exports and the garbage collector agree, also after a restart.
 ``browser_client/src/runs/model_choice.ts`` does the same for the dashboard.
 """
@@ -46,8 +49,8 @@ class RoundModel(NamedTuple):
     Attributes:
         parent: the round whose model it continues.
         answers: how many examples it has learned from. In a trained model, an example counts again in each round.
-        head: only with class sums: the counts of the answers. Those from before its round ``first_removable`` can no
-            longer be taken out.
+        head: only with class sums: the numbers of examples behind the solved linear head. Rounds before its
+            ``first_removable`` are merged into one total, and can no longer be taken out.
         sums: only with class sums: the reference to the stored sums.
     """
 
@@ -71,6 +74,7 @@ class ModelChoice:
     """
 
     def __init__(self, started: RunStarted) -> None:
+        # With class sums, even the base model is a solved head, and the server state contains its sums.
         answers = started.head.answers if started.head else 0
         base = RoundModel(started.base_model, parent=0, answers=answers, head=started.head, sums=started.server_state)
         self.models = {0: base}
@@ -87,7 +91,7 @@ class ModelChoice:
         self._ended: float = 0
         """No round up to this one can get a model any more."""
         self._decided: float = 0
-        """A late score of a round up to this one does not change the choice."""
+        """A late score of a round up to this one changes nothing, because a newer model or the operator has won."""
         self._merits: dict[int, float] = {}
         """The score of each round's model, with the sign that makes more better."""
         self._best = 0
@@ -147,6 +151,7 @@ class ModelChoice:
     def _fold_plan(self, plan: RoundPlanned) -> None:
         """Note a round's plan. If the operator has chosen its base model, share that model whatever its score is."""
         self.planned = plan.round
+        # Only the plan of a removal has ``without``.
         if plan.without:
             self.taken_out[plan.round] = plan.without
         origin = self.round_of(plan.base_model)
@@ -157,13 +162,14 @@ class ModelChoice:
             self._best = origin
             self._decided = plan.round - 1
             self._share(origin)
-            # Another program can start a round from a model that this run has not made.
+            # ``origin`` is also 0 for a model that this run has not made, so take the weights from the plan itself.
             self.weights = plan.base_model
 
     def _fold_model(self, published: ModelPublished) -> None:
         """Record a new model, and share it unless it has to wait for its score."""
         number = published.round
         head = published.head
+        # A solved head states its total, which a removal can lower. A trained model adds this round's examples.
         answers = head.answers if head else self.models[self.newest].answers + published.examples
         sums = published.server_state if head else None
         self.models[number] = RoundModel(published.model, self.newest, answers, head, sums)
@@ -185,6 +191,7 @@ class ModelChoice:
         self._merits[0] = criterion.merit(evaluated.base)
         merit = criterion.merit(evaluated.updated)
         self._merits[number] = merit
+        # A model that was not held back has already been shared, so its score decides nothing.
         if self.held_back.pop(number, None) is None:
             return
         # The operator can choose a model without a score. The base model always has one.

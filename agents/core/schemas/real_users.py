@@ -4,12 +4,7 @@ A real user explains a problem only with a code from this module, because the te
 
 A *site* is an invited institution, such as a hospital, and the *coordinator* runs the server. Before any run, a site
 sends a *summary* with counts and sums of its data. The site's operator may have to approve it, and each run (*study*).
-A site *holds back* data that have changed by so few rows that a comparison with its earlier answers would reveal them.
-These are not its *held-out* examples, on which it scores models: one half selects the best round, and one reports it.
-
-A *fit* is a regression that the server solves from the sites' sums, with one *step* in each round. In a survival model,
-an *event* is the observed outcome of a row. *Own code* is a training program that the sites supply. A site with a
-*privacy budget* adds noise to all that it sends, and several sites can *share* that noise under secure aggregation.
+A site scores models on its *held-out* examples, of which one half selects the best round, and the other reports it.
 """
 
 from __future__ import annotations
@@ -31,7 +26,7 @@ MAX_CELLS = 100_000
 MAX_SITE_BYTES = 4 << 20
 """Largest summary of a site's data, and largest evaluation."""
 EXCUSED = "excused"
-"""The value of ``UpdateRejected.attempt`` when the gateway abandons a site's task, so that the round goes on."""
+"""The value of ``UpdateRejected.attempt``, which otherwise names an upload, when a round gives up a site's task."""
 BINS = 256
 """Bins of the histograms from which the AUC is computed."""
 MAX_HALVINGS = 16
@@ -44,6 +39,7 @@ BinPart = tuple[Count, Count, Annotated[int, Field(ge=2, lt=2 << MAX_HALVINGS)],
 TRAINING_PREFIX = "train_"
 """Marks a metric of the training whose name would otherwise stand for a score on held-out examples."""
 
+# A site holds back data that have changed in so few rows that a comparison with its earlier results would reveal them.
 Waiting = Literal["undecided", "declined", "held_back"]
 WAITING: tuple[Waiting, ...] = get_args(Waiting)
 """The problems that a site's operator can end at any moment. They never make a run fail."""
@@ -89,12 +85,14 @@ PROBLEMS: dict[Problem, str] = {
     "other_unit": "a column of its table has another unit",
     "unknown_class": "it has a class that the run lacks",
     "unfit_data": "its data do not fit the model",
+    # Sites can train with their own code, which must be the program that the run names.
     "other_code": "it has other code than the run",
     "code_failed": "its code raised an error",
     "code_timeout": "its code exceeded the time limit",
     "wrong_shape": "its code returned a result of the wrong form",
     "not_finite": "its result has a NaN or an infinity",
     "too_large": "its update has values that are too large",
+    # Protection is secure aggregation of the updates.
     "unprotected": "it demands more protection than the run has",
     "other_run": "it takes part only in another run",
     "failed": "it has an error, which only its own log shows",
@@ -103,6 +101,9 @@ PROBLEMS: dict[Problem, str] = {
     "kept": "it keeps its scores to itself",
     "too_few": "it has too few held-out examples to share scores, or its own code reports too few",
     "no_evaluate": "its code has no function evaluate",
+    # These concern a fit: a regression that the server solves from the sites' sums, with one step in each round. An
+    # event is the observed outcome in a survival model. A site's rules are its limits on what the sums may reveal,
+    # such as --min-count, the fewest rows that a figure may describe.
     "one_class": "all its rows have the same class",
     "no_events": "none of its rows has an event",
     "negative_time": "it has a negative time",
@@ -110,6 +111,8 @@ PROBLEMS: dict[Problem, str] = {
     "few_cases": "it has fewer events, or rows of a class, than its --min-count",
     "many_steps": "it has answered as many steps as its rules allow",
     "refused_step": "its rules have refused a step that would rest on too few of its rows",
+    # A site with a privacy budget adds noise to all that it sends. Under secure aggregation, several sites can share
+    # the noise, so that each adds only a part of it.
     "needs_noise": "it has a privacy budget, and the run is not one that its noise can protect",
     "no_budget": "the run needs more of its privacy budget than is left",
     "own_noise": "it has not agreed to share its noise in this way",
@@ -128,6 +131,7 @@ WITHHELD: dict[Waiting, str] = {
     "held_back": "is held back, because the data have changed",
 }
 """Why a site does not send the summary of its present data. Each text follows "the summary"."""
+# Unlike a problem, a doubt is only a warning that accompanies the results of a site that has joined a run.
 Doubt = Literal[
     "changed_data", "no_full_class", "persons", "copies", "time", "leak", "other_finding", "few_rows", "few_cases"
 ]
@@ -225,6 +229,7 @@ class SiteState(Frozen):
         """Whether its summary has come, or why not."""
         if self.withheld is None:
             return "received" if self.summary else "none"
+        # ``summary`` is then an older one, which the text mentions unless the site has refused.
         has_earlier = self.summary and self.withheld != "declined"
         return f"received; a new one {WITHHELD[self.withheld]}" if has_earlier else WITHHELD[self.withheld]
 

@@ -3,13 +3,9 @@
 Such a *successor* (``fedbus run start --from``) takes only the model, and begins like any new run. The requester names
 only the *changes* to the earlier run's settings. ``forking.py`` builds on this to continue a run exactly.
 
-A run's examples are on the server, at *sites* (institutions such as hospitals), or with the *visitors* of a website.
-``has_real_users`` means one of the last two. Two kinds of models are solved from sums over the examples, and cannot be
-trained further: a *fit* is a statistical model of a table, and *class sums* give a linear head on frozen features.
-
-``started`` is always the earlier run's first event, and its round 0 is its base model. ``fields.X`` names a setting in
-a ``Draft`` of changes, and ``fields.X.to(value)`` is a draft that sets it. ``resolve_and_check`` completes the changes
-with the earlier settings. The ``check_…`` functions refuse what cannot be taken over from the earlier run.
+``started`` is always the earlier run's first event, and its round 0 is its base model. A successor is made in three
+steps: the changes are parsed, ``with_sites_of`` adds the participants, and ``successor_with`` adds model and data.
+The participants are simulated users, *sites* (institutions that keep their data), or the *visitors* of a website.
 """
 
 from __future__ import annotations
@@ -53,7 +49,7 @@ class Successor:
         scored: that model's round with its score, or ``None`` if it was not evaluated.
         warning: a sentence if no round was chosen and the newest model is clearly worse than the best, else empty.
         file: settings of the new run, and the sources of its data and model.
-        notes: sentences on what the sites of the new run do not take over, and on withdrawn sites.
+        notes: sentences on what the sites do not take over, and on sites that have trained the model but withdrawn.
     """
 
     run: str
@@ -90,10 +86,13 @@ async def successor_of(bus: EventBus, started: RunStarted, choice: RoundChoice, 
 
 
 def _parse_changes(earlier: RunConfig, changes: Settings) -> Draft:
-    """Return the changes as a ``Draft``, which holds only the chosen settings, under their names in ``RunConfig``."""
+    """Return the changes as a ``Draft``, which holds only the chosen settings, under their names in ``RunConfig``.
+
+    ``fields.X`` names a setting in a draft, and ``changed(fields.X.to(value))`` returns a copy that sets it.
+    """
     tables = config_names(changes)
     if earlier.sites:
-        # Python takes these sources as arguments of their own, such as ``code=``.
+        # The Python API takes these as plain arguments, such as ``code=``. A draft has them under ``sources``.
         arguments = {name: tables.pop(name) for name in SITE_SOURCES if name in tables}
         tables["sources"] = tables.get("sources", {}) | arguments
     return Draft(tables)
@@ -109,8 +108,8 @@ async def successor_with(bus: EventBus, started: RunStarted, choice: RoundChoice
 
     _check_same_model(started, changes)
     if earlier.sites and (number or earlier.skip_alone):
-        # For comparison, each site also trains a model on its data alone. After round 0, that model would start from
-        # what all sites have learned together, so the comparison is skipped. Older sites obey this setting too.
+        # For comparison, each site also trains a model on its data alone. If ``number`` is above 0, that model would
+        # start from what all sites have learned together, so the comparison is skipped.
         changes = changes.changed(fields.SKIP_ALONE.to(True))
     if fields.DATA in changes:
         run = _with_new_data(started, model, changes)
@@ -126,6 +125,7 @@ async def successor_with(bus: EventBus, started: RunStarted, choice: RoundChoice
 def _round_to_continue(started: RunStarted, choice: RoundChoice, changes: Draft) -> RoundChoice:
     """Return the chosen round, or 0 for a model that is solved from sums, because that cannot be trained further."""
     strategy = changes.get(fields.STRATEGY) if fields.STRATEGY in changes else started.config.strategy
+    # This strategy solves a linear head from each class's summed features.
     has_class_sums = strategy == CLASS_SUMS
     if started.config.visitors and has_class_sums != started.config.has_class_sums:
         raise RunFileError(
@@ -135,7 +135,7 @@ def _round_to_continue(started: RunStarted, choice: RoundChoice, changes: Draft)
     if has_class_sums:
         _check_new_sums(started, choice)
         return 0
-    # The result of a fit depends only on the rows, so its successor is the same study from its beginning.
+    # A fit is a statistical model of a table. It depends only on the rows, so its successor solves it from the start.
     return 0 if started.config.fit else choice
 
 
@@ -145,6 +145,7 @@ def _with_new_data(started: RunStarted, model: Ref, changes: Draft) -> PreparedR
         raise RunFileError(
             f"a fit of other data takes nothing from {started.run}", hint=f"start it with `sources.model={fit}`"
         )
+    # This completes the changes with the earlier run's settings, and validates the result.
     run = resolve_and_check(changes, earlier=started.config)
     return replace(run, sources=DataForModel(run.files, started.artifacts, model, started.dataset))
 
@@ -152,6 +153,7 @@ def _with_new_data(started: RunStarted, model: Ref, changes: Draft) -> PreparedR
 async def _with_same_data(bus: EventBus, started: RunStarted, model: Ref, changes: Draft) -> PreparedRun:
     """Return a run that reuses the earlier run's stored dataset and artifacts, with ``model`` as its base model."""
     _check_same_partition(started, changes)
+    # A run on stored objects names them in a setting, in place of the paths of files.
     objects = objects_of(started).model_copy(update={"base_model": model.name})
     run = resolve_and_check(changes.changed(STORED_OBJECTS.to(objects)), earlier=started.config)
     await check_held_back(bus, started, model, run.config)
@@ -173,12 +175,13 @@ def _check_new_sums(started: RunStarted, choice: RoundChoice) -> None:
 
 
 async def with_sites_of(bus: EventBus, started: RunStarted, changes: Draft) -> Draft:
-    """Return the changes, completed with the new run's sites or with its number of visitors in a round (its places).
+    """Return the changes, completed with the new run's sites or with its number of visitors in a round.
 
     Raises:
         FedbusError: a site has no valid invitation, or the changes move the data between server and sites.
     """
     config = started.config
+    # A place is one visitor's task in a round. This derives the number of users from the places, if the run has any.
     changes = with_places(changes, config)
     if changes.is_on(fields.VISITORS) and not config.visitors:
         raise RunFileError(
@@ -191,12 +194,14 @@ async def with_sites_of(bus: EventBus, started: RunStarted, changes: Draft) -> D
             raise RunFileError(f"{started.run} has no own code", hint="start a new run with `sources.code`")
         return changes
     changes = _without_files(started, changes)
+    # The sites are those of the earlier run by default. Only a live bus can check their invitations.
     assert isinstance(bus, Bus | SiteDirectory), "simulations have called check_on_server"
     return await with_invited(bus, changes.with_defaults(fields.SITES.to(config.sites)))
 
 
 def _without_files(started: RunStarted, changes: Draft) -> Draft:
     """Replace new code for the sites by its digest. Refuse every other change to their data or model."""
+    # Only a run whose sites train with their own code has a digest. ``written`` returns the path as it was given.
     if started.config.code_digest and fields.CODE in changes:
         digest = code_digest(str(changes.written(fields.CODE)))
         changes = changes.without(fields.CODE).changed(fields.CODE_DIGEST.to(digest))
@@ -211,7 +216,7 @@ def _without_files(started: RunStarted, changes: Draft) -> Draft:
 
 
 def check_on_server(started: RunStarted) -> None:
-    """Raise DataAtSitesError if a run cannot be forked or simulated again, because its sites keep the data."""
+    """Refuse to fork or simulate a run whose examples stay with sites or visitors, or which needs its own code."""
     if started.config.has_real_users:
         raise DataAtSitesError(
             f"the examples and states of {started.run} stay at its {'sites' if started.config.sites else 'visitors'}",
@@ -238,7 +243,7 @@ async def check_held_back(bus: EventBus, started: RunStarted, model: Ref, config
     if not config.held_back or not changed:
         return
     manifest = await read_document(bus, started.artifacts, ArtifactManifest)
-    # The initial weights of the artifacts are safe, because no run has trained them.
+    # The file ``TRAINABLE`` has the model's initial weights. They are safe, because no run has trained them.
     if model.sha256 != manifest.files[TRAINABLE].sha256:
         raise RunFileError(
             f"{changed[0]} cannot be changed, because the new run would hold back examples on which the model of "
@@ -268,6 +273,7 @@ def _check_same_partition(started: RunStarted, changes: Draft) -> None:
     if started.config.visitors and fields.SOURCES in changes:
         raise RunFileError(f"the new run has the classes and the held-out examples of {run}", hint="name no files")
     changed = [path for path in changes.paths() if _decides_partition(path)]
+    # Sites and visitors (real users) bring their own examples, so they have no partition to keep.
     if changed and not started.config.has_real_users:
         raise RunFileError(
             f"{changed[0]} cannot be changed, because the new run uses the partition of {run}",

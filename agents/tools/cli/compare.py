@@ -42,6 +42,8 @@ METHOD = (
 )
 
 
+# Edge sites (``sources.sites``) cannot be simulated, and the command chooses seeds and strategies itself. ``has_code``
+# adds the options for a custom training program.
 @with_settings(has_code=True, without=["sources.sites", "seed", "strategy", "strategy_settings"])
 def compare(
     first: Annotated[str, typer.Argument(metavar="A", help=f"A method: {METHOD}.")],
@@ -101,15 +103,19 @@ def compare(
     for letter, side in (("A", planned.first), ("B", planned.second)):
         console.print(f"{letter}: {side.name}", soft_wrap=True)
     recordings = RunRecordings(out / RUNS, *planned.earlier_folders)
+    # ``state`` has the scores of the finished runs, and the problems of the failed ones.
     state, interrupted = simulate_and_show(
         planned.runs, recordings, workers, lambda state: _so_far(replace(planned, scores=state.scores)), cluster=cluster
     )
     result = replace(planned, scores=state.scores)
+    # The last argument names what distinguishes the runs of one method.
     write_methods(out, result.methods, "seeds")
-    # ``result`` has the first measure. By default, the runs' own criteria and the measures of a rare class follow it.
+    # ``result`` has the first measure. Without --metric, further tables show the measures by which the runs select
+    # their best rounds, and those of a rare class.
     further = wanted_measures[1:] if wanted_measures else further_measures(result.finished)
     shown = [result, *(replace(result, measure=measure) for measure in further)]
     for comparison in shown:
+        # ``result`` itself is the first table, and the only one to which --detect applies.
         if comparison is not result:
             console.print()
         if not comparison.pairs:

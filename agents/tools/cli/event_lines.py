@@ -1,18 +1,11 @@
 """Describe an event of a run in one line, for ``fedbus watch`` and ``fedbus demo``.
 
 ``log_line`` has the few lines that a log needs, and ``detailed_line`` adds those of a live display. Both get the run's
-*view*, which is its state after the event. Some lines belong to one kind of run:
+*view*, which is its state after the event.
 
-- A *real user* is a site, which scores each model on its own examples. For comparison, it also trains a model *alone*.
-  A *fit* is a statistical model whose iterations are the rounds.
-- *Visitors* train in the *pages* of a website, which use one of the run's models. Their labelled examples are
-  *answers*. Their tasks are *places* that anybody can take (``has.places``), so the client identifies a visitor.
-- With secure aggregation, updates are masked and report no counts (no ``has.user_figures``). *Helpers* check the
-  *seals*, which are the encrypted seeds of the masks, and then send the sum of the masks.
-
-``view.visitors`` is None without visitors. Its ``choice`` has the ``round`` whose model the pages use, the rounds whose
-models are ``held_back`` from them, and those in which the operator has ``taken_out`` earlier answers. The operator can
-also *go back* to an earlier model. Round 0 is the base model. ``noun_of`` names a run's examples, such as "images".
+A run starts, and labels its examples if the server has them. Each round is then requested (started), planned, and
+closed once it has its updates. Its model is published and evaluated. Round 0 is the base model. The users are
+simulated, or *sites* (institutions that keep their data, ``view.real_users``), or the *visitors* of a website.
 """
 
 from __future__ import annotations
@@ -70,6 +63,7 @@ def log_line(stored: Stored, view: RunView) -> str | None:
     match stored.event.data:
         case RunStarted() as data:
             return _start_line(data, view)
+        # A helper is a party that removes the masks from the sum of the updates in secure aggregation.
         case HelperJoined() as data:
             return f"helper {data.helper} joined, with the key {data.signed.key}"
         # A site has accepted the run, or has named the ``problem`` that keeps it out.
@@ -83,13 +77,14 @@ def log_line(stored: Stored, view: RunView) -> str | None:
         case UpdateRejected() as data if data.attempt == EXCUSED:
             return f"round {data.round} goes on without {data.user}: {data.reason}"
         case ImagesLabelled() as data:
-            # The notice comes with the first user, so that the operator can cancel a long labelling.
+            # Each user has one such event. Show the labeller's notice with the first, while cancelling still saves
+            # time. The totals follow with the last.
             notice = data.notice if len(view.labelled) == 1 else ""
             return "; ".join(filter(None, (_labelling_line(view), notice))) or None
         # Late and repeated updates are rejected in normal operation, so they get no line.
         case UpdateRejected() as data if data.code not in HARMLESS_REJECTIONS:
             return _rejection_line(data, view)
-        # A healthy long round is also extended. That needs no warning.
+        # A round that still makes ``progress`` at its deadline is also extended, but needs no warning.
         case RoundExtended(progress=False) as data:
             return f"round {data.round}: no quorum yet, extended until {data.deadline.astimezone():%H:%M:%S}"
         # A round that closes before its deadline is routine, and only ``detailed_line`` reports it.
@@ -102,11 +97,12 @@ def log_line(stored: Stored, view: RunView) -> str | None:
             verb = "was dropped" if view.has.survives(data.code) else "failed"
             code = f" [{data.code}]" if data.code else ""
             return f"round {data.round} {verb}: {data.reason}{code}"
-        # The operator has returned to an earlier model. ``shared_round`` is the round whose model the pages now use.
+        # The operator has returned to an earlier model. The website's pages now use that of ``shared_round``.
         case RoundPlanned() as data if view.visitors and data.round in view.visitors.went_back:
             return f"round {data.round} goes back to {name_of(view.visitors.shared_round)}"
         case ModelPublished() as data if view.visitors:
             return _visitors_model_line(data, view.visitors, has_classes=view.has.classes)
+        # A fit is a statistical model, whose solver takes one iteration in each round.
         case ModelPublished(fit=FitProgress(begins_again=True)) as data:
             return f"round {data.round}: the fit begins again, because a site has left, returned or changed its rows"
         case ModelPublished() as data:
@@ -114,7 +110,8 @@ def log_line(stored: Stored, view: RunView) -> str | None:
             return _own_accuracy_line(view, data.round - 1)
         case ModelEvaluated() as data:
             return _evaluation_line(data, view) + _held_back_clause(view, data.round)
-        # No site has sent scores. Sites may keep them, so the line does not call this a failure.
+        # No site has sent scores, which only the wording of the reason shows. Sites may keep their scores, so the line
+        # does not call this a failure.
         case EvaluationFailed() as data if data.reason.startswith("no scores"):
             updates = number_of(view.rounds[data.round].counted, "updates")
             return f"round {data.round}: new model of {updates}, no scores"
@@ -145,7 +142,9 @@ def _start_line(data: RunStarted, view: RunView) -> str:
 
 
 def _visitors_model_line(data: ModelPublished, visitors: VisitorsView, *, has_classes: bool) -> str:
-    """Describe a model that visitors have trained, or one from which the operator has removed answers."""
+    """Describe a model of a run with visitors. Their *answers* are the examples that they have labelled."""
+    # A removal is a round without training, in which the operator takes earlier answers out of the model.
+    # ``parts_in`` names the rounds and visitors that these came from.
     removal = visitors.choice.taken_out.get(data.round)
     source = f"without {parts_in(removal)}" if removal else f"of {number_of(data.updates, 'visitors')}"
     line = f"round {data.round}: new model {source}"
@@ -162,7 +161,7 @@ def _visitors_model_line(data: ModelPublished, visitors: VisitorsView, *, has_cl
 
 
 def _held_back_clause(view: RunView, number: int) -> str:
-    """Return a clause if pages do not get the model of this round, or an empty string."""
+    """Return a clause if the website keeps an older model, because this one is worse or has no score, or else ""."""
     if view.visitors is None or number not in view.visitors.choice.held_back:
         return ""
     choice = view.visitors.choice
@@ -183,8 +182,9 @@ def _best_clause(view: RunView) -> str:
     quality = best_text(view, better)
     if better.round:
         return f"; the best model is that of {better.name}: {quality}"
+    # The best round is 0, the base model. ``choice_note`` is empty unless a round beats it on all held-out examples.
     if choice_note(better.round, view.merits):
-        # The base model won on the half of the held-out examples that chooses, but a round is better on all of them.
+        # Only half of those examples select the best model, so "no round was better" would be wrong here.
         return f"; the best model is {better.name}: {quality}"
     newest = view.newest_evaluation
     is_worse = newest is not None and is_clearly_worse(newest.updated, better)
@@ -197,26 +197,31 @@ def detailed_line(stored: Stored, view: RunView) -> str | None:
     match stored.event.data:
         case RoundStarted() as data:
             return f"round {data.round} started"
-        # With visitors, the number of tasks says nothing about who will take part.
+        # With visitors, tasks are *places* that anybody may take, so their number does not show who will take part.
         case RoundPlanned() as data if not view.has.places:
             # An asynchronous round may assign no new tasks, and wait for those that are carried over.
             earlier = "" if data.users else f"; {data.carried} of earlier rounds can count"
             return f"round {data.round} planned: {number_of(data.users, 'tasks')}{earlier}"
         # The server has no labels of sites and visitors, and does not learn how many examples they have trained.
+        # The ``user`` of a visitor's update only names the place, so the line shows the client.
         case UpdateSubmitted() as data if not view.has.labels:
             return f"round {data.round}: update of {data.client if view.has.places else data.user}"
+        # With secure aggregation, updates are masked and report no counts (``user_figures``).
         case UpdateSubmitted() as data:
             trained = f"{data.metrics.trained_images} {noun_of(view)} trained" if view.has.user_figures else "masked"
             return f"round {data.round}: {marked_user(view, data.user)} by {data.client}, {trained}"
         case RoundClosed() as data if data.reason != "deadline":
             return f"round {data.round} closed: {number_of(data.accepted, 'updates')} accepted, {data.missing} missing"
+        # After a masked round has closed, each helper checks that it can open the seals, the encrypted seeds of the
+        # masks. It then sends the sum of the masks.
         case SealsChecked() as data:
             bad = f", and leaves out {first_of(data.bad, SHOWN_REJECTIONS)}" if data.bad else ""
             answer = f"refuses: {data.refusal}" if data.refusal else f"checked the seals{bad}"
             return f"round {data.round}: helper {data.helper} {answer}"
         case MasksSummed() as data:
             return f"round {data.round}: helper {data.helper} sent its sum of masks"
-        # The log's line has more to say about a head that is solved from visitors' answers, and a fit that restarts.
+        # Two kinds of model get the log's line, which says more: a linear head that is solved from visitors' examples
+        # (this case), and a statistical model that begins again (the last case).
         case ModelPublished() as data if data.head and view.has.shared_model:
             return log_line(stored, view)
         case ModelPublished() as data if not (data.fit and data.fit.begins_again):
@@ -235,6 +240,7 @@ def _labelling_line(view: RunView) -> str | None:
     labelled = number_of(labels.labelled_images, noun_of(view))
     reasons = ", ".join(f"{count} {reason.replace('_', ' ')}" for reason, count in labels.dropped.most_common())
     if view.started is not None and view.started.config.labelling.provider == "model":
+        # This rewords the reason with the code "unknown" in the joined text.
         reasons = reasons.replace("unknown", "that the labeller was unsure of; see FEDBUS_LABELLER_MIN_PROBABILITY")
     line = f"labelled {labelled} of {number_of(view.users, 'users')}, {labels.dropped.total()} dropped"
     return f"{line} ({reasons})" if reasons else line
@@ -262,7 +268,10 @@ def _own_accuracy_line(view: RunView, round_number: int) -> str | None:
 
 
 def _real_user_line(data: UserEvaluated, view: RunView) -> str | None:
-    """Return a site's score beside its best one alone. If it has none, return why, unless the last round said so."""
+    """Return a site's score, beside that of the best model which it has trained alone on its own data.
+
+    Without a score, return the reason, unless the previous round had the same one.
+    """
     user = view.real_users[data.user]
     model = f"round {data.round}" if data.round else "base model"
     if data.score is None:
@@ -273,7 +282,7 @@ def _real_user_line(data: UserEvaluated, view: RunView) -> str | None:
     measure = leading_measure(view.criterion, data.score)
     line = f"{model} at {data.user}: {measure.named(measure.of(data.score))}"
     if best := user.best_alone(measure):
-        # For a measure that the site's own code invents, it is unknown whether more is better.
+        # ``best`` is a round. If it is unknown whether more of the measure is better, it is simply the newest one.
         label = "alone at best" if measure.is_criterion else "alone"
         line += f", {label} {measure.text(measure.of(user.alone[best]))}"
     return line
@@ -285,6 +294,7 @@ def _evaluation_line(data: ModelEvaluated, view: RunView) -> str:
     before = metric.of(data.base)
     after = metric.of(data.updated)
     examples = f"held-out {noun_of(view)}"
+    # ``users`` lists the sites whose scores were pooled. It is empty if the server has evaluated the model.
     if data.users:
         examples += f" of {number_of(len(data.users), 'sites')}"
     # A *criterion* is a measure such as F1, or the recall of one class. The line adds the one that selects the best
@@ -301,6 +311,7 @@ def _evaluation_line(data: ModelEvaluated, view: RunView) -> str:
         line += f" ({metric.change(after - before)})"
     line += further
     shown = {metric.name, criterion.name} if criterion else {metric.name}
+    # Side measures are those that cannot select a best round, such as the mean error.
     others = {**data.updated.side_measures(), LOSS: LOSS.of(data.updated)}
     for measure, value in others.items():
         if value is not None and measure.name not in shown:
@@ -310,6 +321,7 @@ def _evaluation_line(data: ModelEvaluated, view: RunView) -> str:
 
 def _round_figures(round_: RoundView, view: RunView) -> str:
     """Return a text such as "9 of 10 updates, 1 rejected, ε 2.5, 3.1 s"."""
+    # A round in which the operator takes visitors' examples out of the model has no tasks.
     is_removal = view.visitors is not None and round_.number in view.visitors.choice.taken_out
     text = "no new updates" if is_removal else f"{round_.counted} of {round_.users} updates"
     if round_.rejections:
@@ -320,6 +332,7 @@ def _round_figures(round_: RoundView, view: RunView) -> str:
     seconds = seconds_between(round_.planned_at, round_.published_at) if round_.number == 1 else round_.seconds
     if seconds is not None:
         text += f", {seconds:.1f} s"
+    # ``rules`` is the aggregator's state of the round, which has the event that published its model.
     published = round_.rules.published
     if published and published.negative_variances:
         variances = number_of(published.negative_variances, "variances")

@@ -3,10 +3,8 @@
 The rows are first built for an ordinary run with simulated users. The flags in ``summary.has`` then adapt them to other
 kinds of runs. A function that needs more than the summary opens its own connection to the bus with ``reached``.
 
-The ``summary`` is the run's entry in the list of runs: its events ``started`` and ``finished``, its number of
-``models``, and the ``score`` of the round ``evaluated``. Its *metric* is the main score, such as accuracy, and
-its *criterion* selects the ``best`` round. The ``halves`` of that round are its scores on two halves of the held-out
-examples, of which one has selected the round, and the other measures it without that bias.
+The ``summary`` is the run's entry in the list of runs, with its first and last event and its latest score. A row's
+label is also its key, by which the functions ``_for_…`` replace or drop it. So a new label must be changed there too.
 """
 
 from __future__ import annotations
@@ -53,7 +51,7 @@ _OTHER_ROWS: dict[str, Any] = {
 """Settings that have rows of their own, so that ``further_settings`` omits them. This is a pydantic ``exclude``."""
 
 
-@for_researchers
+@for_researchers  # The command also works through the gateway, without a login at the broker.
 def run_show(
     run: RunArgument,
     toml: Annotated[
@@ -120,6 +118,7 @@ def _status_rows(summary: ListedRun) -> dict[str, str]:
 
 
 def _score_rows(summary: ListedRun) -> dict[str, str]:
+    """Return the rows on the model's quality. The *metric* is its main measure, such as the accuracy."""
     metric = summary.has.metric
     score = summary.score
     if score is None:
@@ -132,6 +131,7 @@ def _score_rows(summary: ListedRun) -> dict[str, str]:
         rows["class means"] = means
     rows |= best_row(summary)
     # Early stopping decides on one half of the held-out examples, so the shown scores are those of the other half.
+    # The server always halves its own examples. Without any, only an actual score shows whether there are halves.
     has_halves = summary.has.held_out or (summary.best and summary.best.halves)
     if summary.has_stop_rule and has_halves:
         rows["measured on"] = REPORT_HALF
@@ -145,9 +145,11 @@ def _setting_rows(started: RunStarted) -> dict[str, str]:
         rows["partition"] = started.partition
     rows |= _closing(config)
     rows["labels"] = config.labelling.provider
+    # The provider "truth" takes the dataset's own labels.
     if config.labelling.provider == "truth" and config.labelling.error_rate:
         rows["labels"] += f", {100 * config.labelling.error_rate:.3g}% wrong on purpose"
     rows["strategy"] = config.strategy
+    # Without a batch size, each training step takes one image and its augmented copies.
     steps = config.steps
     batch = f"{steps.augmentations} augmented copies" if steps.batch_size is None else f"batch size {steps.batch_size}"
     epochs = number_of(config.training.epochs, "epochs")
@@ -208,7 +210,9 @@ async def _for_visitors(summary: ListedRun, rows: dict[str, str]) -> dict[str, s
     rows["users"] = f"{users} in a round, each with up to {examples_per_user(summary.started)}"
     rows["quorum"] = f"{config.quorum.fraction:.0%}, without a deadline"
     if summary.score:
+        # This is the score of the model that the website uses, which need not be the newest.
         rows[view.has.metric.name] += f" on held-out examples, with {name_of(summary.evaluated)}"
+    # The row "users" already shows ``visitors.places``, the number of visitors in a round.
     unused = {"labels", "partition", "visitors.places"}
     if not view.has.held_out:
         unused.add(view.has.metric.name)
@@ -258,7 +262,7 @@ def examples_per_user(started: RunStarted) -> str:
     # A partition such as by-user keeps the dataset's own users, and the setting only caps their examples.
     if scheme.startswith("by-"):
         return f"up to {examples}"
-    # These partitions give the users unequal numbers of examples.
+    # These partitions give the users unequal numbers of examples. So does any with a second scheme after a "+".
     has_average = "+" in scheme or scheme.startswith(("dirichlet-split", "niid-dirichlet", "label-quantity"))
     return f"an average of {examples}" if has_average else examples
 
@@ -270,7 +274,8 @@ def best_row(summary: RunSummary) -> dict[str, str]:
     if best is None or not text:
         return {}
     shown = summary.shown_score(best)
-    # A merit is a score for which more is better. The best model was chosen on one half of the held-out examples.
+    # The criterion is the measure that ranks rounds, and its merit is signed so that more is better. It has picked the
+    # best round on the ``selection`` half of the held-out examples, so the newest score can be higher on the others.
     if best.halves and summary.score and best.criterion.merit(summary.score) > best.criterion.merit(shown):
         selected = criterion_text(best.criterion, best.halves.selection)
         return {"chosen": f"{text}: the best on the half of the held-out examples that chooses a model ({selected})"}

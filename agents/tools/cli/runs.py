@@ -5,10 +5,6 @@ The operator reaches the broker directly. A *researcher* reaches only the gatewa
 
 A run trains with simulated users, with *sites* that keep their data (``--sites``), or with the *visitors* of a website.
 *Edge sites* (``--site``) are an older kind of site with a broker of their own, whose users join the simulated ones.
-
-The options become a *request*, whose ``draft`` has only the chosen settings. Preparing it gives the run's complete
-config, with the sources of its data and model. With ``--from``, the run is the *successor* of an earlier one instead.
-In a run with *class sums*, visitors send the summed features of the examples that they have labelled, their *answers*.
 """
 
 from __future__ import annotations
@@ -57,6 +53,8 @@ _QUORUM = all_settings()["quorum.fraction"]
 round_app = typer.Typer(no_args_is_help=True, help="Start rounds of a run.")
 
 
+# ``with_settings`` adds an option for each setting of a run, and passes their values in ``options``. ``has_sites``
+# includes those for invited sites. ``users`` overrides that option, so that a run of only edge sites can set it to 0.
 @for_researchers
 @with_settings(
     has_sites=True,
@@ -78,6 +76,7 @@ def run_start(
     Start its first round with fedbus round start, or add --start-round. Later rounds start automatically.
     """
     run = valid_token(name or new_run_name())
+    # With --from, the run is the successor of an earlier one, and ``choice`` is the round whose model it continues.
     choice = round_to_start_from(from_run, from_round, config_file)
     if is_recording_name(Path(from_run)):
         raise typer.BadParameter(
@@ -88,6 +87,7 @@ def run_start(
         return
     for edge in options["site"] or ():
         _check_is_edge_file(edge)
+    # The request's ``draft`` has only the chosen settings. Preparing it adds the defaults, the data and the model.
     request = request_of(options, config_file)
     has_sites = request.draft.is_on(fields.SITES)
     if researchers_address() and not has_sites:
@@ -112,6 +112,7 @@ async def _checked(run: str, request: RunRequest) -> RunRequest:
     """
     async with reached("cli", writes=True) as bus:
         await check_free(bus, run)
+        # A broker that was restored from a backup has lost the effect of later commands.
         await warn_of_restore(bus)
         return await request.at_invited(bus)
 
@@ -126,6 +127,7 @@ async def _start_from(
 ) -> None:
     async with reached("cli", writes=True) as bus:
         successor = await successor_of_options(bus, await find_run(bus, from_run), choice, options)
+        # ``file`` is the prepared run, with its settings and sources.
         await _begin(bus, run, successor.file, start_round, successor=successor)
 
 
@@ -229,9 +231,12 @@ async def round_start(
     """
     request = RoundStarted(run=run, round=number, quorum=quorum, deadline_s=deadline, fraction=fraction)
     async with reached("cli", writes=True) as bus:
+        # This is true if --round, --quorum, --deadline or --fraction differs from its default.
         has_settings = request != RoundStarted(run=run, round=1)
         # ``--without`` and ``--from`` repair a run with visitors, instead of starting a round in the usual way.
         if without:
+            # This needs a model that is solved from summed features (class sums). The examples that visitors have
+            # labelled (answers) can then be subtracted again.
             if has_settings or from_round is not None:
                 raise typer.BadParameter("--without takes no other option")
             rounds = [int(part) for part in without if part.isdecimal()]

@@ -4,9 +4,9 @@ A *study* is a request of the coordinator: a run, or the summary of the site's d
 into the ``StudyBook`` in its folder, and reads the decisions from there, so these commands need no connection. An
 approval holds for one exact content. The ``Ledger`` has the privacy budget that each study has spent.
 
-A *site* is an institution with its own data, and the *coordinator* runs the server. A ``Decision`` is what the owner
-has entered. A *verdict* is what now holds for a request: "approved", "declined", "undecided", or "unasked" if it needs
-no approval. A request's ``digest`` identifies its content, ``lines`` describe it, and ``progress`` words its state.
+A *site* is an institution with its own data, and the *coordinator* runs the server. A request's *verdict* begins as
+"undecided", or as "unasked" if the site needs no approvals. The owner's ``Decision`` makes it "approved" or "declined".
+An approved request needs another approval if its content, which ``digest`` identifies, is replaced.
 """
 
 from __future__ import annotations
@@ -72,6 +72,7 @@ def _book_in(folder: Path) -> StudyBook:
 
 def _print_table(book: StudyBook) -> None:
     requests = book.requests()
+    # Only a site with a privacy budget has a ledger.
     ledger = Ledger.of_site(book.folder)
     headings = ["study", "asked by", "on", "decision", "state"]
     if ledger:
@@ -97,6 +98,7 @@ def _print_table(book: StudyBook) -> None:
 def _decision(book: StudyBook, request: Request) -> str:
     """Describe the owner's decision. The verdict "unasked" means that the site takes part without an approval."""
     verdict = book.verdict(request)
+    # A stored decision can be about earlier content, so it is shown only if the verdict rests on it.
     decision = book.load(request.name, Decision)
     if decision and verdict in ("approved", "declined"):
         return f"{'approved' if decision.approves else 'refused'} by {decision.by}"
@@ -118,6 +120,7 @@ def _print_study(book: StudyBook, request: Request) -> None:
         _print("note: the site has paid for a summary before, and studies work without a new one")
     elif request.renewals:
         _print("note: it has had all the answers that you approved, and a new approval allows as many again")
+    # These lines describe what the coordinator asks for.
     for line in request.lines:
         _print(line)
     # Misfits are sentences on the cells of the site's table that the study does not expect.

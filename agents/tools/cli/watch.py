@@ -83,7 +83,8 @@ async def watch(
             with run_display(run, since=since) as display:
                 status = (await follow_to_the_end(bus, display)).status
             details = None
-            # The summary needs an object that a broker can have lost.
+            # After the end, print reasons to doubt the scores, and the results of rare classes.
+            # This loads the results by class, and also stores them in the view. The broker may have lost them.
             with contextlib.suppress(ObjectMissingError, ObjectCorruptError):
                 details = await read_details(bus, display.view)
             print_warnings(run_doubts(display.view, details))
@@ -130,6 +131,7 @@ async def follow_to_the_end(
     news = _live_news(bus, display, no_client, logs) if isinstance(bus, Bus) else background(_show_absent(bus, display))
     async with news, background(draw()), bus.follow(events_of(run)) as items:
         async for item in items:
+            # ``CaughtUp`` is no event. It separates the stored events from new ones.
             if isinstance(item, CaughtUp):
                 caught_up.set()
             else:
@@ -181,13 +183,16 @@ class RunDisplay:
         self._live = live
         self._latest = deque[str](maxlen=LATEST_LINES)
         self._missing: Sequence[str] = ()
+        """Lines on what the run is waiting for, such as a client."""
         self._printed = set[str]()
+        """Those of them that a log has already printed."""
         self._printed_at = self._news_at = time.monotonic()
         """When the log got its latest line, and when the latest event or progress of a client arrived."""
 
     def add_event(self, stored: Stored) -> None:
         """Apply the run's next event, and show its line."""
         self._news_at = time.monotonic()
+        # ``fold`` returns False for an event that the view ignores, such as a repeated one.
         if not self.view.fold(stored) or stored.sequence <= self._since:
             return
         line = log_line(stored, self.view) if self._live is None else detailed_line(stored, self.view)
@@ -222,6 +227,7 @@ class RunDisplay:
         """Redraw a live display until cancelled. Without one, print the progress whenever no line came for a while."""
         if self._live is not None:
             await keep_drawing(self._live, self.picture)
+        # Only a log gets here, because the drawing never returns. ``progress_at`` is the time of its last such line.
         progress_at = 0.0
         while True:
             await asyncio.sleep(LOG_CHECK_S)

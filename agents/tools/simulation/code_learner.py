@@ -2,14 +2,8 @@
 
 One child serves all users of this process, so each task first selects its user there. Code with ``load`` reads each
 user's file itself, and keeps the result. Other code gets the examples from fedbus before each task.
-A *state* is what the code passes on from one training of a user to the next.
-
-A *site* is an institution that runs the same code on its real data. Each call to the child is a message: ``Select``
-chooses the user, ``Load`` runs ``load``, and ``Take`` hands over examples. The last two answer with the numbers of
-``training`` and ``held_out`` examples. ``Train`` and ``Evaluate`` run these functions of the code.
-
-``shared`` has what all tasks of a round share: their settings (``spec``), the ``base`` parameters, the users' states,
-and with SCAFFOLD the server's ``control`` variate. ``OwnCode.data`` has each user's file if the code has ``load``.
+Each call to the child is a message, such as ``Select`` or ``Train``. A *site* is an institution that would run the same
+code on its real data.
 """
 
 from __future__ import annotations
@@ -102,7 +96,7 @@ class SimulatedCodeLearner(SimulatedLearner):
         return process
 
     def train(self, tasks: Sequence[TaskAssigned], shared: RoundInputs) -> Iterator[TrainedUpdate]:
-        """Train the tasks of a round, and yield their updates in the same order."""
+        """Train a round's tasks, and yield their updates in order. ``shared`` has the round's model and settings."""
         for task in tasks:
             yield self._update(task, shared)
 
@@ -110,10 +104,11 @@ class SimulatedCodeLearner(SimulatedLearner):
         """Train one task. A user without examples gets an update of zeros, and keeps the state."""
         spec = shared.spec
         tensors = self._data.manifest.trainable
+        # A state is what the code passes on from one training of a user to the next.
         state = shared.states.get(task.user)
         size = self._prepare_training(task)
         if size == 0:
-            nothing = TaskResult(np.zeros_like(shared.base), metrics_of(0))
+            nothing = TaskResult(np.zeros_like(shared.base), metrics_of(0))  # 0 examples, so its weight is 0.
             return replace(checked_update(task.user, nothing, shared), state=state)
         call = Train(
             seeds=Seeds(task.seed),
@@ -121,7 +116,7 @@ class SimulatedCodeLearner(SimulatedLearner):
             round=task.round,
             learning_rate=spec.learning_rate,
             state=state_as_array(state),
-            # The server's state begins with the control variate, and may have further vectors.
+            # Only SCAFFOLD has a control variate. It is the first of the vectors that the server keeps.
             control=None if shared.control is None else shared.control[: len(shared.base)],
             has_control=spec.has_control,
         )
@@ -133,6 +128,7 @@ class SimulatedCodeLearner(SimulatedLearner):
         # ``size`` is None for a Flower app, which reports its number of examples only with its result.
         examples = size or trained.measured.examples
         result = TaskResult(delta, metrics_of(min(examples, MAX_WEIGHT)))
+        # This encodes the update. If the update is invalid, the result has a ``problem`` instead.
         update = checked_update(task.user, result, shared)
         if update.problem:
             return self._naming_tensor(update, delta, shared)
@@ -140,6 +136,7 @@ class SimulatedCodeLearner(SimulatedLearner):
 
     def _naming_tensor(self, refused: TrainedUpdate, delta: Vector, shared: RoundInputs) -> TrainedUpdate:
         """Return the refused update, with a reason that names the tensor if a value is too large or not finite."""
+        # ``largest`` is the round's limit on the magnitude of an update's values, if it has one.
         bound = shared.largest or LARGEST_FLOAT
         try:
             check_update(delta, self._data.manifest.trainable, bound, self._config.selected_users)
@@ -148,7 +145,10 @@ class SimulatedCodeLearner(SimulatedLearner):
         return refused
 
     def scores(self, model: Vector, end: RoundEnd = BEFORE_TRAINING) -> Scores:
-        """Return the code's means over the held-out examples. Raise OwnCodeError if they cannot rank models."""
+        """Return the code's means over the held-out examples. Raise OwnCodeError if they cannot rank models.
+
+        ``end`` has the number of the model's round, and the users' states after it.
+        """
         if self._graph:
             return self._graph.scores(model)
         # The pool averages the users' metrics by their numbers of examples. Own code has no results by class.
@@ -175,6 +175,7 @@ class SimulatedCodeLearner(SimulatedLearner):
 
     def _evaluating_users(self) -> list[str]:
         """Return the users that a cross-validation holds out, or else all whose data the code reads."""
+        # ``data`` maps each user to a file, and is empty for code without ``load``.
         users = self._code.unseen or self._code.data
         return sorted(users) if users else [_NO_USER]
 
@@ -205,8 +206,9 @@ class SimulatedCodeLearner(SimulatedLearner):
         """Give the code a task's examples. Return their number, or None if a Flower app reports it only later."""
         if loaded := self._select(task.user):
             return loaded.training
-        # A central baseline has the examples of all users in ``pooled``.
+        # A central baseline has one user, who trains on all examples (``pooled``). Any other user has a ``shard``.
         examples, labels = _labelled(self._data.pooled or self._decoded(task.shard), task.labels)
+        # ``Take`` hands both sets of examples to the child, which replies with their sizes. Only one is needed here.
         call = Take(training=examples, training_labels=labels, held_out=examples[:0], held_out_labels=[])
         return self._process.call(call).training
 
@@ -219,7 +221,10 @@ class SimulatedCodeLearner(SimulatedLearner):
         return self._process.call(call).held_out
 
     def _select(self, user: str) -> Loaded | None:
-        """Direct the next calls to a user, and let the code load their data. Return None if it has no ``load``."""
+        """Direct the next calls to a user, and let the code load their data unless the child still has them.
+
+        Return the numbers of training and held-out examples, or None if the code has no ``load``.
+        """
         if not self._process.is_alive:
             # The child has died in an earlier job of this worker. Drop the cached one to start another, or else this
             # job's error could reach the caller first, and hide the real cause.
@@ -233,6 +238,7 @@ class SimulatedCodeLearner(SimulatedLearner):
         return self._call_for(user, Load(Seeds(), data=str(path.absolute())))
 
     def _decoded(self, shard: Ref | None) -> DecodedDataset:
+        """Decode a stored set of examples. The argument None accepts any form: images, vectors or tokens."""
         return DecodedDataset(*decode_examples(find(self._data.contents, on_server(shard)), None))
 
     def _call_for(self, user: str, call: Call[AnswerT]) -> AnswerT:

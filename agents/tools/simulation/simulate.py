@@ -5,9 +5,8 @@ labels the run on a bus in memory, and chooses the parts of its ``SimulatedRun``
 the *crew* of processes in which it does so, and the order in which updates arrive.
 
 Usually an engine, onnxruntime or torch, trains the model's graph. A Python function (``options.train``) or *own code*
-(a file or Flower app from ``--code``) can replace the engine. Two kinds of run take no gradient steps, and are solved
-from sums over the examples: a *fit*, which is a statistical model of a table, and *class sums*, which give a linear
-head. Note that ``device`` is torch's processor, while ``devices`` are the users' simulated phones.
+(a file or Flower app from ``--code``) can replace the engine. Note that ``device`` is torch's processor, while
+``devices`` are the users' simulated phones.
 """
 
 from __future__ import annotations
@@ -140,7 +139,8 @@ def simulate(
     """Simulate a run.
 
     Args:
-        sources: the files with data and model. Other sources need ``copies``, the result of ``copy_sources``.
+        sources: local files with data and model, or references to stored objects.
+        copies: needed if ``sources`` are not local files. It has the objects, the model's folder and any own code.
 
     Raises:
         DataMismatchError: data and model do not match.
@@ -149,7 +149,8 @@ def simulate(
         FedbusError: artifacts or data are missing or damaged, or a setting is unknown.
     """
     check_workers(options.workers)
-    # On a cluster, only the workers can open the device.
+    # Both functions return None unless torch trains, and take ``devices`` only to detect a mix-up of the two options.
+    # ``torch_device`` also opens the processor, which on a cluster only the workers can do.
     resolve_device = named_device if options.cluster else torch_device
     device = resolve_device(options.engine, options.device, options.devices)
     code = copies.code if copies else _files(sources).code
@@ -172,6 +173,7 @@ def simulate(
             if device:
                 # Neither CUDA nor the threads of torch survive a fork.
                 workers = 1
+            # This crew works in the present process, and starts workers only once there is much to do.
             return stack.enter_context(Elastic(learner(data, code), workers))
 
         return _carry_out(run, config, sources, options, copies, crew_for)
@@ -183,6 +185,8 @@ def _check_options(
     """Refuse choices that exclude each other, such as two ways to train the users."""
     if code and (device or options.together or options.train):
         raise SimulationRefusedError("own code replaces the engine", hint="omit together, engine, device and train")
+    # Two kinds of run take no gradient steps, and are solved from sums over the examples. A fit is a statistical model
+    # of a table, and class sums give a linear head.
     if config.fit and options.train:
         raise SimulationRefusedError(f"the {config.fit} model comes from sums", hint="omit train, or the model")
     if config.has_class_sums and (options.train or device):
@@ -216,6 +220,7 @@ def _learner(
     if train is not None:
         # In an asynchronous run, a user's next task can begin before the last one counts, so no state is kept.
         return CustomLearner(data, train, keeps_states=config.asynchronous is None)
+    # Open the processor in this process. The engine can be None, because a device implies torch.
     if opened := torch_device(None, device):
         # Imported here, because torch is optional and loads slowly.
         from fedbus.agents.tools.simulation.torch_learner import TorchLearner
@@ -242,6 +247,7 @@ def _carry_out(
     simulated = _description(config, options, devices)
     log = EventLog(arrivals.clock)
     objects = copies.objects if copies else MemoryObjects()
+    # This is true if the run's dataset has each user's examples, which is the usual case.
     has_data = not options.own_data and options.pooled is None
     if not has_data:
         # Drop the events about single users, which would be too many (``own_data``) or too large (``pooled``).
@@ -269,6 +275,7 @@ def _carry_out(
 
 def _description(config: RunConfig, options: SimulationOptions, devices: str | Fleet) -> Simulated:
     """Return what the run's first event states about the simulation, so that displays expect the right metrics."""
+    # Own code and statistical models never predict the users' examples before they train.
     uses_engine = not (config.code_digest or config.fit)
     wants_predictions = options.predictions and uses_engine
     # With masked updates, clients can add *reports* of their accuracy to the sum. Custom training measures none.
@@ -288,6 +295,7 @@ async def _start(
     if options.own_data:
         # The users have no examples here, because the training function brings its own.
         return await start_population(bus, run, config, _files(sources), simulated)
+    # The sources name no dataset if own code loads the users' files itself.
     code_reads_data = isinstance(sources, RunSources) and not sources.datasets
     if options.pooled is not None or code_reads_data:
         # There is nothing to label: a central baseline brings its labels, and own code reads them with its data.
@@ -328,6 +336,7 @@ def _arrivals(config: RunConfig, devices: str | Fleet, options: SimulationOption
     if not devices:
         return InOrder()
     if isinstance(devices, str):
+        # The description can name files. On a cluster's worker, those lie at other paths.
         with_local_paths = with_files(devices, lambda name: str(options.files.get(name, name)))
         fleet: Fleet = open_fleet(with_local_paths, config.seed)
     else:
@@ -358,6 +367,7 @@ async def start_and_label(
     labels: Sequence[Payload] = (),
 ) -> RunStarted:
     """Start the run, and label its examples unless ``labels`` has the labeller's events."""
+    # No labeller agent runs beside a simulation, so ``begin_run`` must not wait for one.
     started = await begin_run(bus, run, config, sources, awaits_labeller=False, simulated=simulated)
     (start_event,) = bus.log
     for labelled in labels:

@@ -6,10 +6,6 @@ FedScale and FLASH, are converted to such a table first.
 The property "speed" counts examples per second, and "time" is its inverse. "network" is one bandwidth for both
 directions. "from" and "to" limit a period in which a device is available, and its periods recur after "repeat".
 A *gap* is an empty cell. Throughout, ``index`` has the device of each row, and ``count`` is the number of devices.
-
-``read_as`` parses a column into a ``Content``. Its ``numbers`` have a value for each row, or NaN. ``filled`` counts the
-cells that were parsed, and ``unreadable`` those that were not, of which ``example`` gives one as (row, text). ``unit``
-is a unit that the cells name, and ``cells`` keeps their texts.
 """
 
 from __future__ import annotations
@@ -161,11 +157,13 @@ class _Columns:
         """Return the index of each row's device, int64 [rows], and the index of each name."""
         import pandas
 
+        # Without a column of names, each row is a device of its own.
         rows = len(self._table)
         names: Mapping[str, int] = {}
         index = np.arange(rows)
         if "name" in self._found:
             column = self._found["name"].name
+            # The second argument would name an option in error messages. A trace has none.
             texts = list(self._table.texts(column, ""))
             for row, text in enumerate(texts):
                 if text:
@@ -186,7 +184,10 @@ class _Columns:
         return index, names
 
     def numbers(self, kind: Property, *, least: float = 1e-9) -> NDArray[np.float64] | None:
-        """Return a column in seconds, bytes or examples per second, with NaN for gaps, or None if it is missing."""
+        """Return a column in seconds, bytes or examples per second, with NaN for gaps, or None if it is missing.
+
+        Values below ``least`` are refused. The default excludes 0, because speeds and times are used as divisors.
+        """
         if kind not in self._found:
             return None
         name, factor = self._found[kind]
@@ -225,6 +226,7 @@ class _Columns:
             names = [self._found[kind].name for kind in _LIMITS]
             start, end = (f"{name} is {self._table.texts(name, '')[row]}" for name in names)
             raise self._error(f"a period ends before it starts: {start}, {end}", row)
+        # An infinite interval means that a device's periods do not recur.
         repeat = self.numbers("repeat")
         repeat_s = np.full(count, np.inf) if repeat is None else np.array(self.of_device(repeat, index, count))
         repeat_s[np.isnan(repeat_s)] = np.inf
@@ -240,6 +242,7 @@ class _Columns:
         if not dates:
             seconds = {kind: self.numbers(kind, least=0) for kind in names}
             return {kind: column for kind, column in seconds.items() if column is not None}
+        # If one limit has dates, the other must have dates too, or be empty.
         for kind, name in names.items():
             if kind not in dates and self._numbers(name).filled:
                 raise self._error(f"has numbers in {name}, but dates in {names[next(iter(dates))]}", hint=_ONE_KIND)
@@ -261,11 +264,13 @@ class _Columns:
         return array("d", result.tobytes())
 
     def _numbers(self, name: str) -> Content:
+        """Parse a column. The result's ``numbers`` have a value for each row, or NaN."""
         return self._checked(name, read_as("number", self._table.cells(name), self._notation))
 
     def _dates(self, name: str) -> Content | None:
         """Return a column of dates, or None if most of its cells are something else, or it is empty."""
         dates = read_as("date", self._table.cells(name), self._notation)
+        # ``filled`` counts the cells that were parsed, and ``unreadable`` those that have something else.
         are_dates = dates.filled and dates.filled >= dates.unreadable
         return self._checked(name, dates) if are_dates else None
 

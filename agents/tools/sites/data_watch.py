@@ -72,6 +72,13 @@ class DataVersion:
 class DataWatch:
     """The newest version of a site's data. Creating it reads them, and raises SiteProblemError if they are unusable.
 
+    The site calls ``begin`` once, and then runs ``watch``. It calls ``look`` whenever ``usable`` must be up to date.
+    A change clears ``usable`` at once. When the files have settled, they are read, and become usable or are held back.
+
+    Args:
+        folder: the site's own folder, with the records of earlier versions.
+        summarise: reads the data, and returns their summary, or None if own code reads them.
+
     Attributes:
         usable: the version on which the site may answer. It is None while the data are being written or held back.
     """
@@ -88,6 +95,7 @@ class DataWatch:
         self._unreadable = ""
         """Why the last reading failed, or an empty text."""
         self._reported_reason: str | None = None
+        """The last reported reason to hold back. None makes the first report replace that of an earlier process."""
         self._ended_mid_line = self._ends_mid_line()
         """Whether the last readable version lacked a final line break. The lack is then no sign of a stalled writer."""
         self._version = self._read()
@@ -97,6 +105,7 @@ class DataWatch:
         """Look at the files for the first time. Wait a moment if somebody may still be writing them."""
         with contextlib.suppress(OSError):
             age_s = time.time() - max(path.stat().st_mtime for path in self._paths)
+            # For old files, the duration is negative, and there is no wait.
             await asyncio.sleep(min(SETTLE_S, SETTLE_S - age_s))
         if self._version.is_opaque:
             log.info("only your code can read %s, so the site cannot hold back a small change", self._setup.data)
@@ -172,6 +181,7 @@ class DataWatch:
             # would itself reveal that the change was small.
             return DataVersion(summary, rows=None)
         if summary is None and self._setup.data.is_dir():
+            # Own code reads this folder, so fedbus cannot tell what its rows are.
             return DataVersion(summary=None, rows=None)
         # Imported here, because code that reads a folder needs no reader of files.
         from fedbus.agents.tools.sites.answered_data import compare_rows
@@ -190,6 +200,7 @@ class DataWatch:
         """Log why the data are held back, and store it for the site's operator. An empty reason means they are not."""
         if reason == self._reported_reason:
             return
+        # The command ``fedbus site studies`` prints this note.
         StudyBook(self._folder).note_held_back(reason)
         if reason:
             log.warning("the site holds back its data: %s", reason)

@@ -1,12 +1,11 @@
 """Turn the results of a site's learner into the updates and scores that may leave the site.
 
-Live sites and their simulation (``rehearsal.py``) share this. A *state* is what one training passes on to the site's
-next one. The model *alone* is trained on the site's data only, for as many rounds, and shows what the site gains from
-the others. Each ``check`` raises an error once the result is not needed any more, which ends slow work early.
+A site is an institution that keeps its data. Its *learner* computes on them, with fedbus's engine or the site's *own
+code*. Live sites and their simulation (``rehearsal.py``) both use a ``Participant``.
 
-A site is an institution that keeps its data, and its *learner* computes on them, with fedbus's engine or the site's
-*own code*. Scores leave as ``UserSums``: counts and means that the server pools, usually with one part for each half of
-the held-out examples. ``RoundFiles`` stores one file for each round. ``number`` is a round, and 0 is the base model.
+The caller first sends ``joined``. It then calls ``train`` for each task, and ``evaluate`` for each model, beginning
+with the base model as round 0. Evaluations can lag behind the training. Both methods get a function ``check``, which
+raises an error once the result is not needed any more, and so ends slow work early.
 """
 
 from __future__ import annotations
@@ -41,7 +40,10 @@ log = logging.getLogger(__name__)
 
 
 class Measured(NamedTuple):
-    """The message for the gateway, and the scores that the site itself sees."""
+    """The message for the gateway, and the scores that the site itself sees, even if the message omits them.
+
+    ``alone`` scores a model trained on this site's data only, which shows what the site gains from the others.
+    """
 
     message: SiteEvaluation
     score: Score | None = None
@@ -56,7 +58,9 @@ class Participant:
         self.run = run
         self.learner = learner
         self._states = RoundFiles(run.folder, "state")
+        """A file for each round with the *state*: whatever that round's training passes on to the next one."""
         self._metrics = RoundFiles(run.folder, "metrics")
+        """A file for each round with the metrics of its training, which are sent with the round's evaluation."""
         self._trains_alone = not run.started.config.skip_alone
         self._has_explained_count = False
         self._last_scored_round = 0
@@ -76,7 +80,7 @@ class Participant:
         return np.memmap(self.run.file_of(model), "<f4", "r")
 
     def state_after(self, number: int) -> bytes | None:
-        """Return the state that the site had after a recent round, or None if it had none."""
+        """Return the newest stored state up to the round ``number``, or None if there is none."""
         return self._states.newest(number)
 
     def train(self, task: TaskAssigned, spec: TaskSpec, check: Callable[[], None]) -> TaskResult:
@@ -86,12 +90,15 @@ class Participant:
         self._forget_from(task.round)
         # A control variate of SCAFFOLD is kept by the server, and comes with the task. Other states stay at the site.
         state = self.run.file_of(task.state).read_bytes() if task.state else self.state_after(task.round - 1)
+        # The server's control variate is the first vector in its file, and others may follow.
         control = self.parameters(spec.control)[: len(base)] if spec.control else None
         fetched = time.monotonic()
         trained = self.learner.train(base, LocalTask(spec, task.seed, check, state, control))
         # A model that is solved from sums, such as a regression, has those in place of a change of weights.
         if trained.sums is None:
             self._check_update(trained.delta)
+        # The number of examples is the update's weight in the average. ``own_examples`` marks an update on examples
+        # that the server does not have, so it comes without predictions.
         examples = min(trained.examples, MAX_WEIGHT)
         metrics = UpdateMetrics(
             predictions=(),
@@ -105,7 +112,8 @@ class Participant:
         )
         if trained.metrics:
             self._metrics.write(task.round, trained.metrics.model_dump_json().encode())
-        # Keep what a repeat of this round needs, and what evaluations need that lag behind the training.
+        # Delete the files that are superseded by the given round. A repeat of this task needs those of the previous
+        # round, and evaluations that lag behind need all since the last scored one.
         for files in (self._states, self._metrics):
             files.drop_outdated(min(task.round - 1, self._last_scored_round))
         if spec.has_control:
@@ -117,7 +125,7 @@ class Participant:
         return TaskResult(trained.delta, metrics, sums=trained.sums)
 
     def _forget_from(self, number: int) -> None:
-        """Delete the results of this round and of later ones. A coordinator that was restored repeats these rounds."""
+        """Delete the results of this round and of later ones. A server restored from a backup repeats these rounds."""
         rounds = self._states.rounds()
         has_earlier = any(kept < number for kept in rounds)
         has_later = any(kept > number for kept in rounds)
@@ -141,6 +149,7 @@ class Participant:
         """Measure the model of a round, and one that the site has trained alone for as many rounds."""
         event = UserEvaluated(run=self.run.started.run, round=number, user=self.run.site, model=model.sha256)
         self._last_scored_round = number
+        # ``UserSums`` are counts and means that the server pools, usually in a part for each half of the examples.
         sums = self._held_out_sums(number, model, check)
         stored = self._metrics.of(number)
         training = ScoreSums.model_validate_json(stored) if stored else None
@@ -192,6 +201,7 @@ class Participant:
         score = self._score(sums)
         examples = sum(part.examples for part in sums.parts)
         if self._setup.keeps_scores:
+            # The site's operator has chosen never to send scores.
             return Measured(_without_scores(event, "kept"), score, alone)
         if not self._are_enough(examples, "scores"):
             return Measured(_without_scores(event, "too_few"), score, alone)
@@ -221,6 +231,7 @@ class Participant:
     def _own_task(self, number: int, model: Ref, check: Callable[[], None]) -> LocalTask:
         """Return a task with the seed and the settings of a round, but without SCAFFOLD's and FedProx's corrections."""
         started = self.run.started
+        # Round 0 has no learning rate, and takes that of round 1.
         # A forked run continues the seeds and learning rates of its original.
         overall_round = round_since_origin(started, number)
         spec = round_spec(started, number, model, learning_rate_of(started.config, max(1, overall_round)))
@@ -236,6 +247,7 @@ class Participant:
         done, parameters, state = self._stored_alone(path, number)
 
         def task_of(round_number: int) -> LocalTask:
+            # This reads the present ``state``, which the loop below advances. Empty bytes stand for no state.
             task = self._own_task(round_number, self.run.started.base_model, check)
             return replace(task, state=state or None, is_alone=True)
 

@@ -8,8 +8,7 @@ function returns `NotImplemented` to leave the operator as it is. An "extent" is
 In the `_backward` functions, `gradient` is that of the operator's result, and `positions` counts its windows per axis.
 
 `images` and `gradient` are [batch, channels, *spatial axes], and a convolution's `weight` is [output channels, input
-channels / groups, *spatial axes]. So the spatial axes begin at index 2. After the dilation, `aten.convolution` takes
-whether it is transposed, the output padding and the groups.
+channels / groups, *spatial axes]. So the spatial axes begin at index 2.
 """
 
 from __future__ import annotations
@@ -53,6 +52,7 @@ def convolution_backward(
     images_gradient = weight_gradient = bias_gradient = None
     stride, padding, dilation = (_per_axis(values, weight.ndim - 2) for values in (stride, padding, dilation))
     needs_images, needs_weight, needs_bias = output_mask
+    # A plain convolution has a stride and a dilation of 1, and one group.
     is_plain = not transposed and {*stride, *dilation, groups} == {1}
     if is_plain and winograd.saves_time(images, weight):
         of_images, of_weight = winograd.gradients(gradient, images, weight, padding)
@@ -60,6 +60,7 @@ def convolution_backward(
         weight_gradient = of_weight if needs_weight else None
     else:
         if needs_images and transposed:
+            # This is an ordinary convolution: no bias (None), not transposed (False), and no output padding ([0]).
             images_gradient = aten.convolution(gradient, weight, None, stride, padding, dilation, False, [0], groups)
         elif needs_images:
             images_gradient = _input_gradient(gradient, weight, images.shape[2:], stride, padding, dilation, groups)
@@ -112,6 +113,7 @@ def _input_gradient(
         covered = last_start + window - 2 * padding[axis]
         missing.append(extent - covered)
     output_padding = [max(0, difference) for difference in missing]
+    # None is the bias, and True makes the convolution transposed.
     images = aten.convolution(gradient, weight, None, stride, padding, dilation, True, output_padding, groups)
     for axis, (extent, difference) in enumerate(zip(extents, missing, strict=True), 2):
         # The windows of a pooling operator may extend beyond the image. Crop the gradient to the image.
@@ -138,6 +140,7 @@ def max_pool_backward(
 ) -> Tensor:
     """Replace ``aten.max_pool2d_with_indices_backward``. The first of several equal maxima gets the gradient."""
     kernel, padding, dilation = (_per_axis(values, rank=2) for values in (kernel, padding, dilation))
+    # In torch, an empty stride means that of the kernel's size.
     stride = _per_axis(stride or kernel, rank=2)
     size = math.prod(kernel)
     positions = gradient.shape[-2:]
@@ -151,6 +154,7 @@ def max_pool_backward(
     numbers = torch.arange(size).reshape(size, 1, 1)
     is_largest = (windows.argmax(0) == numbers).to(gradient.dtype)
     in_windows = is_largest * gradient.reshape(-1, math.prod(positions)).T
+    # Make it [planes, values of a window, *positions], like the gradient of a convolution with `size` output channels.
     in_windows = in_windows.permute(2, 0, 1).reshape(-1, size, *positions)
     # A kernel that moves each value of a window to its position in the image.
     scatter = torch.eye(size).reshape(size, 1, *kernel)
@@ -186,6 +190,7 @@ def _max_of_tiles_backward(gradient: Tensor, images: Tensor, kernel: _Extents) -
     rows = images.reshape(-1, down * count * across)
     # Number the pixels of a window in descending order. The first maximum then has the highest number of all maxima.
     numbers = torch.arange(down * across, 0, -1.0).reshape(down, across).tile(1, count).reshape(-1)
+    # `maxima` has these numbers at each window's maxima, and 0 elsewhere. Pooling it again singles out the first one.
     maxima = (rows == over_tiles(pooled(rows))).to(gradient.dtype) * numbers
     first = (maxima == over_tiles(pooled(maxima))).to(gradient.dtype)
     return (first * over_tiles(gradient)).reshape(images.shape)
@@ -336,6 +341,7 @@ def _squeeze(values: Tensor, axes: Sequence[int]) -> Tensor:
 
 def _slice_backward(gradient: Tensor, extents: Sequence[int], axis: int, start: int, end: int, step: int) -> Any:
     extent = extents[axis]
+    # An extent that is no int is the symbolic batch size.
     if step != 1 or not isinstance(extent, int):
         return _TORCH_DECOMPOSITIONS[aten.slice_backward.default](gradient, extents, axis, start, end, step)
     # Pad the gradient with zeros. torch's own decomposition is a scatter, which copies single values.

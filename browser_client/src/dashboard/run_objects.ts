@@ -32,7 +32,7 @@ export function useDetails(run: OpenRun, round: number | null = null): Loadable<
       const bytes = await run.object(ref!);
       return bytes && parseDetails(bytes);
     },
-    true,
+    /* keepsPrevious */ true,
   );
 }
 
@@ -50,7 +50,7 @@ export function useTableOrigin(name: string | null): Loadable<TableOrigin> {
   const model = useModel();
   return useLoaded(name, async () => {
     const run = model.run(name!);
-    // Only a run at the gateway has a feed of events.
+    // Only a run at the gateway has a feed of events. `model` is the dashboard's state, and `api` calls its gateway.
     if (run.feed !== null) {
       const [scaling, schema] = await Promise.all([
         model.api!.get(`runs/${name}/standardisation`, optional(Scaling)),

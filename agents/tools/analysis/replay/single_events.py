@@ -2,11 +2,6 @@
 
 The gateway receives the uploads of clients, and publishes an event for each. ``check`` compares such an event with the
 gateway's rules. It also returns the event that the rules give in its place, or the reason why they give none.
-
-``Runs`` is the gateway's own table of runs and tasks, which ``fold`` feeds with each event. Its ``why_over`` returns
-why a task takes no more updates, or None. ``Replay`` collects the result: ``compare`` notes a difference between a
-recorded and a replayed value, and ``expect`` does so for a whole event and counts it as checked. A user's *state* is a
-vector that is uploaded with the update, and kept for the user's next task.
 """
 
 from __future__ import annotations
@@ -55,9 +50,11 @@ class GatewayReplay:
         self._has_updates = has_updates
         self._objects = objects
         self._runs = Runs()
+        """The gateway's own table of runs and tasks, which gets each event after its check."""
         self._is_simulated = False
         """Simulated updates lack seals, the encrypted mask seeds for the helpers of secure aggregation."""
         self._has_predictions = True
+        """Whether updates must report predictions. A simulation can skip them."""
         self._tasks: dict[TaskKey, tuple[TaskAssigned, Expected | None]] = {}
         """Each task by run, round and user, with the facts against which the gateway checks its update."""
 
@@ -75,13 +72,16 @@ class GatewayReplay:
                 self._has_predictions = data.simulated is None or data.simulated.has_predictions
             case UpdateSubmitted():
                 decided = self._decision(data, outcome)
+                # This counts the event as checked, and notes a difference unless it equals ``decided``.
                 outcome.expect(stored, "gateway", f"the update of {data.user} in round {data.round}", decided)
-            # If the attempt names an update in the event stream, the gateway has accepted that update, and the
-            # rejection is the aggregator's. AggregatorReplay checks those.
+            # A rejection's ``attempt`` names either an upload that the gateway refused, or an update in the event
+            # stream that the aggregator refused later. AggregatorReplay checks the second kind.
             case UpdateRejected() if not is_attempt_of_stream(data.attempt) and data.code in _LATE_CODES:
                 outcome.checked["gateway"] += 1
+                # ``why_over`` returns why the task takes no more updates, or None.
                 is_late = self._runs.why_over((data.run, data.round, data.user), stored.sequence) is not None
                 what = f"the rejection of an update of {data.user} in round {data.round}"
+                # The last two arguments are the recorded and the replayed result. They differ if the task was open.
                 outcome.compare(stored.sequence, "gateway", what, data.code, data.code if is_late else "accepted")
         self._runs.fold(stored, self._dataset)
         if isinstance(data, TaskAssigned):
@@ -100,7 +100,7 @@ class GatewayReplay:
             return "digest: the recording has no such object"
         # Plain and masked updates have different checks. `rules.public` returns None for a figure that masks hide.
         rules = protection_of(expected.config)
-        # Only a recording with all objects has the states of users.
+        # A state is uploaded with the update, for the user's next task. Only a recording with all objects has it.
         state = None if data.state is None else self._objects.get(data.state.sha256)
         try:
             if state is not None:

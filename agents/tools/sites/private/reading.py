@@ -4,10 +4,6 @@ A *fit* is a linear or additive model, and its ``Study`` lists the inputs and th
 to read each column. The coordinator, who runs the server, learns the kind of each error, and no noise covers that. So
 no error here depends on a cell. A cell that does not match the schema counts as missing (a *gap*) or as the catch-all
 category "other", and only the site's operator is told (``misfits``).
-
-A column of a ``Table`` is an array, or ``Cells``: its distinct values, and as ``codes`` each row's index among them.
-``values_of`` turns cells into one number for each row, which is the index for a category, and NaN for a gap.
-A ``Notation`` is the way in which the site writes numbers and dates. ``SiteSetup`` has the site's own options.
 """
 
 from __future__ import annotations
@@ -60,6 +56,7 @@ def _is_plain(part: object) -> bool:
     """Return whether each cell has one value. The columns of a sparse table would depend on single rows."""
     if not isinstance(part, Table) or part.sparse:
         return False
+    # A column is either an array, or ``Cells``: its distinct values, and as ``codes`` each row's index among them.
     return all(isinstance(cells, Cells) or cells.ndim == 1 for cells in map(part.cells, part.columns))
 
 
@@ -75,6 +72,7 @@ def read_divided(setup: SiteSetup, run: SiteRun, study: Study, seed: int) -> Div
     with opened_data(setup) as (source, _):
         tables = tables_of(source, setup)
         notation = source.contents.notation
+        # ``separate`` has the rows of the held-out table, or is empty.
         rows, *separate = [Rows(study, _columns(table, schema, notation, setup)) for table in tables]
         # Keep the site's own headers and notation of numbers and dates, so that the exported model can read its files.
         write_own_schema(setup, run, source, schema.model_copy(update=notation._asdict()))
@@ -113,12 +111,12 @@ def _cells_by_column(
 
 
 def _columns(table: Table, schema: TableSchema, notation: Notation, setup: SiteSetup) -> Floats:
-    """Return the inputs and the label as numbers [columns, rows]."""
+    """Return the inputs and the label as numbers [columns, rows]. A category becomes its index, and a gap NaN."""
     return np.array([values_of(column, cells, notation) for column, cells in _cells_by_column(table, schema, setup)])
 
 
 def misfits(setup: SiteSetup, schema: TableSchema) -> list[str]:
-    """Return sentences on cells that do not fit a schema. They stay at the site, and nothing else depends on them."""
+    """Return sentences on cells that a schema does not expect. They stay at the site, and decide nothing."""
     try:
         with opened_data(setup) as (source, _):
             main_table, *_ = tables_of(source, setup)

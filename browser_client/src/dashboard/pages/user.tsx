@@ -3,12 +3,10 @@
  *
  * A user owns examples, and a client is the tab or process that trains on them. The user is either simulated, with
  * examples on the server, or a site such as a hospital (`real_users`), or a place: a slot in the round that any visitor
- * of a website may take. A place that nobody has filled has the state `free`. A user is `excused` if the round went on
- * without it, which is not shown as a rejection.
+ * of a website may take.
  *
- * `task` sums up the task's events. Its `code` and `reason` are those of its latest rejection, and the code is null
- * without one. `staleness` counts the rounds by which its update was late. Fields with `images` in their name count
- * examples of any type. `playback.latest` finds an event by type, round and user, and `fullData` parses its content.
+ * A task is assigned, a client works on it and submits an update, and that is accepted or rejected. `task` sums up
+ * these events, and `view.has` has flags that follow from the run's settings.
  */
 import type { JSX } from 'preact';
 import { lossCurve } from '../../runs/curves';
@@ -55,19 +53,23 @@ export function UserPage(props: { run: OpenRun; round: number; user: string }): 
       </Notice>
     );
   }
-  // In an asynchronous run, an update can count in a later round than that of its task.
+  // In an asynchronous run, an update can count `staleness` rounds after that of its task.
   const assignedIn = roundNumber - task.staleness;
   const assignment = run.playback.latest('task.assigned', assignedIn, user);
   const submission = run.playback.latest('update.submitted', assignedIn, user);
+  // The playback keeps events without their long lists, such as the losses, so this parses the whole event again.
   const update = submission && fullData(submission, UpdateSubmitted);
+  // Two states need special care below. A place is `free` if no visitor has sent its update, so it has no figures.
+  // A site is `excused` if the round went on without it. That sets `task.code`, the code of the latest rejection,
+  // although no update was rejected.
   const state = stateOf(task, round);
   const { has } = view;
   const later = task.submitted_at === null ? laterRound(view, roundNumber, user) : undefined;
   // The server has the labels only of simulated users. Even then, a client may have trained on its own examples.
   const usedOwnExamples = update?.metrics.own_examples === true;
   const usedServerExamples = has.labels && !usedOwnExamples;
-  // `user_figures` means that updates report their losses, counts and times, which masked updates do not. Without
-  // `training_steps`, the model is solved from sums, as is a regression model with `coefficients`.
+  // A chart of losses needs a simulated user (`labels`), an unmasked update (`user_figures`), and a model that is
+  // trained (`training_steps`). A regression model (`coefficients`) is solved from sums, and shows no examples either.
   const hasLosses = has.user_figures && has.labels && has.training_steps;
   const Figures = has.user_figures ? Metrics : Masked;
   return (
@@ -146,14 +148,16 @@ function eventsOf({ playback }: OpenRun, number: number, user: string): readonly
   return playback.eventsOf(user).filter((entry) => [undefined, number].includes(idsOf(entry).round));
 }
 
-/** The figures that a client has reported with its update. */
+/** The figures that a client has reported with its update. Fields named after images count examples of any type. */
 function Metrics(props: { run: OpenRun; task: TaskView; update: UpdateSubmitted | null }): JSX.Element {
   const { run, task, update } = props;
   const { has } = run.playback.view;
+  // These are the phrases that differ between simulated users, sites and visitors.
   const wording = wordingOf(has);
   const waited = secondsWaited(task);
   const isSubmitted = task.submitted_at !== null;
   const usedOwnExamples = update?.metrics.own_examples === true;
+  // This is true for a classifier whose clients report their predictions.
   const countsMistakes = measuresOwn(run.playback.view);
   return (
     <dl class="figures">

@@ -6,13 +6,7 @@
  * but another one comes first where the accuracy says little, as with a rare class.
  *
  * A criterion names a measure, such as `f1` or `recall:fraud`, and `view.best_by` is the one that selects the best
- * round. A run with a stop rule can split its held-out examples: one half decides on stopping, and the "report half"
- * gives the result. `isIndependent` is true for such a result, and `resultOf` returns the score that counts.
- *
- * `keptRounds` lists the evaluated models in order, beginning with the base model as round 0. Sites (`real_users`) are
- * institutions that score the model on their own examples, and the pooled value combines all of their scores.
- * `measuredClasses` gives each class's recall and precision for the `base` model or the trained (`updated`) one, and
- * `meansOf` averages them over some classes.
+ * round. Round 0 is the base model. Sites are institutions that score the model on their own examples.
  */
 import {
   areComparable,
@@ -84,12 +78,14 @@ const MAX_NAMED_CLASSES = 3;
  * web pages, they are about that one. Without any evaluation, only the reports of a website's visitors remain.
  */
 export function readingsOf(view: RunView, details: ClassResults | null, baseName: string): Reading[] {
+  // `keptRounds` lists the evaluated models in order, from the base model to the one that the page is about.
   const shown = keptRounds(view).at(-1);
   if (shown === undefined) return ofVisitors(view);
   const evidence = { view, shown, details, baseName };
   const read = (criterion: string): Reading[] => ofCriterion(evidence, criterion);
   // A fitted regression model has a single figure: its AUC, R² or concordance.
   if (view.has.coefficients) return read(fitCriterion(view.has));
+  // These are the measures that the run's scores contain. The main one is usually the accuracy.
   const [main, ...others] = reportedCriteria(view);
   const namedMeans = others.filter((criterion) => isNamed(criterion) && criterion !== view.best_by);
   // The measure that selects the best round leads, unless it is the main one anyway. Rare classes come before the main
@@ -111,6 +107,7 @@ function reading(
 ): Reading {
   const alternatives = candidates.filter((candidate): candidate is Alternative => candidate.value !== null);
   const { isLessBetter } = measured.metric;
+  // For a metric of custom code, it can be unknown which direction is better.
   if (isLessBetter !== null) alternatives.sort((a, b) => (isLessBetter ? a.value - b.value : b.value - a.value));
   const trained = wordingOf(view.has).trainedModel(shown.round);
   return { ...measured, model: shown.round === 0 ? baseName : trained, alternatives };
@@ -127,7 +124,9 @@ const alwaysText = (name: string): string => `always “${displayName(name)}”`
 
 /** Name the examples on which the model was measured, with their number if they are few. */
 function examplesText({ view, shown, details }: Evidence): string {
+  // A run that can stop early decides that on one half of the held-out examples, and reports its result on the other.
   if (isIndependent(view, shown)) return 'the report half';
+  // `changes` has an entry for each class. Without details, the number is unknown and is not shown.
   const count = details === null ? Infinity : sum(changes(details).map(({ examples }) => examples));
   return `held-out ${thingsOf(view.kind)}${count < FEW_EXAMPLES ? ` (only ${count})` : ''}`;
 }
@@ -135,15 +134,18 @@ function examplesText({ view, shown, details }: Evidence): string {
 /** Return the reading of a criterion, or none without a value. Sites can give two: their mean, and the pooled value. */
 function ofCriterion(evidence: Evidence, criterion: string): Reading[] {
   const { view, shown, details, baseName } = evidence;
+  // `resultOf` picks the score on the report half if that applies. `valueIn` needs `best_by`, because a score has a
+  // value for a single class only if that criterion names the class.
   const valueOf = (model: ScoredRound): number | null => valueIn(resultOf(view, model), criterion, view.best_by);
   const value = valueOf(shown);
   if (value === null) return [];
   const metric = metricBy(criterion, view.kind);
+  // The pooled value is measured on all held-out examples together, even if they are at several sites.
   const pooled = { metric, value, label: metric.name + measuredOn(criterion, examplesText(evidence)) };
 
   const baselines = [];
   if (hasBase(evidence)) baselines.push({ name: baseName, value: valueOf(keptRounds(view)[0]!) });
-  // `guess` is the model that always predicts the most frequent class.
+  // `guess` always predicts the most frequent class. Its `values` are what it would score, by criterion.
   const guess = details !== null && view.has.classes ? guessOf(measuredClasses(details, 'updated')) : null;
   if (guess !== null) baselines.push({ name: alwaysText(guess.name), value: guess.values.get(criterion) ?? null });
   // For a numeric label, the default criterion is R², which is 0 for always predicting the mean.
@@ -194,11 +196,13 @@ function meanOfSites(
 function ofClasses(evidence: Evidence): Reading[] {
   const { view, details, baseName } = evidence;
   if (details === null || !view.has.classes) return [];
+  // This has each class's recall and precision for the trained (`updated`) model.
   const classes = measuredClasses(details, 'updated');
   const guess = guessOf(classes);
   // A base model that is worse than guessing probably has random weights. Those reach a high recall of a rare class by
   // predicting it far too often, so the guess is the alternative then.
   const isBaseBelowGuess = guess !== null && (view.base?.accuracy ?? 0) < guess.values.get('accuracy')!;
+  // The rival is the only alternative of these readings. Without classes, it has no value and is left out.
   const rival = isBaseBelowGuess
     ? { name: alwaysText(guess.name), classes: guess.classes }
     : { name: baseName, classes: hasBase(evidence) ? measuredClasses(details, 'base') : [] };
@@ -242,8 +246,8 @@ function ofEarlierBest(evidence: Evidence): Reading[] {
 }
 
 /**
- * Return how often visitors have lately found the model right, beside the same share at the start. A pool joins the
- * reports of consecutive rounds, so that its share rests on enough examples.
+ * Return how often visitors have lately found the model right, beside the same share at the start. A `Pool` has nothing
+ * to do with sites. It joins the reports of consecutive rounds, so that its share rests on enough examples.
  */
 function ofVisitors(view: RunView): Reading[] {
   const pools = view.visitors?.pools ?? [];

@@ -1,6 +1,9 @@
 /**
  * Gives the worker the files of a model's folder, whether that is at an address, in a run, in a ZIP file or in chosen
  * files. The folder's manifest lists each file with its digest, and an `ObjectStore` verifies what is read.
+ *
+ * A store takes, in this order: the files' addresses, a cache or null, a callback for progress, a fetch function, and
+ * the function that pauses before a retry. `cacheBytes` limits the size of the browser's cache.
  */
 import { openObjectCache } from '../../objects/cache';
 import { authorizedFetch, sleep } from '../../objects/requests';
@@ -16,7 +19,7 @@ import { InputError } from './problems';
 import { type Entries, unzip } from './unzip';
 
 export const MANIFEST = 'manifest.json';
-/** The role of the file with the initial values of the trained parameters. */
+/** The role, or key in the manifest's `files`, of the file with the initial values of the trained parameters. */
 export const TRAINABLE = 'trainable';
 /** Checks the paths in a manifest. To stay inside the folder, none may begin with a slash or contain `../` or `:`. */
 const Paths = record({ files: named(optional(record({ path: text(/^(?![/\\])(?!.*(\.\.[/\\]|:)).+$/) }))) });
@@ -34,6 +37,7 @@ export class ModelFiles {
   #store!: ObjectStore;
   /** True for a folder on a web server. It only decides which hint the error for a damaged file has. */
   #isRemote = false;
+  /** Called whenever `#loaded` changes. It reports progress only during `reporting`. */
   #onLoaded = (): void => undefined;
 
   /** `json` is the text of the manifest. `where` names the folder in errors. */
@@ -43,6 +47,7 @@ export class ModelFiles {
   ) {
     try {
       this.manifest = parseManifest(json);
+      // The parsed manifest has no paths, so they are read from its text separately.
       for (const [role, file] of Object.entries(parseJson(json, Paths, 'manifest').files)) {
         if (file !== null) this.#paths.set(this.manifest.files[role]!.sha256, file.path);
       }
@@ -109,6 +114,7 @@ export class ModelFiles {
     let files: ModelFiles | undefined;
     const count = (ref: Ref, loaded: number): void => files && files.#count(ref, loaded);
     const store = new ObjectStore(folder, await openObjectCache(folder, cacheBytes), count, authorizedFetch(token));
+    // Errors put a file's name after the second argument, as in "the run's manifest.json".
     files = new ModelFiles(new TextDecoder().decode(await store.get(artifacts)), "the run's ");
     files.#store = store;
     return files;
@@ -140,7 +146,10 @@ export class ModelFiles {
     return files;
   }
 
-  /** Return the verified bytes of a file. For a run's current weights, `modelOf` names the run. Throws InputError. */
+  /**
+   * Return the verified bytes of a file. Throws InputError. For a run's current weights, `modelOf` names the run, so
+   * that the cache can evict them when the next ones arrive. They have no path, and errors call them "model".
+   */
   async get(ref: Ref, modelOf?: string): Promise<Uint8Array<ArrayBuffer>> {
     const path = this.where + (this.#paths.get(ref.sha256) ?? 'model');
     if (ref.size > MAX_FILE_BYTES) throw new InputError('model_too_large', `${path} is larger than 2 GiB`);
@@ -157,7 +166,7 @@ export class ModelFiles {
     }
   }
 
-  /** Keep these files from being evicted from the browser's cache. */
+  /** Keep these files in the browser's cache, until the next call with the same label `purpose`. */
   need(purpose: string, refs: Iterable<Ref>): void {
     this.#store.need(purpose, refs);
   }
