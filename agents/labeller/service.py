@@ -1,12 +1,9 @@
 """The labeller agent. It handles ``run.started`` and publishes one ``images.labelled`` for each user of the run.
 
-Several labellers can work on one run. Each skips the users whose ``images.labelled`` it has read.
+The broker delivers each run to one labeller, which calls ``handle`` and alone can fail the run. Other labellers join
+in through ``help_others``. Each skips the users whose ``images.labelled`` it has read.
 
-A *provider* is the source of the labels: the dataset's truth, a file, a local model or an API. A labeller's *location*
-is either the central *hub*, or an *edge* site, which keeps its users' examples in a local folder.
-
-The run's dataset lists its users, each with a *shard*: a reference to the user's images. ``bus.follow`` yields the
-stored events, then the marker ``CaughtUp``, and then new events. A ``crash_point`` lets tests end the process there.
+A *provider* is the source of the labels: the dataset's truth, a file, a local model or an API.
 """
 
 from __future__ import annotations
@@ -91,6 +88,7 @@ class Labeller:
         """
         started = stored.event.data
         assert isinstance(started, RunStarted)
+        # At a crash point, tests can end the process.
         crash_point("labeller.received")
         try:
             async with self._locks.setdefault(started.run, asyncio.Lock()):
@@ -169,7 +167,8 @@ class Labeller:
                 async for item in items:
                     if not isinstance(item, CaughtUp):
                         break
-            # Do not cancel a request in flight, because its answer is paid for. Wait until the labelling pauses.
+            # The run has ended. A request in flight is paid for, so do not cancel it. Wait until the provider pauses
+            # before its next request, which it announces through ``report_delay``.
             while not is_delayed(run):  # noqa: ASYNC110
                 await asyncio.sleep(CHECK_EVERY_S)
             is_useless.set()
@@ -185,12 +184,14 @@ class Labeller:
             raise LabellingError(f"the run's dataset: {error.message}") from None
         except ValidationError as error:
             raise LabellingError(f"the run's dataset object is malformed: {describe_error(error)}") from None
-        # An edge site has its own labeller for its users. The hub's labellers label all others.
+        # A user's ``shard`` refers to its images. They are on the central server, or in the folder of an edge site,
+        # which has its own labeller. Each labeller takes the users whose images are at its own location.
         unlabelled = [user for user in dataset.users if user.user not in done]
         waiting = [user for user in unlabelled if self._location.has(user.shard)]
         if not waiting:
             return
         for user in waiting:
+            # At an edge site, fail before any labelling if a file of images is missing.
             self._location.check(user.examples)
         async with self._provider(started, dataset) as provider:
             await provider.check_cost(waiting)
@@ -237,6 +238,7 @@ class Labeller:
 
             if notice := shutdown_notice(spec.model, self._settings):
                 log.warning(notice, extra={"run": started.run})
+            # The heartbeats report both a pause between requests (delay), and requests without a response (silence).
             command = CommandContext(
                 on_delay=partial(report_delay, started.run), on_silence=partial(report_silence, started.run)
             )
@@ -327,6 +329,7 @@ async def _labelled_users(bus: EventBus, run: str) -> AsyncIterator[set[str]]:
         async with bus.follow(events_of_type("images.labelled", run)) as items:
             async for item in items:
                 if isinstance(item, CaughtUp):
+                    # This marker follows the stored events, and precedes the new ones.
                     is_complete.set()
                 elif isinstance(item.event.data, ImagesLabelled):
                     labelled.add(item.event.data.user)

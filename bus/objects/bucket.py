@@ -9,9 +9,7 @@ a faulty or hostile process can write false metadata for any name. Older metadat
 
 In a cluster, reads from any replica are fast but may be outdated. The stream's leader has the current state.
 
-A *sequence* is a message's position in the stream, from 1. Metadata is written by compare-and-set: the broker stores it
-only if ``replaces`` is still the last sequence on its subject, where 0 demands an empty subject. ``stream_state``
-counts the messages of each matching subject, and ``connection.persist`` repeats a request until the broker replies.
+A *sequence* is a message's position in the stream, from 1.
 """
 
 from __future__ import annotations
@@ -119,6 +117,9 @@ class ObjectEntry:
 class Bucket:
     """Reads and writes the chunks and the metadata of objects.
 
+    To store an object, a caller uses ``find``, ``send`` for the chunks, and ``write_meta``. The last step is a
+    compare-and-set on the sequence that ``find`` has returned. If it fails, the chunks belong to no object.
+
     The ``pipeline`` publishes messages without waiting for each acknowledgement. A read raises TimeoutError if no
     message arrives for ``stall_s`` seconds.
     """
@@ -185,6 +186,7 @@ class Bucket:
         subject = f"{_CHUNK_PREFIX}{entry.meta.nuid}"
         state = await stream_state(self.connection, OBJECT_STREAM, subject)
         age = (state.now - entry.stored_at).total_seconds()
+        # ``state.subjects`` has the number of messages on each matching subject.
         return state.subjects.get(subject, 0) == entry.meta.chunks, age
 
     async def extent(self, meta: Meta) -> tuple[int, int]:
@@ -216,6 +218,7 @@ class Bucket:
             async for chunk in chunks:
                 window.append(await self._pipeline.send(f"{_CHUNK_PREFIX}{nuid}", chunk))
                 count += 1
+                # Collect the acknowledgements that have arrived, and wait for the oldest if the window is full.
                 while len(window) >= _CHUNKS_IN_FLIGHT or (window and window[0].done()):
                     sequence = await _wait_for_ack(window.pop(0))
                     first = first or sequence
@@ -224,6 +227,7 @@ class Bucket:
                 first = first or sequence
         finally:
             if window:
+                # After an error, wait for the chunks that are still in flight.
                 await asyncio.wait(window, timeout=_ACK_S)
                 self._pipeline.forget(window)
         return first, count
@@ -329,8 +333,9 @@ class Bucket:
     async def delete(self, entry: ObjectEntry, reason: str, *, erase: bool = False) -> bool:
         """Delete an object, unless new metadata was written for it meanwhile.
 
-        If the process dies in between, the next garbage collection finds and deletes the rest. With ``erase``, the
-        broker also overwrites the bytes on its disk, which is slow.
+        This writes a deletion marker, deletes the chunks, and then purges the metadata. If the process dies between
+        these steps, the next garbage collection deletes the rest. With ``erase``, the broker also overwrites the bytes
+        on its disk, which is slow.
 
         Returns:
             False if there is newer metadata. Nothing was deleted then.
@@ -341,6 +346,7 @@ class Bucket:
         subject = meta_subject(entry.meta.name)
         uploads = {meta.nuid for meta in await self.candidates(entry.meta.name)}
         # Keep uploads that other objects refer to. Otherwise false metadata could have another object's bytes deleted.
+        # The index ``_names`` lasts from one call to the next, so only newer metadata has to be read.
         for other in await self._entries(f"{_META_PREFIX}>", start=self._named_up_to + 1):
             self._names[other.meta.nuid].add(other.meta.name)
             self._named_up_to = other.sequence

@@ -8,12 +8,6 @@ column. An input's *distance* is how much it differs between neighbours, where 1
 A `Survey` numbers the training and the held-out examples as one sequence. An *order* is an array of these indices, and
 *pairs* are such indices [n, 2]. `survey.shuffled` is a random order, and `survey.sample` is its beginning.
 `adjacent(order)` pairs each example with the next one, so `adjacent(survey.sample)` gives unrelated pairs.
-
-`survey.columns` are all columns of the source, and `survey.inputs` are those that the model gets. The others are
-`left_out`. A column's `values` contain a number for each example, with infinity for a missing one.
-
-A *finding* is a warning with advice, which ends with the options to pass. `survey.new_split` adds the option that
-splits the examples anew, if the advice needs it.
 """
 
 from __future__ import annotations
@@ -60,11 +54,12 @@ other, it steps back once for nine steps forward."""
 _CYCLE_ENDS = (11, 12, 23, 24, 31, 52, 53, 59, 365, 366)
 """Largest values of months, hours, days, weeks and minutes. Such a column gives the order only if it never restarts."""
 _MIN_INTERLEAVED = 0.3
-"""Fewest pairs, as a share of the smaller part. With fewer, the split already holds out whole stretches of time."""
+"""Fewest pairs, as a share of the training or the held-out examples, whichever are fewer. With fewer pairs, the split
+already holds out whole stretches of time."""
 
 
 def find_neighbours(survey: Survey, persons: Column | None) -> Iterator[Finding]:
-    """Yield at most one finding on neighbours. `persons` is the column that names persons, if there is one."""
+    """Yield at most one finding, which is a warning with advice. `persons` is the column that names persons, if any."""
     if survey.options.latest:
         # `--latest` holds out the last examples already.
         return
@@ -86,8 +81,10 @@ def _neighbours_in_time(survey: Survey, times: list[Column], persons: Column | N
     meant to fill gaps within the recorded period.
     """
     series = persons or _series_column(survey)
-    # A column of times is reported if its neighbours pass three tests. They explain more than the best ordinary input
-    # (`to_beat`). They explain clearly more than knowing the series alone does (`baseline`). And a model can find them.
+    # A column of times is reported if its neighbours pass three tests:
+    # 1. They explain more than the best of the model's other inputs (`to_beat`).
+    # 2. They explain clearly more than knowing the series, such as the shop, does alone (`baseline`).
+    # 3. A model can find them.
     other_inputs = [column.explained for column in survey.inputs if not column.is_time]
     to_beat = min(_ALWAYS_FLATTERING, max(other_inputs, default=0))
     finest_dates_first = sorted(times, key=lambda column: (not column.is_date, -column.distinct))
@@ -101,6 +98,7 @@ def _neighbours_in_time(survey: Survey, times: list[Column], persons: Column | N
                     f"held-out examples lie between training examples in {time.name}, and the nearest in time explains "
                     f"{explained:.0%} of {survey.label}, which no forecast can use"
                 )
+                # The arguments after the advice are options to pass. `new_split` adds `--held-out` if that is needed.
                 return finding("time", evidence, "hold out the latest with", "--latest", time.name, *survey.new_split)
     return None
 
@@ -123,6 +121,7 @@ def _orders_in_time(survey: Survey, time: Column, series: Column | None) -> Iter
 
 def _pairs_in_time(survey: Survey, time: Column, order: Indices) -> Indices:
     """Return the pairs of neighbours in this order, among the examples that have a time."""
+    # A missing value is stored as infinity.
     pairs = _pairs_across_split(survey, order[np.isfinite(time.values[order])])
     if not survey.is_quantity:
         # The labels are classes, so drop pairs with equal times.
@@ -141,6 +140,7 @@ def _clearly_exceeds(explained: float, baseline: float, pairs: int) -> bool:
 def _model_can_find_neighbours(survey: Survey, time: Column, pairs: Indices) -> bool:
     """Return whether a model gets the time itself, or an input that changes slowly with it."""
     if not time.left_out:
+        # The column is one of the model's inputs.
         return True
     unrelated_pairs = adjacent(survey.sample)
     return bool(survey.distances(pairs, unrelated_pairs).min() < _ALIKE)
@@ -159,6 +159,7 @@ def _neighbours_in_file(survey: Survey, times: list[Column], file_order: Indices
         return None
     # Many files are sorted by their label, which harms nothing. So the pairs to compare with have similar labels too.
     control_pairs = adjacent(survey.by_label(survey.sample))
+    # `distances` has one value for each input, and the typical one is their median.
     are_alike = explained > _MUCH and typical_distance(survey.distances(pairs, control_pairs)) < _ALIKE
     if not (are_alike or _inputs_tell_time(survey, pairs, control_pairs)):
         return None
@@ -174,8 +175,8 @@ def _neighbours_in_file(survey: Survey, times: list[Column], file_order: Indices
 
 def _inputs_tell_time(survey: Survey, neighbours: Indices, control_pairs: Indices) -> bool:
     """Return whether several inputs hardly change between neighbours, as interest rates do from day to day."""
-    # One such input may just be the column that the file is sorted by. So may several columns in which most cells have
-    # one value, so these do not count.
+    # A single such input may just be the column that the file is sorted by, so two are needed. Columns in which most
+    # cells have the same value hardly change anyway, and do not count.
     sparse = [column for column in survey.inputs if column.has_usual_value]
     distances = survey.distances(neighbours, control_pairs, without=sparse)
     return bool(np.count_nonzero(distances < _NEARLY_EQUAL) > 1)

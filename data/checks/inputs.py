@@ -5,14 +5,7 @@ notice when that was the wrong guess, and yield a finding, which is a warning wi
 of the label: 1 if it decides the label alone, and 0 if it is unrelated.
 
 A `Survey` has the prepared examples and all columns of their table. Its `inputs` are the columns that the model gets.
-For any other column, `left_out` is the reason. In advice, `OTHER_DATA` is a page of the manual.
-
-A `Column` has one number for each example in `values`, and the parsed cells in `content`, whose `cells.values` are the
-distinct texts. Its statistics come from a random sample: `tally.values` are the different values, `distinct` is their
-number, and `neighbours.all` are the pairs of rows with adjacent values, whose labels give the share `explained`.
-
-`finding` takes the check's name, the evidence, the advice, and then the command-line arguments that end the advice.
-The name "empty" stands for a model whose inputs carry little information.
+For any other column, `left_out` is the reason, as the text that users see. The code compares these texts.
 """
 
 from __future__ import annotations
@@ -86,6 +79,7 @@ def find_poor_inputs(survey: Survey, persons: Column | None) -> Iterator[Finding
     texts = [column for column in unused if has_sentences(column.content.cells)]
     if pairs := _pairs_of_sentences(survey, texts):
         yield pairs
+    # The remaining checks yield findings of the kind "empty", which means that the inputs carry little information.
     # Texts and images have no input columns. With `--column`, the user has chosen the inputs, so nothing was guessed.
     if not survey.inputs or survey.options.column:
         return
@@ -123,7 +117,8 @@ def _pairs_of_sentences(survey: Survey, texts: Sequence[Column]) -> Finding | No
     Evidence: the column of texts was guessed, and another column has sentences too.
     Limits: it misses a short second text, and is wrong if the second one is only a remark.
     """
-    # Only texts to classify have a vocabulary. `origin` is their table, and its `subject` is their column.
+    # Only texts to classify have a vocabulary. `survey.origin` links them to their table, and `subject` names their
+    # column. Without `--text`, fedbus has guessed that column.
     training = survey.parts[0]
     is_text_guessed = training.vocabulary and not survey.options.text
     if not (texts and survey.origin and is_text_guessed):
@@ -133,6 +128,7 @@ def _pairs_of_sentences(survey: Survey, texts: Sequence[Column]) -> Finding | No
         "pairs of sentences"
     )
     advice = f"join them as in {OTHER_DATA}, or choose one, as with"
+    # The arguments are the finding's kind, the evidence, the advice, and the options with which the advice ends.
     return finding("pairs", evidence, advice, "--text", texts[0].name, "--label", survey.label)
 
 
@@ -179,6 +175,7 @@ def _daily_rhythm(survey: Survey, measured: _Measured) -> Finding | None:
     Limits: it misses weekly and yearly rhythms, and does not look at Unix times.
     """
     for column in survey.inputs:
+        # `tally.values` are the distinct dates in a sample, in days. Skip a column that spans too few days.
         if column.content.kind != "date" or not column.distinct or np.ptp(column.tally.values) <= _MIN_DAYS:
             continue
         # Dates are counted in days, with infinity for a missing one. The copy of the column computes its own share.
@@ -217,6 +214,7 @@ def _better_column(
 
 def _could_be_input(column: Column, persons: Column | None) -> bool:
     """Return whether a left-out column has enough filled rows, and has categories or measured numbers."""
+    # `neighbours.all` are the pairs of rows with adjacent values, from whose labels `explained` is estimated.
     if column is persons or column.is_time or len(column.neighbours.all) < _MIN_NEIGHBOURS:
         return False
     if column.distinct <= _MAX_CATEGORIES:
@@ -228,6 +226,7 @@ def _could_be_input(column: Column, persons: Column | None) -> bool:
 def _has_ids(column: Column) -> bool:
     """Return whether a column names rows, things or persons, mainly by its own name."""
     name = column.name
+    # "it has no name" must match the reason that `data/tables/columns.py` gives for a column without a header.
     if words_of(name) in ("idx", "index", "item", "timestamp") or column.left_out == "it has no name":
         return True
     return bool(PERSON_COLUMN.fullmatch(name)) or is_id(name, column.content) or may_be_id(name, column.content)
@@ -237,5 +236,6 @@ def _has_phrases(column: Column) -> bool:
     """Return whether a column has texts that are too short to count as sentences, such as headlines."""
     if column.left_out != UNIQUE_WORDS:
         return False
+    # `cells.values` are the column's distinct texts.
     cells = column.content.cells.values[:_PHRASE_CELLS] if column.content.cells else ()
     return sum(str(cell).count(" ") for cell in cells) >= _PHRASE_BLANKS * len(cells)

@@ -7,12 +7,9 @@ This is the first step of preparing data, and `conversion.py` is the second. The
 - `read_sources` chooses the parts for training and evaluation, and takes images or texts out of tables that have them.
 
 All take a callback `note`, which receives a sentence on each guess and on skipped data.
-The type of a `Part` shows its content: a `list` has images, a `Table` has rows, and the other types have texts or
-finished examples. A *user* is the person to whom an example belongs.
 
-`SourceOptions` contains the options of `fedbus data prepare`. `options.reject_except(names, what)` raises an error if
-one is set that does not apply to this kind of source. A `TableUse` says what to make of a table: its `kind` (see
-`_OPTIONS`), the `column` with its images or texts, and the columns with its `label` and its `user`.
+A `Part` is the content of one such part, and its type shows the kind. A `list` has images, a `Table` has rows, and the
+other types have texts or finished examples. `SourceOptions` contains the options of `fedbus data prepare`.
 """
 
 from __future__ import annotations
@@ -105,6 +102,7 @@ def read_parts(
             raise PreparationError(f"{source} has no files", hint=f"use {_SOURCES_TEXT}")
         return read_folder(source, options, leave_out=leave_out, note=note)
     if is_mnist_images(source):
+        # The first argument lists the format's own options, here none. Setting another format's raises an error.
         options.reject_except((), "an IDX file")
         return {WHOLE: read_mnist(source)}
     if is_batch(source):
@@ -151,12 +149,13 @@ def read_sources(
     Without `held_out`, a source that has its own parts for training and evaluation gives both. They are merged if
     `own_parts` is false.
 
-    A source can be a table in memory. With `has_schema`, the rows of tables become vectors, because they have the
-    schema of an earlier table. `note` receives a sentence on each guess, and on data that are merged or left out.
+    A source can be a table in memory. Set `has_schema` if the caller will encode the rows with the schema of an earlier
+    table. Tables are then returned as tables, without a search for a column of images or texts.
 
     Raises the errors of `read_parts`, and QuestionError if it is unclear what a table is for.
     """
-    # `speaker` is the option `--user-pattern`, which finds the names of users in lines of text or in file names.
+    # A *user* is the person to whom an example belongs. `speaker` is the option `--user-pattern`, which finds the names
+    # of users in lines of text or in file names.
     user_pattern = options.speaker
     if options.user:
         # With `--user COLUMN`, the pattern applies to the cells of that column instead. Hide it from the readers,
@@ -174,7 +173,8 @@ def read_sources(
                 contents.append(read_source(path_or_table, options, leave_out=leave_out, note=note))
 
     parts: list[Part] = []
-    # The use is found for the training table, and then also applies to the held-out one.
+    # A `TableUse` says what to make of a table (see `_OPTIONS`), and names its columns of content, label and user. It
+    # is found for the training table, and then also applies to the held-out one.
     use = TableUse("rows") if has_schema else None
     for content in contents:
         if isinstance(content, Table):
@@ -227,6 +227,7 @@ def _part_for_use(
         case "encoded":
             images = image_sources(table, use.column, labels=labels, users=users)
         case _:
+            # The remaining kind is "files".
             images = named_images(table, use.column, folder, labels=labels, users=users, without=options.without)
     return [replace(image, origin=origin) for image in images]
 

@@ -11,10 +11,6 @@ the seals, and on its own record of earlier answers. Whatever the events say, it
 - Each task counts in one sum at most, and each user in ``max_participations`` sums.
 - Its noise fits the norm to which the users of the sum have clipped. That norm is in the task's specification, and a
   seal opens only with the digest of the specification that its client has used.
-
-A ``RoundState`` follows the events of one round. Once it is ``closed``, ``accepted()`` returns the update of each user
-that counts, and ``inputs_digest()`` identifies that set of updates. ``update.round`` is the round of the update's task.
-In an asynchronous run, the update can count up to ``max_staleness`` rounds later.
 """
 
 from __future__ import annotations
@@ -113,7 +109,7 @@ class AnsweredRound(Frozen):
     """A helper's record of one answer.
 
     Attributes:
-        inputs: the ``inputs_digest`` of the updates.
+        inputs: the digest that identifies the set of updates in the sum.
         tasks: the round of each user's task.
     """
 
@@ -194,7 +190,7 @@ class HelperRun:
         self._done: set[int] = set()
         """The rounds that need nothing more from this helper."""
         self._seeds: dict[tuple[int, tuple[str, ...], SealContext], bytes | None] = {}
-        """The seeds of the current round, so that each seal is opened once."""
+        """The opened seeds by round, seals and context, so that the check and the answer open each seal only once."""
         self._answered: dict[int, AnsweredRound] = {}
         self._counted_tasks: set[tuple[str, int]] = set()
         """The user and the round of each task that is part of an answer."""
@@ -232,7 +228,8 @@ class HelperRun:
         """
         name = self._statement.helper
         for number, state in list(self._rounds.items()):
-            # ``answers`` holds the checks and the sums that the helpers have published. It is None in a plain run.
+            # Unlike this helper's own ``_answered``, ``state.answers`` has what is in the stream: all helpers' reports
+            # on seals (``checks``) and their ``sums``. It is None in a run without masks.
             if state.answers is None or name in state.answers.sums:
                 self._finish(number)
             elif state.closed is not None:
@@ -253,6 +250,7 @@ class HelperRun:
         has_checked = number in self._checked or self._statement.helper in state.answers.checks
         needs_check = record is None and not has_checked
         if not needs_check and not state.answers.are_checked:
+            # This helper has reported, but another one has not, and may still remove users from the round.
             return None
         if record is not None:
             # This helper has answered already, but the stream lacks the answer. A second sum for other updates is
@@ -262,7 +260,8 @@ class HelperRun:
                 return Refusal(number, "this helper has answered for the round before, for other updates")
             return SendAgain(record)
 
-        # Both passes open the seals, which needs the specification of each update's task.
+        # Both passes open the seals of the updates that count, which needs the specification of each update's task.
+        # ``update.round`` is the round of that task. In an asynchronous run, it can be earlier than this round.
         updates = {user: pending.update for user, pending in state.accepted().items()}
         for task_round in sorted({update.round for update in updates.values()}):
             ref = self._spec_refs.get(task_round)
@@ -314,7 +313,7 @@ class HelperRun:
         return is_recent and is_unused and has_budget
 
     def _shapes(self, updates: Iterable[UpdateSubmitted]) -> set[tuple[int, float]]:
-        """Return the numbers of parameters and the largest norms of updates with good seals."""
+        """Return the distinct pairs (number of parameters, clip norm) in the specifications of these updates."""
         shapes = set()
         for task_round in {update.round for update in updates}:
             spec = self._specs[self._spec_refs[task_round].sha256]
@@ -353,6 +352,7 @@ class HelperRun:
         self._participations.update(record.tasks.keys())
 
     def _finish(self, number: int) -> None:
+        """Stop following a round, so that ``decide`` returns no further action for it."""
         del self._rounds[number]
         self._done.add(number)
         self._seeds = {}

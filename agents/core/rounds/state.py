@@ -6,13 +6,9 @@ times are the timestamps of the stream and the caller's ``now``, so a recording 
 An event's *sequence* is its position in the stream. ``AsynchronousRound`` and ``VisitorRound`` override ``decide`` and
 some private methods, such as ``_concerns``, ``_find_rejection`` and ``_may_continue``.
 
-A *protected* run masks its updates. Each update carries a *seal* for each *helper*, which is the encrypted seed of a
-mask. After the round has closed, the helpers check the seals, and then send the sums of the masks.
-
-The round's ``plan`` has the number of its ``users``, the ``quorum`` of updates that it needs, and its first deadline.
-A *period* is the planned time until that deadline, ``deadline_s``. The *gateway* can reject an upload before it is
-submitted to the stream, and the *aggregator* afterwards. ``refused`` holds only the second kind, and is unrelated to
-the rejection code "refused", which abandons a task.
+A round is *open* from ``round.planned`` on, and counts the submitted updates. It then closes and gets its model with
+``model.published``, or it fails. A *protected* run masks its updates, and has two more steps between closing and model.
+First, parties called *helpers* check the *seals*, the encrypted seeds of the masks. Then they send the masks' sums.
 """
 
 from __future__ import annotations
@@ -70,6 +66,8 @@ class RoundState:
 
     Attributes:
         quorum_spec: the run's grace period after the quorum, and its number of extensions without progress.
+        plan: the number of the round's ``users``, the ``quorum`` of updates that it needs, and its first deadline. The
+            planned time until that deadline, ``deadline_s``, is one *period*.
         equal_weights: whether every update has the weight 1.
         answers: the helpers' checks and sums so far; None unless the run is protected.
         rejects_outliers: whether the round closes without updates that are absurdly larger than the others.
@@ -77,10 +75,11 @@ class RoundState:
             abandons the tasks of absent ones.
         tasks: users who were assigned a task.
         counted: the update of each user that counts so far.
-        refused: submitted updates that do not count, by stream sequence.
+        refused: submitted updates that do not count, by stream sequence. An upload that the gateway rejects is never
+            submitted to the stream, and so is not listed. This field is unrelated to the rejection code "refused".
         excluded: users who can no longer contribute to this round, because the aggregator rejected their submitted
             update or no client can do their task.
-        undoable: users whose task no client can do, with the reason.
+        undoable: users whose task is abandoned because no client can do it, with the reason.
         rejected: the reason of each user's first rejection by the gateway or the aggregator, not counting the codes
             ``stale`` and ``duplicate``. After a rejection by the gateway, a client may try again, and its update can
             count.
@@ -310,6 +309,7 @@ class RoundState:
         count, or if a task cannot be done and too few users are left for the quorum.
         """
         if not self.open or self.plan is None or self.deadline is None:
+            # The round is not open. If it has closed, it can still fail while it waits for its helpers.
             return self._failure_of_helpers(now)
         counted = len(self.counted)
         quorum = self.plan.quorum
@@ -373,6 +373,7 @@ class RoundState:
     def next_decision_at(self) -> datetime | None:
         """Return when the passing of time may change the result of ``decide``, or None if only events can."""
         if not self.open or self.deadline is None:
+            # Only the time limit for the helpers of a closed round can still pass.
             return None if self.answers is None or self.failed else self.answers.deadline
         if self.waits_for_all:
             return None

@@ -5,9 +5,6 @@ has to go, and an ``Eraser`` removes it. So an interrupted command is safe to re
 
 A *site* is an institution that trains on its own data. The broker stores events, larger *objects* to which events
 refer, and *dead letters*, which are copies of events that could not be processed.
-
-A run can start from another run's model. The *lineage* records that, with the sites that each model has learned from.
-``events_so_far(bus, "*", …)`` returns events of all runs.
 """
 
 from __future__ import annotations
@@ -39,6 +36,7 @@ from fedbus.bus.stream.dead_letters import erase_dead_letters
 SHUT_OUT_S = 2 * POLL_S
 """Seconds in which a gateway can still accept a revoked token. Gateways reload the tokens every ``POLL_S`` seconds."""
 Progress = Callable[[int], object]
+"""Receives the number of events and objects that are erased so far."""
 
 
 @dataclass(frozen=True)
@@ -58,6 +56,7 @@ class Erased:
 
 async def open_runs(bus: Bus) -> set[str]:
     """Return the runs that have not ended."""
+    # The run name "*" matches all runs.
     started = {stored.event.data.run for stored in await events_so_far(bus, "*", RunStarted)}
     return started - {stored.event.data.run for stored in await events_so_far(bus, "*", RunFinished)}
 
@@ -65,6 +64,7 @@ async def open_runs(bus: Bus) -> set[str]:
 async def runs_with_data_of(bus: Bus, site: str) -> list[str]:
     """Return the runs to which the site has sent anything about its data, oldest first. Declining a run is not data."""
     events = stored_events(bus, [filter_of(kind, user=site) for kind in EVENTS_OF_SITES])
+    # ``described_site`` is None unless an event has counts, warnings, scores or an update of the site.
     runs = {stored.event.data.run async for stored in events if described_site(stored.event.data)}
     with_data = []
     for stored in await events_so_far(bus, "*", RunStarted):
@@ -86,6 +86,7 @@ async def check_withdrawal(bus: Bus, site: str) -> None:
 async def withdraw_site(bus: Bus, site: str, progress: Progress) -> Erased:
     """Revoke a site, cancel the open runs that have its data, and erase these data."""
     await _shut_out(bus, site)
+    # This writes the audit trail. The event that triggers the erasure follows in ``_announce``.
     await record_withdrawal(bus, site)
     runs = await runs_with_data_of(bus, site)
     for run in runs:
@@ -94,8 +95,9 @@ async def withdraw_site(bus: Bus, site: str, progress: Progress) -> Erased:
     await _announce(bus, site, runs)
     eraser = await _eraser(bus, f"the site {site} was withdrawn", progress)
     now = await bus.objects.bucket.now()
-    # An object that no event names (a *stray*) may be the site's, so these go too. The summaries that the other sites
-    # have sent of their data have no event either, and must stay.
+    # An object that no event names (a *stray*) may be an upload of this site, so strays are erased too. The other
+    # sites' summaries of their data have no event either, and must stay. While a run is open, very new strays also
+    # stay, because their event may still come.
     without_event = await eraser.survey()
     other_sites = [state for state in await site_states(bus) if state.site != site]
     in_use = {state.summary.sha256 for state in other_sites if state.summary}
@@ -120,6 +122,7 @@ async def _shut_out(bus: Bus, site: str) -> None:
 
 async def _announce(bus: Bus, site: str, runs: list[str]) -> None:
     """Publish ``site.withdrawn`` in these runs, and in deleted ones whose models live on in others."""
+    # A run can start from another run's model. The lineage records from which sites each run's models have learned.
     histories = (await read_lineage(bus)).runs
     # ``first_round`` is the round of the site's first update, or 0 if it has sent none.
     events = [SiteWithdrawn(run=run, user=site, first_round=histories[run].first_rounds.get(site, 0)) for run in runs]
@@ -164,4 +167,5 @@ async def _eraser(bus: Bus, reason: str, progress: Progress) -> Eraser:
     """Return an eraser for all withdrawals and deletions so far. Call its ``survey`` before ``erase``."""
     removals = await events_so_far(bus, "*", SiteWithdrawn, RunDeleted)
     fates = Fates(stored.event.data for stored in removals)
+    # ``of`` decides whether an event is erased. ``released_by`` lists objects to erase although their event stays.
     return Eraser(bus.objects, fates.of, reason, progress, fates.released_by)

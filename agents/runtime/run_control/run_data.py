@@ -3,10 +3,7 @@
 ``stored_sources.py`` puts the result into the object store. An *edge site* keeps its users' examples itself, and only a
 file that describes them is read here. All other users are *simulated*: they get parts of the dataset ``sources.users``.
 
-*Artifacts* are the files of a model, and a *manifest* describes such files or a dataset. A dataset's ``form`` is the
-type and shape of an example, its ``table`` the schema of its columns, and its ``scaling`` the means and deviations of
-these. Runs at *sites* (institutions) or with a website's *visitors* have no data here. A *protected* run masks its
-updates.
+*Artifacts* are the files of a model, and a *manifest* describes such files or a dataset.
 """
 
 from __future__ import annotations
@@ -70,11 +67,13 @@ def read_sources(config: RunConfig, sources: RunSources, manifest: ArtifactManif
     Args:
         manifest: the manifest of a model that another run trained. By default, the model in ``sources.artifacts``.
     """
+    # Invited institutions (sites, which are not edge sites) and a website's visitors keep all their data themselves.
     if config.sites:
         raise DataMismatchError("a run at sites has no data on the server", hint="use `sources.like` or `sources.code`")
     if config.visitors:
         raise DataMismatchError("a run with visitors has no data on the server", hint="leave `sources.data` out")
-    # A model that another run trained, and one with its original head, may know classes that these users do not have.
+    # Usually, each held-out class needs training examples. That check is skipped for a model that may know the classes
+    # already: one that another run has trained, or a pretrained one with its original classifier.
     knows_classes = manifest is not None
     if manifest is None:
         manifest = load_manifest(sources.artifacts)
@@ -98,6 +97,7 @@ def check_model(config: RunConfig, sources: RunSources) -> None:
         DataMismatchError: the data have another form or other classes.
         ProtectionConflictError, NoiseTooStrongError: a protected run cannot work with the model.
     """
+    # ``verify=False`` skips checking the model's files. ``evaluated_on`` is the folder of the held-out dataset.
     manifest = load_manifest(sources.artifacts, verify=False)
     check_protected_start(config, manifest.trainable_count, has_edges=bool(sources.edges))
     check_methods(config, manifest)
@@ -120,6 +120,7 @@ def read_data(
             f"a run has at most {MAX_USERS:,} users with examples, not {config.users:,}",
             hint="simulate more of them with a function that has its own data: fedbus.simulate(…, own_data=True)",
         )
+    # This is the folder ``sources.held_out``, or by default the held-out dataset beside that of the users.
     evaluated_on = sources.evaluated_on
     if sources.edges and config.users == sum(len(read_edge(path).users) for path in sources.edges):
         # All users are at edge sites, so ``sources.users`` may be a default that does not suit the model. The held-out
@@ -130,6 +131,7 @@ def read_data(
     _check_alike(sources, users, held_out, manifest)
 
     at_edges = _users_at_edges(config.users, sources, manifest, users) if manifest else ()
+    # The users who are not at an edge site each get a share of the server's dataset.
     simulated = config.users - len(at_edges)
     owned: Sequence[Sequence[int]] = []
     if simulated:
@@ -164,7 +166,11 @@ def _load_held_out(sources: RunSources) -> Dataset:
 
 
 def _check_alike(sources: RunSources, users: Dataset, held_out: Dataset, manifest: ArtifactManifest | None) -> None:
-    """Check that both datasets and any model agree on inputs, classes and scaling."""
+    """Check that both datasets and any model agree on inputs, classes and scaling.
+
+    A dataset's ``form`` is the type and shape of an example. Its ``table`` is the schema of its columns, and its
+    ``scaling`` has the means and deviations with which these were standardised.
+    """
     evaluated_on = sources.evaluated_on
     # ``check_fit`` compares a dataset's form and classes with the model's. Without a model, the two datasets are
     # compared with each other.

@@ -6,9 +6,6 @@ visitors apart, so such a *part* can be subtracted again.
 
 Both ways to undo are published as the request for the next round, and that request ends the open round. So they take
 effect without waiting for a visitor, and a replay of the run's events repeats them.
-
-The *dispatcher* is the agent that turns a round's request (``RoundStarted``) into its plan (``RoundPlanned``). Each
-round can be requested only once, so a second, different request raises ``ConflictingEventError``.
 """
 
 from __future__ import annotations
@@ -102,7 +99,11 @@ async def take_out(
 
 
 class _Parts:
-    """The rounds and visitors whose answers are in a run's newest model or in its open round."""
+    """Checks which rounds and visitors can be taken out of a run's newest model or its open round.
+
+    A round's sums are first kept apart, and can be taken out. As the round gets old, they are merged into a total, and
+    only going back to an earlier model removes them.
+    """
 
     def __init__(self, started: RunStarted, events: Sequence[Stored]) -> None:
         self._run = started.run
@@ -118,7 +119,7 @@ class _Parts:
                 self._rounds_of[data.client].add(data.round)
         self._removable = choice.removable()
         """For each round that can be taken out, the visitors whose answers are out already."""
-        # `choice.planned` is the number of the newest planned round.
+        # The open round, `choice.planned`, is in no model yet, so `removable()` does not list it.
         open_round_has_answers = any(choice.planned in rounds for rounds in self._rounds_of.values())
         if open_round_has_answers:
             self._removable.setdefault(choice.planned, frozenset())
@@ -202,7 +203,11 @@ async def _keep_sums(bus: EventBus, started: RunStarted, number: int) -> None:
 async def _request_next_round(
     bus: EventBus, run: str, *, base_model: Ref | None = None, without: Removal | None = None
 ) -> int:
-    """Publish the request for the first round that is not planned yet, and return its number."""
+    """Publish the request for the first round that is not planned yet, and return its number.
+
+    The dispatcher, an agent, turns a request (``RoundStarted``) into a plan (``RoundPlanned``). A round can be
+    requested only once. If another request came first, this waits for its plan, and tries the round after it.
+    """
     for _ in range(ATTEMPTS):
         number = 1 + len(await events_so_far(bus, run, RoundPlanned))
         await check_round(bus, run, number)
@@ -227,5 +232,6 @@ async def _wait_for_plan(bus: EventBus, run: str, number: int) -> None:
 
 async def _record(bus: EventBus, run: str, by: str, detail: str) -> None:
     """Name the person in the audit trail. Events must not, because the public token in the web page can read them."""
+    # Only a bus with a broker has an audit trail.
     if isinstance(bus, Bus):
         await AuditTrail(bus.connection).add(AuditEntry(action="undid", by=by or local_user(), run=run, detail=detail))

@@ -6,11 +6,6 @@ with a command if one helps. ``fedbus watch`` and the commands that start runs p
 
 A *helper* is a party of secure aggregation, which must respond in each round. *Real users* are sites, such as
 hospitals, which keep their examples and labels. An *edge site* hosts some users of a run, and has its own gateway.
-
-A heartbeat has its agent's ``role``, and a dictionary ``state``. A gateway counts its connected clients there under the
-key ``CLIENTS``, and those refused for their version under ``OUTDATED``. ``STORAGE`` says why an agent cannot store
-data. A round passes through the phases "asked", "open" (clients train), "closed" and "published" (it has its model).
-``view.has`` tells the kind of run: with ``places``, a website's visitors take its tasks.
 """
 
 from __future__ import annotations
@@ -82,6 +77,7 @@ def awaited(view: RunView) -> tuple[str, ...]:
     labeller = ("labeller",) if view.unlabelled_users > 0 else ()
     if not view.rounds:
         return labeller
+    # A round passes through these phases in order.
     match view.rounds[max(view.rounds)].phase:
         case "asked":
             # The round is requested, but not planned yet.
@@ -119,7 +115,11 @@ def _how_to_start(helper: str) -> str:
 
 
 class Heartbeats:
-    """Keep the newest heartbeat of each agent process."""
+    """Keep the newest heartbeat of each agent process.
+
+    A heartbeat has a dictionary ``state``. There, a gateway counts its connected clients under the key ``CLIENTS``, and
+    those refused for their version under ``OUTDATED``. ``STORAGE`` is the reason why an agent cannot store data.
+    """
 
     def __init__(self) -> None:
         self._newest: dict[tuple[str, str], tuple[Heartbeat, float]] = {}
@@ -238,14 +238,19 @@ class StallDiagnosis:
         return time.monotonic() - self._moved_at
 
     async def missing(self) -> list[str]:
-        """Return what the run is waiting for, a line for each agent or reason, with a command if one helps."""
+        """Return what the run is waiting for, a line for each agent or reason, with a command if one helps.
+
+        The first of these causes hides the later ones: storage, no first round, missing agents, labelling, helpers or
+        sites, and clients. Awaited helpers are also listed during the labelling.
+        """
         # Without storage, no answer of a site or client gets through, and they would seem to be missing.
         if problems := self.heartbeats.storage_problems():
             return problems
         if _waits_for_its_first_round(self.view):
             return [f"no round was started; start the first: fedbus round start {self.view.run}"]
         roles = list(awaited(self.view))
-        # Awaited sites need a gateway in any phase, because they also join and send scores through it.
+        # ``awaited_users`` are the sites that owe the run a message. They need a gateway in any phase, because they
+        # also join and send scores through it.
         if self.view.awaited_users and GATEWAY not in roles:
             roles.append(GATEWAY)
         missing = [role for role in roles if not self.present(role)]
@@ -292,6 +297,7 @@ class StallDiagnosis:
 
     async def report_when_quiet(self, report: Callable[[Sequence[str]], None]) -> None:
         """Report what is missing while the run does not advance, and an empty list once it does, until cancelled."""
+        # ``next_report`` is None while the run advances. A stall is reported at once, and then every ``REPORT_S``.
         next_report: float | None = None
         problems = (False, False)
         while True:
@@ -332,7 +338,8 @@ class StallDiagnosis:
             has_joined = not any(user.problem for user in view.real_users.values()) and not view.absent_helpers
             return has_joined or view.finished is not None
         if view.has.places:
-            # Website visitors come when they like, so it is enough that tasks are on offer.
+            # This run offers its tasks (places) to a website's visitors. They come when they like, so the offer is
+            # enough.
             return view.finished is not None or any(round_.tasks for round_ in view.rounds.values())
         if not view.rounds:
             # Before the first round, the run needs only its labels.
@@ -383,4 +390,5 @@ async def lacks_client(bus: Bus, run: str) -> bool:
                 return False
             await asyncio.sleep(POLL_S)
         diagnosis.view = RunView.of(await events_so_far(bus, run))
+        # The diagnosis consists only of display lines, so the cause is recognised by its exact text.
         return NO_CLIENT in await diagnosis.missing()

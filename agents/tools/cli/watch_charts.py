@@ -3,10 +3,6 @@
 ``width`` is the most columns for a curve, and ``plain`` means that the terminal has no block characters. *Own* examples
 are those on which the users train, and *held-out* ones are the test set. Round 0 is the base model. A *criterion* is a
 measure that can select the best round.
-
-``view.scored`` has each evaluated round by number, with its ``Score``: all measured values of its model. A ``Measure``,
-such as ``LOSS``, reads its value from a score (``of``), and formats it alone (``text``), with its name (``named``) or
-as a difference (``change``). A ``metric`` is the main measure, usually the accuracy.
 """
 
 from __future__ import annotations
@@ -48,7 +44,12 @@ def score_rows(view: RunView, width: int, *, plain: bool) -> Iterator[Renderable
 
 
 def _own_examples_row(view: RunView, accuracies: dict[int, float], width: int, *, plain: bool) -> RenderableType:
-    """Return a chart of the accuracies by round, or only the newest one if there is nothing to compare it with."""
+    """Return a chart of the accuracies by round, or only the newest one if there is nothing to compare it with.
+
+    Clients measure a model before they train it. So a model's value arrives a round later, and the last model has none.
+    """
+    # The metric is the run's main measure, usually the accuracy. It formats a value alone (``text``), with its name
+    # (``named``), or as a difference (``change``).
     metric = view.has.metric
     newest = max(accuracies)
     if newest == 0 or 0 not in accuracies:
@@ -62,7 +63,8 @@ def _own_examples_row(view: RunView, accuracies: dict[int, float], width: int, *
 
 def _held_out_rows(view: RunView, width: int, *, plain: bool) -> Iterator[RenderableType]:
     """Yield the charts of the held-out scores, and rows with the result, the best round and an attack's success."""
-    # A curve leaves out models that were scored on other examples than the newest one, and those that were discarded.
+    # Each score has all measured values of one round's model. A curve leaves out discarded models. If sites evaluate
+    # on their own data, it also leaves out rounds that other sites have scored than the newest one.
     scores = [scored.score for scored in comparable_rounds(view.scored.values()) if view.is_kept(scored.round)]
     first = scores[0]
     last = scores[-1]
@@ -71,8 +73,10 @@ def _held_out_rows(view: RunView, width: int, *, plain: bool) -> Iterator[Render
     if not values:
         return
     losses = _values(scores, LOSS.of)
+    # The loss gets its own chart, unless it is the main measure already. ``LOSS.of`` is None for a score without it.
     has_loss = metric is not LOSS and LOSS.of(last) is not None
     if len(scores) == 1:
+        # One score makes no curve. It is the base model's, unless trained models have been scored too.
         loss_text = f", {LOSS.named(losses[-1])}" if has_loss else ""
         has_trained_model = max(view.scored) > 0
         yield labelled_row("held-out" if has_trained_model else "base", metric.named(values[0]), loss_text)
@@ -91,6 +95,7 @@ def _held_out_rows(view: RunView, width: int, *, plain: bool) -> Iterator[Render
     # Only a run that can stop early has such a result: its score on examples that did not decide when to stop.
     if result := result_text(view):
         yield labelled_row("result" if view.finished else "so far", result)
+    # This is the best round, or None unless it beats the newest one on all held-out examples.
     better = view.best_before_newest
     # If web pages use the run's model (``shared_model``), the run itself decides which round they get.
     if better and not view.has.shared_model:

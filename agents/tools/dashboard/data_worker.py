@@ -4,9 +4,9 @@ It reads a ``JobRequest`` from its standard input, and writes ``JobStatus`` line
 files in the upload's folder. A separate process keeps the gateway responsive, and a file that fills the memory ends
 only this process.
 
-The upload's folder has the uploaded files in ``SOURCE``. This process adds the datasets in ``PREPARED_FOLDER``, their
-``SUMMARY_FILE``, and ``MODEL``, a link to the model's artifacts. The empty ``UNLABELLED_FILE`` marks held-out photos
-that ``label_upload.py`` still has to label. A status with ``is_prepared`` means that datasets and summary are written.
+The steps are: unpack any archive, write the datasets and their summary, and link a model. Statuses have
+``is_prepared`` once the data are ready, even while a model is still being built. Photos that need labels from a model
+go on to ``label_upload.py``.
 
 The two datasets are the examples for the simulated users, and the held-out ones. *Artifacts* are the ONNX graphs and
 weights that clients train. They come from a pretrained model, or from a small one that fedbus builds to suit the data.
@@ -68,6 +68,7 @@ def prepare(request: JobRequest, report: Callable[[JobStatus], None]) -> None:
     # An upload can be prepared again with other options, so earlier results have to go.
     for name in (SUMMARY_FILE, MODEL, UNLABELLED_FILE):
         (request.folder / name).unlink(missing_ok=True)
+    # An ``UploadListener`` turns the progress of a step into statuses. ``left_out`` names an archive's skipped links.
     source, left_out = _source(request.folder, UploadListener(report).progress)
     report(JobStatus(stage="reading the files"))
     # Both ``classes`` and ``photos``, the checked choice of model and labeller, are None unless the data are photos.
@@ -98,8 +99,10 @@ def prepare(request: JobRequest, report: Callable[[JobStatus], None]) -> None:
         summary = summary.model_copy(update={"source_columns": _column_names(source, options)})
 
     if not has_labels:
+        # This empty file marks that ``label_upload.py`` still has to label the held-out photos.
         (request.folder / UNLABELLED_FILE).touch()
     if pretrained is not None:
+        # ``pretrained`` is the folder with that model's artifacts.
         (request.folder / MODEL).symlink_to(pretrained)
     write_atomically(request.folder / SUMMARY_FILE, summary.model_dump_json().encode())
     if pretrained is None:
@@ -134,7 +137,8 @@ def _choose_model(dataset: Path, request: JobRequest, report: Callable[[JobStatu
         # The dashboard shows a command with which the operator can build a model by hand.
         command = build_command(dataset, dataset.parent / MODEL)
         if "torch" in sys.modules:
-            # The build did not fail for lack of PyTorch, so repeating it is of no use. Suggest a custom model.
+            # PyTorch was imported, so the build did not fail for lack of it, and the same command would fail again.
+            # Suggest a custom model instead.
             words = ["fedbus", "artifacts", "build", "--model", "FILE.py:FUNCTION", "--train", "full"]
             command = shlex.join([*words, "-o", str(dataset.parent / MODEL)])
         report(JobStatus(is_prepared=True, problem=problem_of(error, request).model_copy(update={"command": command})))
@@ -163,6 +167,7 @@ def _source(folder: Path, progress: Progress) -> tuple[Path, tuple[str, ...]]:
 
     An archive is unpacked the first time, and then replaces the uploaded file.
     """
+    # ``SOURCE`` has the uploaded files. ``content_of`` descends through folders that contain only one entry.
     source = content_of(folder / SOURCE)
     if not is_archive(source):
         return source, ()

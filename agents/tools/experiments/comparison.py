@@ -8,10 +8,6 @@ The *metric* of the runs is their accuracy or R². A *measure* is the one number
 - ``FINAL`` and ``BEST`` are the metric of the last and of the best model. A measure can also use another criterion.
 - ``USERS`` is the users' mean accuracy on examples that each has held back from the training.
 - A cost counts rounds, megabytes or seconds, possibly until a *target* score. A run that misses it costs infinity.
-
-``RunScores`` contains the results of one finished run, and ``run.of(measure)`` returns that number, or None if the run
-lacks it. Its ``held_out`` counts the server's evaluation examples, which are not those that users hold back. Its
-``model`` and ``dataset`` are digests. Planned runs with the same ``digest`` are the same run, which is simulated once.
 """
 
 from __future__ import annotations
@@ -74,7 +70,8 @@ class MethodComparison:
     """A comparison of the methods A (``first``) and B (``second``), and its results so far.
 
     Attributes:
-        scores: the scores of simulated runs, by digest.
+        scores: the results of finished runs, by the digest that identifies each planned run. Equal runs have the same
+            digest, and are simulated once.
         detect: the difference that a larger comparison should show, in the unit of the measure, or None.
         baselines: the central baseline that A and B share, or that of each, if they are wanted.
     """
@@ -99,7 +96,8 @@ class MethodComparison:
             for seed, run in side.scores_by_seed(self.scores).items():
                 all_runs[index, seed] = run
         by_side: list[dict[int, RunScores]] = [{} for _ in self.sides]
-        # If one run can stop early, ``comparable`` has all of them scored on the examples that took no part in that.
+        # A run that can stop early decides that on one half of the held-out examples, and is scored on the other half.
+        # If any run can, ``comparable`` makes all runs use that other half.
         for (index, seed), run in comparable(all_runs).items():
             by_side[index][seed] = run
         return by_side
@@ -135,6 +133,7 @@ class MethodComparison:
         runs_of_a, runs_of_b, *_ = self._by_seed
         common_seeds = sorted(runs_of_a.keys() & runs_of_b.keys())
         pairs = [Pair(seed, runs_of_a[seed], runs_of_b[seed]) for seed in common_seeds]
+        # ``held_out`` is the number of the server's evaluation examples. ``of`` is None if a run lacks the measure.
         if any((one.task_type, one.held_out) != (other.task_type, other.held_out) for _, one, other in pairs):
             raise RunFileError(OTHER_EXAMPLES)
         return [pair for pair in pairs if None not in (pair.first.of(self.measure), pair.second.of(self.measure))]
@@ -144,6 +143,7 @@ class MethodComparison:
         """The reason why ``pairs`` is empty. It is found by trying whether more basic measures have pairs."""
         if not replace(self, measure=FINAL).pairs:
             if replace(self, measure=RunMeasure(criterion=Criterion("loss"))).pairs:
+                # The runs have a loss but no accuracy, because the user's own training code has scored them.
                 return "the own code reports no accuracy: compare the runs with --metric loss"
             return "no seed has finished with both methods, so there is nothing to compare"
         if self.measure == USERS:
@@ -241,11 +241,13 @@ class MethodComparison:
         if digests_of_a and digests_of_a == digests_of_b:
             notes.append("A and B have the same settings.")
         elif all(pair.first.model == pair.second.model for pair in self.pairs):
+            # ``model`` is the digest of a run's last model, as ``dataset`` below is that of its training data.
             shared = "shared " if has_personal else ""
             notes.append(f"A and B end with the same {shared}models, bit for bit.")
         is_central = any(scores.is_central for scores in self.finished)
         if not is_central and any(pair.first.dataset != pair.second.dataset for pair in self.pairs):
             notes.append("A and B train on different examples, so the same seed does not make their results similar.")
+        # Runs measure their best round on a separate half of the held-out examples, but older recordings do not.
         if self.measure == BEST and len({run.is_on_half(BEST) for run in self.finished}) > 1:
             notes.append(MIXED_BEST)
         if self.measure != USERS and has_personal:
@@ -334,10 +336,13 @@ def plan_comparison(
     chosen_seeds = None
     if seeds is not None or first_seed is not None:
         chosen_seeds = seeds_of(DEFAULT_SEEDS if seeds is None else seeds, first_seed or 0)
+    # Paths in the methods are relative to the current folder.
     sides = both_sides(methods, chosen_seeds, folder=Path(), options=options, preparer=RunPreparer(listener))
+    # This check returns a warning if A and B differ in more than one setting.
     if differences := check_sides(*sides):
         listener.note(differences)
     measure = choose_measure(measures, [side.all_runs for side in sides], listener.note)
+    # A method can itself be the central baseline, by the name ``CENTRAL``. No further baseline is added then.
     if central and CENTRAL not in methods:
         return MethodComparison(*sides, measure, baselines=_baselines(*sides))
     return MethodComparison(*sides, measure)

@@ -4,13 +4,7 @@ A sweep has an entry for each combination of the settings that it varies (its di
 each seed. A measure is one number of a run, such as its final accuracy. A criterion is a score that every round has.
 A *central* entry is a baseline that trains on the examples of all users in one place.
 
-An entry's ``runs`` are only plans, each identified by a ``digest``. A finished run has ``RunScores``: ``of`` returns
-one measure, ``curves`` and ``costs`` hold arrays by round from round 0 on, and ``model`` is its last model's SHA-256.
-
-``FINAL``, ``BEST`` and ``LATE`` are the accuracy of the last round, of the best one, and its mean over the last ten.
-``LOSS`` is the final loss, and ``USERS`` the mean accuracy on the users' own examples. A measure with a ``target`` is a
-cost, such as the rounds until a run reaches that score. A *spread* is the mean and the standard deviation over the
-seeds.
+An entry's ``runs`` are only plans, each identified by a ``digest``. A finished run has ``RunScores``.
 """
 
 from __future__ import annotations
@@ -59,7 +53,8 @@ class SweepResults:
     lead: RunMeasure = FINAL
 
     def __post_init__(self) -> None:
-        # If any run is scored on one half of the held-out examples because it can stop early, all must be.
+        # A run that can stop early decides that on one half of the held-out examples, and is scored on the other half.
+        # If any run can, all must use that other half, because it may be easier or harder than the whole.
         object.__setattr__(self, "scores", comparable(self.scores))
 
     @cached_property
@@ -82,12 +77,15 @@ class SweepResults:
         # These are the criteria by which the runs choose their best round, and the scores of a rare class.
         further = further_measures(runs)
         if self.sweep.columns:
-            # The columns show a dimension, so each measure needs a whole block of rows. Keep them few.
+            # The sweep spreads one dimension over the table's columns. Each measure then needs a whole block of rows,
+            # so only a few are shown.
             return [*further, self.lead]
+        # ``FINAL`` is the last model's accuracy. ``USERS`` is the mean accuracy on the users' own examples, which only
+        # some runs measure.
         measures = [*further, FINAL]
         if any(scores.users is not None for scores in runs):
             measures.insert(0, USERS)
-        # The scores of a rare class take the place of these two.
+        # Show the best round's accuracy and the final loss, unless the scores of a rare class need the room.
         if not for_rare_class(runs):
             measures += [BEST, LOSS]
         return list(dict.fromkeys(measures))
@@ -103,6 +101,7 @@ class SweepResults:
         """The scores in the CSV files. Those of single classes are included if the classes are few, or are shown."""
         runs = self.scores.values()
         criteria = []
+        # ``CRITERIA`` are the scores over all classes. The keys of ``run.curves`` also include those of single classes.
         for criterion in map(Criterion, CRITERIA):
             if any(criterion in run.curves for run in runs):
                 criteria.append(criterion)
@@ -114,8 +113,9 @@ class SweepResults:
 
     @cached_property
     def _further(self) -> list[RunMeasure]:
-        """The measures that follow ``BASIC_MEASURES`` in the CSV files."""
-        # The moments are the last round, the best one, and the mean of the last ten.
+        """The measures that follow the fixed first columns (``BASIC_MEASURES``) in the CSV files."""
+        # Each criterion is taken at three moments: the last round, the best one, and the mean of the last ten. The
+        # costs are rounds, megabytes and seconds.
         scores = [RunMeasure(moment, criterion) for moment in MOMENTS for criterion in self._criteria]
         measures = dict.fromkeys([*map(RunMeasure, COSTS), *self.shown, *scores])
         return [measure for measure in measures if measure not in BASIC_MEASURES.values()]
@@ -130,6 +130,7 @@ class SweepResults:
         is_chosen = self.sweep.measures or self.lead != FINAL
         measure = self.lead if is_chosen else deciding_measure(self.scores.values())
         federated = [entry for entry in self.sweep.entries if not entry.is_central]
+        # A spread has the mean and the standard deviation over an entry's seeds.
         spreads = [(entry, spread_of(values_of(self.finished(entry), measure))) for entry in federated]
         means = [(entry, spread.mean) for entry, spread in spreads if spread]
         if not means:
@@ -166,6 +167,7 @@ class SweepResults:
             key = measure.key(self.metric)
             columns |= {f"{key}_mean": float, f"{key}_std": float}
             if measure.target is not None:
+                # This measure is a cost, such as the rounds until a run reaches a score. Some runs may never do so.
                 columns[f"{key}_never"] = int
         rows = []
         for entry in self.sweep.entries:
@@ -179,6 +181,7 @@ class SweepResults:
 
         ``typed`` is that of ``table``. The cost until a target that the run never reached is infinite.
         """
+        # The two columns of digests stand between these groups. ``LATE`` is the mean accuracy of the last ten rounds.
         before_digests = [FINAL, BEST, LOSS]
         after_digests = [LATE, USERS, *self._further]
         columns = self._setting_columns(typed=typed) | {"seed": int}
@@ -204,6 +207,7 @@ class SweepResults:
         rows: list[tuple[Any, ...]] = []
         for entry in self.sweep.entries:
             for run in self.finished(entry):
+                # Each of these arrays has a value for every round, beginning with the base model as round 0.
                 curves = [run.costs.get("megabytes"), run.costs.get("seconds"), *map(run.curves.get, self._criteria)]
                 missing = [math.nan] * (run.rounds + 1)
                 lists = [missing if curve is None else curve.tolist() for curve in curves]

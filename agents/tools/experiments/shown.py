@@ -5,11 +5,6 @@ before anything is simulated. The defaults add others where the accuracy would m
 a rare class. ``FINAL`` is the accuracy of the last shared model. ``USERS`` is the mean accuracy of the users, each with
 any personal model, on examples that they keep out of training (``held_back``). A measure's *criterion* is the score
 that it takes from each round, such as the loss or the recall of one class.
-
-A finished run (``RunScores``) has ``curves`` with each criterion's value by round, and ``classes`` with the number of
-test examples of each class by name. Its ``users`` is the value of ``USERS`` or None, and ``best_by`` the criterion that
-chose its best round. A planned run has only its ``config`` and ``sources``. *Own code* is a Python file that replaces
-the training.
 """
 
 from __future__ import annotations
@@ -49,6 +44,7 @@ def choose_measure(
                 raise RunFileError(f"the runs have no {criterion}", hint=_problem(criterion, group[0]))
     is_measured = all(any(map(_measures_users, group)) for group in groups)
     is_personal = any(_has_personal_models(run) for group in groups for run in group)
+    # ``is_measured``: each group has a run that measures ``USERS``. Otherwise, the groups cannot be compared by it.
     how = "simulate with held_back = 0.2, which keeps a fifth of each user's examples for it"
     if USERS in wanted and not is_measured:
         raise RunFileError("the accuracy of the users is not measured in these runs", hint=how)
@@ -71,11 +67,14 @@ def _has_personal_models(run: AnyRun) -> bool:
 def _problem(criterion: Criterion, run: AnyRun) -> str:
     """Return why a run has no value for a criterion, and what to do. Return "" if it has one."""
     if isinstance(run, RunScores):
+        # The run has finished. Its ``curves`` have the value of each recorded criterion in every round.
         if criterion in run.curves:
             return ""
         if run.task_type == OWN_CODE:
+            # The user's own Python file has defined, trained and scored the model.
             return "their code does not report it: choose another metric, such as loss"
-        # A wrong class, or a score that a regression (quantity) cannot have, is the more useful explanation.
+        # Before blaming the recording, check whether the criterion is impossible. It may name an unknown class, or
+        # need classes although the model predicts a number (a quantity).
         is_quantity = traits_of(run.task_type).quantity
         problem = ""
         if run.classes or is_quantity:
@@ -92,6 +91,7 @@ def _problem(criterion: Criterion, run: AnyRun) -> str:
 
 
 def _measures_users(run: AnyRun) -> bool:
+    """Return whether a run has or will have a value of ``USERS``. That needs held-back examples, and a classifier."""
     if isinstance(run, RunScores):
         return run.users is not None
     return run.config.held_back > 0 and traits_of(run.config.kind).classes
@@ -102,6 +102,7 @@ def for_rare_class(runs: Collection[RunScores]) -> list[RunMeasure]:
 
     A model that predicts tokens gets none, because most tokens are rare.
     """
+    # ``classes`` has the number of test examples by class name. ``rare_classes`` lists the rarest one first.
     classes = next((run.classes for run in runs if traits_of(run.task_type).named_classes), {})
     rare_indices = rare_classes(list(classes.values()))
     if not rare_indices:
@@ -116,7 +117,7 @@ def for_rare_class(runs: Collection[RunScores]) -> list[RunMeasure]:
 
 
 def further_measures(runs: Collection[RunScores]) -> list[RunMeasure]:
-    """Return what a default table has beside the accuracy: the runs' criteria, and the measures of a rare class."""
+    """Return a default table's further measures: the criteria that chose best rounds, and those of a rare class."""
     criteria = [RunMeasure("final", run.best_by) for run in runs if run.best_by != FINAL.criterion]
     return [*dict.fromkeys([*sorted(criteria), *for_rare_class(runs)])]
 

@@ -77,7 +77,7 @@ class _TrainingJob(NamedTuple):
 
 
 class EvaluationJob(NamedTuple):
-    """The job to evaluate the model of a round."""
+    """The job to evaluate the model of a round. ``end`` has the users' states and metrics, for a caller's own code."""
 
     model: Vector
     end: RoundEnd
@@ -240,6 +240,7 @@ class WorkerPool:
         """Give waiting jobs to the workers with the fewest. The last jobs go to whichever worker is idle first."""
         while self._waiting:
             connection, worker = min(self._workers.items(), key=lambda item: item[1].load)
+            # Near the end, a job queued behind a slow one would leave other workers idle. So each then gets only one.
             full_load = JOBS_AHEAD if len(self._waiting) > len(self._workers) else 1
             if worker.load >= full_load:
                 return
@@ -247,6 +248,8 @@ class WorkerPool:
             if not isinstance(job, _TrainingJob):
                 worker.evaluation = number
             elif job.shared is None or job.shared is worker.shared:
+                # The worker has this very object from an earlier job. Inputs are compared by identity, so the caller
+                # must pass a new object whenever they change.
                 job = job._replace(shared=None)
             else:
                 # A worker gets the round's model only once. Each job has the states of its own users.

@@ -6,10 +6,6 @@ their encoding and the classes, so that all sites encode alike. The site checks 
 
 The site does not trust the schema. The coordinator learns whether the site refuses a run, and could craft a schema to
 probe for single rows. A value or class is *rare* if fewer than ``--min-count`` rows have it.
-
-The result, ``Examples``, has the encoded array, an entry with the label of each example, and a ``form``: the kind and
-shape of one example. The checks of ``table_fit`` raise an error if a table does not fit the schema. Those named
-``…_allowed`` refuse columns that the site's operator has to release first, because they could identify a person.
 """
 
 from __future__ import annotations
@@ -56,7 +52,9 @@ _WINDOWS_PER_LENGTH = 8
 
 
 class Encoder:
-    """Encodes the parts of a site's data, the training part first. ``min_count.py`` removes rare values afterwards.
+    """Encodes the parts of a site's data. ``min_count.py`` removes rare values afterwards.
+
+    Call ``examples`` for the training part first. That call fixes the format of photos for the held-out part.
 
     Args:
         setup: the options of the site's operator.
@@ -76,7 +74,7 @@ class Encoder:
         """The format of the first part's photos, with the range of grey that the second part must use too."""
         self._has_own_schema = False
         """Whether the schema was saved under the site's own column names, for use with the exported model."""
-        # The description of an exported model has to name the values that ``--map`` replaces.
+        # With ``--map``, the operator replaces some of the site's values. Record these for users of the exported model.
         note_mapped_values(setup, run, source)
 
     def examples(self, part: SitePart) -> Examples:
@@ -84,6 +82,7 @@ class Encoder:
         self._run.check()
         examples = self._encoded(part)
         if self._graph:
+            # A form is the kind and shape of one example.
             form = form_of(self._graph.model)
             if examples.form != form:
                 message = f"{self._setup.data} has {examples.form}, but the model takes {form}"
@@ -93,7 +92,7 @@ class Encoder:
 
     def _encoded(self, part: SitePart) -> Examples:
         """Encode a part according to its type: prepared examples, a table, a list of image files, or running text."""
-        # A run has a schema for rows of a table, or one for images or texts.
+        # The run has either ``table``, the schema for rows, or ``schema``, that for images or texts.
         table = self._run.dataset.table
         schema = self._run.dataset.examples
         if isinstance(part, Examples):
@@ -118,6 +117,7 @@ class Encoder:
         few of the site's rows have it.
         """
         classes = self._run.dataset.classes
+        # ``as_classes`` converts the site's labels to the run's spelling, and leaves unknown ones as they are.
         counts = Counter(as_classes([*filter(None, labels)], classes))
         unknown = sorted(name for name in counts.keys() - {*classes} if counts[name] >= self._setup.min_count)
         if classes and unknown:
@@ -149,6 +149,7 @@ class Encoder:
             # For survival times, this column says whether the event occurred or the row is censored.
             names.append(schema.event)
         table_fit.check_names_once(names)
+        # Refuse columns that could identify a person, unless the site's operator has released them.
         table_fit.check_allowed(self._source.contents, names, self._setup)
         table = table_fit.with_columns(table, names, self._setup)
         # A part alone may not show how the site writes numbers and dates.
@@ -163,6 +164,7 @@ class Encoder:
             self._has_own_schema = True
         if isinstance(schema.label, ClassLabel):
             schema = schema.model_copy(update={"label": self._with_own_classes(table, schema.label)})
+        # With ``skip_unknown=False``, an unknown class raises an error. The schema now has all of the site's classes.
         examples = vectors_like(table, schema, SourceOptions(), skip_unknown=False, note=self._note)
         if scaling := self._run.dataset.scaling:
             (examples,) = standardise([examples], scaling)
@@ -197,6 +199,7 @@ class Encoder:
         """Cut running text into overlapping windows, for a model that predicts the next token."""
         if isinstance(part, Table):
             table = self._table_of_texts(part, schema, [schema.text])
+            # The empty text is the option that an error would name for a missing column. The column exists here.
             no_users = [None] * len(table)
             part = join_texts(table.texts(schema.text, ""), no_users)
         tokens = self._tokens(schema)
@@ -216,8 +219,9 @@ class Encoder:
 
     def _table_of_texts(self, table: Table, schema: ExampleSchema, names: Sequence[str]) -> Table:
         """Check that the site may train on the column of texts, and return the table with the columns ``names``."""
-        # The check refuses texts that are only remarks beside other inputs, and ignores the label column for that.
-        # Windows need no label, so a coordinator must not be able to hide such an input by calling it the label.
+        # The check takes texts for private remarks if the table has other input columns besides the label. Running
+        # text has no label, so none is passed. Otherwise, a coordinator could get past the check by declaring the
+        # only other column to be the label.
         label = schema.label if schema.kind == "texts" else ""
         table_fit.check_text_allowed(self._source.contents, schema.text, label, self._setup)
         return table_fit.with_columns(table, names, self._setup)

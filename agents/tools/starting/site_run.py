@@ -7,10 +7,6 @@ Own code is the participants' training program. Three of its optional functions 
 first model, ``load`` reads a site's data without a schema, and ``evaluate`` scores a model. If no code brings the
 model, the run needs *artifacts*: a folder with the model's exported graphs and weights. A request's ``draft`` holds the
 settings chosen so far, and *resolving* it gives the complete, validated config.
-
-``fields`` has a key for each setting: ``field.to(value)`` is a change to a draft, and ``request.source(field)`` returns
-the path that a setting names. ``fields.SCHEMA`` is ``sources.like``. The base class ``RunKind`` supplies a
-``_workspace`` for new folders, and a ``_listener`` that shows the progress.
 """
 
 from __future__ import annotations
@@ -52,12 +48,15 @@ class FitAtSites(RunKind):
     def prepare(self, request: RunRequest) -> PreparedRun:
         """Return the run, after writing the model for its first round, which follows from the schema alone."""
         _refuse_server_data(request)
+        # ``fields`` has a key for each setting. This returns the path in ``sources.like``.
         schema = request.source(fields.SCHEMA)
         if schema is None:
             name = request.draft.written(fields.FIT)
             raise WrongUsageError(f"the {name} model needs a schema of the sites' tables", hint=_SCHEMA_HINT)
+        # The schema is read as the description of a dataset, whose label decides the task type.
         dataset, _ = read_schema(schema)
         request = with_task_type(request, dataset)
+        # Relative paths begin at ``request.folder``. Errors name ``request.origin`` as the source of the settings.
         run = resolve_and_check(request.draft, request.folder, request.origin)
         assert run.config.fit is not None
         folder = self._workspace.new_folder()
@@ -78,9 +77,11 @@ class TrainingAtSites(RunKind):
         if code:
             source = read_source(code)
             functions = source.functions
+            # If the code has ``initial``, or ``sources.initial`` names a file, ``has_own_model`` is true from here on.
             request = with_code_settings(request, source)
 
-        # Find wrong settings before the slow work. Only artifacts can still add defaults.
+        # Validate the settings before the slow work on the model. A run with artifacts is resolved again below,
+        # because these bring further defaults, such as the learning rate.
         run = resolve_and_check(request.draft, request.folder, request.origin)
         config = run.config
         _check_sources(sources_spec(request.draft), functions, code_has_model=bool(code) and has_own_model(request))
@@ -112,7 +113,10 @@ class TrainingAtSites(RunKind):
             )
 
     def _resolve_with_artifacts(self, request: RunRequest, *, for_code: bool) -> tuple[Path, PreparedRun]:
-        """Find or build artifacts for the schema. Return their folder, and the run with their defaults."""
+        """Find or build artifacts for the schema. Return their folder, and the run with their defaults.
+
+        ``for_code`` is true if own code will train this model.
+        """
         schema = request.source(fields.SCHEMA)
         assert schema is not None, "_check_sources demands a schema or an own model"
         draft = request.draft
@@ -143,6 +147,7 @@ def _data_format(schema: Path | None) -> dict[str, Any]:
     ``FitAtSites`` supports such labels.
     """
     if schema is None:
+        # The code's ``load`` reads the data, so the server does not know their classes.
         return {"classes": ()}
     data_format = dataset_fields(schema)
     table = data_format["table"]

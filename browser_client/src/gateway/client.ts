@@ -131,8 +131,10 @@ export class Client {
   #isMeasureRequested = false;
   /** True from sending `ready` until a task arrives or the connection ends, so that only one request is open. */
   #isTaskRequested = false;
+  /** The number of the latest upload. The gateway's `upload.offset` names an upload by its number. */
   #uploadCount = 0;
   #consecutiveFailures = 0;
+  /** The task of the latest accepted update, which the page may keep showing after its lease has ended. */
   #lastAccepted: ActiveTask | null = null;
   #maskedProgressAt = -Infinity;
   /** Whether the trainer has refused a run for too little protection since the person's policy last changed. */
@@ -176,7 +178,10 @@ export class Client {
     this.onChange();
   }
 
-  /** Hold at most so many tasks from now on. With 0, also abandon those that the client has. */
+  /**
+   * Hold at most so many tasks from now on. With 0, also abandon those that the client has. The client of a website's
+   * visitor uses 1 while it has examples to train on, and otherwise 0.
+   */
   limitTasks(count: number): void {
     if (count === this.#maxTasks) return;
     this.#maxTasks = count;
@@ -216,7 +221,7 @@ export class Client {
     for (const { upload } of this.#tasks.values()) upload?.tick(this.#connection);
   }
 
-  /** Connect once the engine is loaded and measured, because the greeting reports its name and speed. */
+  /** Connect once the engine is loaded and measured, as its two texts show. The greeting reports its name and speed. */
   #connect(): void {
     const { running, engine, speedReason } = this.view;
     if (running && engine !== '' && speedReason !== '') this.#connection.start();
@@ -230,7 +235,8 @@ export class Client {
 
   /** Continue on a new connection: forget the tasks whose leases have ended, and resume the uploads of the others. */
   #onWelcome(welcome: Welcome): void {
-    // The connection reports `proxy` if something blocks WebSockets. A welcome shows that this is over.
+    // If something blocks WebSockets, `#onError` stores a text that begins with the code `proxy`. A welcome shows that
+    // this problem is over.
     if (this.view.problem.startsWith('proxy: ')) this.view.problem = '';
     for (const lease of [...this.#tasks.keys()]) {
       if (!welcome.resumed.includes(lease)) this.#drop(lease);
@@ -465,6 +471,7 @@ export class Client {
    */
   #updateShown(): void {
     const { shown } = this.view;
+    // Compare the objects, because a task that was dropped and assigned again is a new one.
     if (shown === null || shown === this.#lastAccepted || this.#tasks.get(shown.lease) === shown) return;
     const loaded = [...this.#tasks.values()].filter(({ contents }) => contents !== null);
     this.view.shown = loaded.at(-1) ?? this.#lastAccepted;

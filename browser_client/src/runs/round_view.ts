@@ -3,11 +3,9 @@
  *
  * A round assigns a task to each selected user, collects their updates until it closes, and then gets a model and a
  * score. In a protected run, updates are masked, and parties called helpers unmask their sum. Each helper first checks
- * the seals, which contain the encrypted seeds of the masks, and then sends the sum of its masks. In a run for a
- * website's visitors, the tasks are "places" that any client may fill, and `user` names the place.
+ * the seals, which contain the encrypted seeds of the masks, and then sends the sum of its masks.
  *
- * In an asynchronous run, a round does not wait for slow tasks, whose "late" updates count in a later round. A sequence
- * is an event's position in the broker's stream. The base model is the one from which the round's tasks start.
+ * In an asynchronous run, a round does not wait for slow tasks, whose "late" updates count in a later round.
  *
  * `foldEvent` in run_view.ts passes each event to `foldRound`.
  *
@@ -27,8 +25,9 @@ import { BEFORE_START, hasUserPredictions, type RunContents } from './contents';
 import type { DataOf, RoundEvent } from './entry';
 
 /**
- * The states of a task. `working` means that a client has reported progress. In the state `stale`, the update arrived
- * after the round had ended, or was trained from another model.
+ * A task goes from `assigned` to `working` when a client reports progress, to `submitted` with its update, and to
+ * `accepted` when the round closes. It is `stale` if the update came after the round's end, or was trained from another
+ * model. If the gateway has `rejected` an upload, a client can try again, and the task goes on from `working`.
  */
 export type TaskState = 'assigned' | 'working' | 'submitted' | 'accepted' | 'rejected' | 'stale';
 /**
@@ -37,7 +36,7 @@ export type TaskState = 'assigned' | 'working' | 'submitted' | 'accepted' | 'rej
  */
 export type Phase = 'asked' | 'open' | 'closed' | 'failed' | 'published' | 'evaluated';
 
-/** One user's task. When the round closes, a submitted update becomes accepted, or stale if it was late. */
+/** One user's task. The fields from `images` on are filled when its update is submitted. */
 export interface TaskView {
   readonly user: string;
   state: TaskState;
@@ -114,7 +113,7 @@ export interface RoundView {
   halves: Halves | null;
   /** By user, in the order of assignment. */
   readonly tasks: Map<string, TaskView>;
-  /** Stream sequence of each user's update. */
+  /** The position of each user's update in the broker's stream of events. */
   readonly sequences: Map<string, number>;
   /** Users whose updates no longer count in this round, because one was rejected for good. */
   readonly excluded: Set<string>;
@@ -124,7 +123,7 @@ export interface RoundView {
   readonly hostile: ReadonlySet<string>;
   /** The flags of the run's kind, such as whether its tasks are places, and the names of its helpers. */
   readonly has: RunContents;
-  /** The examples of each user that `compared_images` counts. */
+  /** Each user's share of `compared_images`, so that it can be subtracted if the update stops counting. */
   readonly compared: Map<string, number>;
   /** When the round closed. It can still fail after that, which changes `ended_at`. */
   closed_at: string | null;
@@ -201,7 +200,10 @@ export function awaitedHelpers(view: RoundView): readonly string[] {
   return phaseOf(view) === 'closed' ? view.has.helpers.filter((name) => !answered.has(name)) : [];
 }
 
-/** Return the number of updates that count so far. A client that has filled several places counts once. */
+/**
+ * Return the number of updates that count so far. In a run for a website's visitors, the tasks are "places" that any
+ * client may fill, and `user` names the place. A client that has filled several places counts once.
+ */
 export function countedUpdates({ counts, has, tasks }: RoundView): number {
   if (!has.places) return counts.submitted + counts.accepted;
   const clients = [...tasks.values()].filter(isCounted).map(({ client }) => client);
@@ -217,6 +219,7 @@ export function isReplaced({ has, tasks, sequences }: RoundView, task: TaskView)
 
 /** Return the share of the users' labelled examples whose label the base model predicted, once the round has closed. */
 export function baseAgreement({ missing, compared_images, agreeing_images }: RoundView): number | null {
+  // Only `round.closed` sets `missing`.
   const hasClosed = missing !== null;
   return hasClosed && compared_images !== 0 ? agreeing_images / compared_images : null;
 }
@@ -366,7 +369,7 @@ function applySubmitted(
     if (task.submitted_at !== null) return;
   }
   const { mismatched_images, trained_images, predict_s, train_s } = metrics;
-  // The view's events keep only the number of an update's predictions.
+  // The list of predictions was replaced by its length when the event was read. That is the number of examples.
   const results = { images: metrics.predictions, mismatched_images, trained_images, predict_s, train_s, norm };
   Object.assign(task, { client, submitted_at: time, staleness, ...results });
   view.sequences.set(user, sequence);

@@ -4,8 +4,7 @@ Counts must be equal, but losses and AUCs depend a little on the CPU. So the fun
 recorded value if the replayed one is close enough, and the comparison itself is exact. The *halves* of the held-out
 examples are the one that selects the best round, and the one that reports its score.
 
-``ModelScores`` is the full result of evaluating one model, and a ``Score`` is the summary of it in an event. The
-``outcome`` collects the replay's differences: ``compare`` adds one if two values differ, and ``differ`` always does.
+``ModelScores`` is the full result of evaluating one model, and a ``Score`` is the summary of it in an event.
 """
 
 from __future__ import annotations
@@ -65,14 +64,16 @@ class EvaluatorReplay:
     def check(self, stored: Stored, outcome: Replay) -> EventOrReason:
         """Take the next recorded event. If it is an evaluation, add any differences of its scores to ``outcome``.
 
-        Return the event as it should have been recorded: an evaluation names the model that its round has published.
+        The result is for ``verify.py``, and is the event as it should have been recorded. For an evaluation, that is a
+        copy which names the model that its round has published. Other events are returned unchanged.
         """
         data = stored.event.data
         if isinstance(data, ModelPublished):
             self._models.setdefault(data.round, data.model.sha256)
         if not isinstance(data, ModelEvaluated):
             return data
-        # Scores cannot be repeated if the round's objects were deleted, or if the user's own code has computed them.
+        # Scores cannot be repeated if the user's own code has computed them, or if the round's objects are gone. A run
+        # without a last round deletes those before ``outcome.first_round``.
         has_expired = 0 < data.round < outcome.first_round
         is_by_own_code = data.by_code and self._started.config.code_digest
         if not has_expired and not is_by_own_code:
@@ -84,6 +85,7 @@ class EvaluatorReplay:
         outcome.checked["evaluator"] += 1
 
         def compare(what: str, recorded: object, replayed: object) -> None:
+            """Add a difference to the outcome unless both values are equal."""
             outcome.compare(stored.sequence, "evaluator", f"{what} of round {data.round}", recorded, replayed)
 
         if data.details is None or data.base.loss is None or data.updated.loss is None:
@@ -92,6 +94,7 @@ class EvaluatorReplay:
             return
         try:
             details = EvaluationDetails.model_validate_json(self._objects.get(data.details.sha256, b""))
+            # Start from the recorded scores. With ``held_out``, ``_evaluate`` replaces them by new ones.
             base, updated = scores_in(data, details)
             # Like the evaluator, evaluate the base model only once.
             digest = self._started.base_model.sha256
@@ -100,6 +103,7 @@ class EvaluatorReplay:
             base = self._base
             updated = base if data.model == digest else self._evaluate(data.model, updated)
         except (FedbusError, ValueError) as error:
+            # The details or a model are missing or damaged. Report that as a difference.
             reason = error.message if isinstance(error, FedbusError) else None
             outcome.differ(
                 stored.sequence, "evaluator", f"the details of round {data.round}", data.details.sha256, reason
@@ -167,12 +171,15 @@ def _auc_distance(replayed: ModelScores, recorded: ModelScores) -> float:
 
 
 def _score_to_expect(replayed: Score, recorded: Score) -> Score:
-    """Return the replayed score, without the means over the classes if an older evaluator did not record them."""
+    """Return the replayed score, without the means over the classes if the recorded one lacks them.
+
+    Older evaluators did not record these means (``CLASS_MEASURES``). A missing recall stands for all of them.
+    """
     return replayed.model_copy(update=dict.fromkeys(CLASS_MEASURES)) if recorded.recall is None else replayed
 
 
 def _measures_to_expect(replayed: ClassMeasures | None, recorded: ClassMeasures | None) -> ClassMeasures | None:
-    """Return the recorded measures of the classes on the report half, unless they differ from replayed ones."""
+    """Return the replayed measures of each class on the report half, with the recorded AUCs if these are close."""
     if replayed is None or recorded is None:
         return recorded
     is_close = len(replayed.auc) == len(recorded.auc) and all(map(_is_close_auc, replayed.auc, recorded.auc))

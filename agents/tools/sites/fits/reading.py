@@ -5,10 +5,6 @@ rounds numeric labels, so the exact values are then read again from the cells, w
 
 The ``Study`` describes the model's variables. A categorical variable has ``levels``. In a survival analysis, the label
 is a time, and ``study.event`` is the column that says whether the event occurred.
-
-``origin.rows`` has each example's row in the file's table, and ``origin.contents`` has that ``table`` with its parsed
-columns. A parsed column (``Content``) has ``numbers`` with NaN for gaps, a count of ``unreadable`` cells, and one such
-``example`` as (row, text). The result, ``Rows``, stores ``columns`` [variables, rows]: inputs, label, and any event.
 """
 
 from __future__ import annotations
@@ -50,8 +46,11 @@ def read_rows(setup: SiteSetup, run: SiteRun, study: Study) -> tuple[Rows, int]:
         division = source.divided(read_split(run))
         encoder = Encoder(setup, run, source, note)
         parts = [encoder.examples(part) for part in division.parts()]
+        # ``columns`` is an array [variables, rows], with the inputs, the label and any event.
         rows = Rows(study, np.hstack([_rows_of(part, run, study).columns for part in parts]))
         _check_outcomes(rows, setup)
+        # Findings are warnings of likely mistakes in the data. They are stored with a fingerprint of the examples.
+        # ``trains`` records that the site has enough examples to take part.
         findings = checked_findings(parts, source, setup, run, note)
         keep_findings(run, findings, division.fingerprint(), trains=True)
     keep_split(run, division.split)
@@ -70,10 +69,12 @@ def _rows_of(examples: Examples, run: SiteRun, study: Study) -> Rows:
         return PreparedRows(run.dataset).rows(examples.values, _class_indices(examples, run.dataset.classes))
     assert examples.table is not None
     # Encode the cells again. In the examples, gaps are filled with the mean, and cannot be told from real values.
+    # ``known=True`` only omits notes on unusual values. ``origin.rows`` then picks the examples' rows from the file's.
     values, _ = encode(origin.contents.table, examples.table.columns, origin.contents, known=True)
     values = values[origin.rows]
     if study.label.levels:
         return Rows.of_encoded(study, values, _class_indices(examples, study.label.levels))
+    # The label is a number or a survival time, which the examples have only in rounded form.
     cells = origin.contents.table.cells(study.label.name)
     content = read_as("number", cells, origin.contents.notation, unit=study.label.unit)
     numbers = content.numbers.ravel()[origin.rows]
@@ -107,6 +108,7 @@ def _events(name: str, origin: Origin) -> Floats:
     other_numbers = np.flatnonzero(~np.isin(events, (0, 1)) & ~np.isnan(events))
     if content.unreadable or len(other_numbers):
         if content.unreadable:
+            # Some cells could not be parsed, and ``example`` is one of them.
             row, cell = content.example
         else:
             row = other_numbers[0]

@@ -9,9 +9,8 @@ A row is either a training row or a held-out row, so both groups can spend the s
 composition). That holds only if no row changes its group. So if the files change during a study, the site releases no
 sums over held-out rows, and the study gets no scores.
 
-The budget's *ledger* keeps an ``Account`` for each study: its ``cost`` so far, the digests of its paid ``answers``, and
-in ``versions`` each division of the rows that it has trained on. ``is_scored`` is set once held-out sums were released.
-A changed copy of an account takes effect only through ``Budget.pay``, which returns False if too little is left.
+A study goes through four steps: ``reserve``, any number of ``of_training``, at most one new ``of_held_out``, and
+``close``. After the held-out answer, the study counts as *scored*, and the site only repeats stored answers.
 """
 
 from __future__ import annotations
@@ -65,10 +64,12 @@ class Releases:
         self.cost = cost_of(epsilon)
         seed = int.from_bytes(budget.random_bytes(_SEED_BYTES))
         self._new_account = Account(name=run.started.run, seed=seed)
+        # After a restart, the stored account has the study's seed, and the new one is not used.
         self.seed = self._account.seed
 
     @property
     def _account(self) -> Account:
+        """The study's stored account, or an empty one before its first payment. Only ``_paid`` stores a change."""
         return self._budget.ledger.accounts.get(self._key, self._new_account)
 
     def reserve(self) -> None:
@@ -95,6 +96,7 @@ class Releases:
             account.cost += cost
             # `unshared` is the higher cost in case the other sites do not add their shares of the noise.
             account.unshared += cost * self._sharing
+            # Record each division into training and held-out rows that was used. ``of_held_out`` requires a single one.
             account.versions |= {self._division(version)}
             # ROUNDING is slightly above 1, because the shares may add up to a little more than the whole.
             if account.is_scored or account.cost > self.cost * ROUNDING:
@@ -141,6 +143,7 @@ class Releases:
         """
         path = self._file(question)
         content = path.read_bytes() if path.exists() else b""
+        # The account lists the digests of paid answers. Any other file was never sent, and can be replaced.
         return np.frombuffer(content, "<i8") if _digest(content) in self._account.answers else None
 
     def _paid(self, question: str, answer: Integers, account: Account) -> Integers:

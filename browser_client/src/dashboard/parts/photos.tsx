@@ -35,9 +35,11 @@ export function RunPhotos({ run }: { run: OpenRun }): JSX.Element | null {
   const { view } = run.playback;
   const done = roundsDone(view);
   const isOver = view.finished_at !== null;
+  // There is nothing to compare before round 2 has ended. A run that ends earlier asks anyway.
   const isDue = isOver || done >= FEWEST_ROUNDS;
   // `useLoaded` requests the photos again whenever `key` changes. To limit the requests, the key follows the number of
   // completed rounds only every `REFRESH_MS`. The previous photos stay on the screen while the next ones load.
+  // Until `FEWEST_ROUNDS`, the key follows at once, so that the first photos are not delayed.
   const lastRefresh = useRef({ done: 0, time: 0 });
   const isOutdated =
     lastRefresh.current.done < FEWEST_ROUNDS || dashboard.now() - lastRefresh.current.time > REFRESH_MS;
@@ -55,6 +57,7 @@ export function RunPhotos({ run }: { run: OpenRun }): JSX.Element | null {
   const photos = run.photos ?? value;
   if (photos?.missing === '') return <Comparison run={run} photos={photos} />;
   if (mayAsk && photos === null && problem === '') return <div class="card photos-loading" aria-hidden="true" />;
+  // Explain the missing photos only once they can be expected.
   if (done === 0 || !isDue) return null;
   return (
     <p class="lead aside-note" id="no-photos">
@@ -134,7 +137,8 @@ function Comparison({ run, photos }: { run: OpenRun; photos: Photos }): JSX.Elem
 
 /**
  * One training step: a photo that the base model got wrong, and its augmented copies. `images` contains the original
- * and the first copies, and `copies` is the number of all copies.
+ * and the first copies, and `copies` is the number of all copies. With `is_thinned`, the run lets a vision transformer
+ * skip half the patches of each copy.
  */
 function Step({
   photo,

@@ -3,9 +3,6 @@
  *
  * One record, the ledger, contains the consent and an entry for each example: its label, and the rounds that it was
  * sent in. The content of each example has a record of its own, under the key `[key of the ledger, id]`.
- *
- * A visitor of a website labels examples for a shared model. In a run with class sums, an update contains the sum of
- * their features for each class, so an example must count only once. A round's receipt lists the updates that counted.
  */
 import { inStore, resultOf } from '../../objects/database';
 import type { Agreement } from '../offer';
@@ -20,7 +17,7 @@ export interface Entry extends Omit<Keepable, 'content'> {
   rounds: readonly number[];
   /** The first round that has accepted such an update. */
   countedIn: number | null;
-  /** Whether the first model that predicted the example was wrong. */
+  /** Whether the first model that predicted the example was wrong. Null until a model has predicted it. */
   wasWrong: boolean | null;
   /**
    * Replaces `countedIn` in a run with class sums. It maps a class index to the round whose model has counted the
@@ -32,7 +29,13 @@ export interface Entry extends Omit<Keepable, 'content'> {
 /** An example with its class. */
 export type Answer = Pick<Entry, 'id' | 'index'>;
 
-/** An update with class sums that may have left the browser, and whose round has no receipt yet. */
+/**
+ * An update that may have left the browser, and of which it is not known yet whether it counts. Only runs with class
+ * sums need this. They add up the features of each class over all rounds, so an example must count only once.
+ *
+ * The update is stored before it is sent, and accepted when the gateway confirms the upload. It is settled by the
+ * round's receipt, which lists the updates that counted.
+ */
 export interface Unsettled {
   readonly round: number;
   /** The name of the round's task that the visitor has filled. The receipt lists the update's digest under it. */
@@ -41,6 +44,7 @@ export interface Unsettled {
   /** The page's public token at that time. With another token, the gateway takes this browser for another visitor. */
   readonly token: string;
   answers: readonly Answer[];
+  /** Whether the gateway has confirmed the upload. The update may still not count. */
   isAccepted: boolean;
 }
 
