@@ -2,11 +2,10 @@
 
 ``RoundAggregation`` makes the decisions. The base class ``LiveAgent`` follows the broker's stream of events, and calls
 the public methods of ``Aggregator``: ``begin`` once, ``take`` with each event, and ``decide`` after new events or at
-the time that ``due`` returns. The inherited ``aggregate`` carries out a decision with ``add_updates``, ``publish`` and
-``report``.
+the time that ``due`` returns.
 
-The agent ``is_live`` once it has read the events that existed at its start. Its ``_follower.may_decide`` only if it has
-also read back every event that it has published itself, because its state would otherwise be out of date.
+A round is planned, and then collects updates until it is closed. Its deadline can be extended meanwhile. It is *over*
+once its model is published, or once it has failed.
 """
 
 from __future__ import annotations
@@ -67,7 +66,7 @@ class Aggregator(LiveAgent):
         self._open: dict[RoundAggregation, datetime] = {}
         """The rounds without a model or failure, each with the time of its first event.
 
-        Only these are checked for deadlines, because a run can have thousands."""
+        Only these are checked for deadlines, because a run can have thousands of rounds."""
         self._changed: dict[RoundAggregation, Event] = {}
         """The rounds with new events since the last decision, each with its latest event."""
         self._causes: dict[RoundAggregation, Event] = {}
@@ -135,6 +134,7 @@ class Aggregator(LiveAgent):
 
     def _watch_period(self, run: str) -> None:
         """Find out whether clients make progress until the next deadline of the run's open round."""
+        # The agent is live once it has read the events that existed at its start.
         if self.is_live:
             self._progress.wait_for(run)
         else:
@@ -163,7 +163,7 @@ class Aggregator(LiveAgent):
         """Decide on every round with new events or an expired deadline.
 
         After publishing an event, the aggregator must apply it to its state before the next decision. This method
-        therefore returns early, and ``Follower`` calls it again.
+        therefore returns early while ``may_decide`` is false, and is called again once the event has been read back.
         """
         now = self.now()
         expired = [aggregation for aggregation in self._open if self._is_due(aggregation, now)]
@@ -172,10 +172,12 @@ class Aggregator(LiveAgent):
                 return
             if aggregation in self._changed:
                 self._causes[aggregation] = self._changed.pop(aggregation)
+            # The base class carries out the decision, and calls ``add_updates``, ``publish`` and ``report`` for that.
             await self.aggregate(aggregation, self._causes.get(aggregation))
             if aggregation.is_over:
                 self._forget(aggregation)
             elif (missing := aggregation.waits_for) is not None and aggregation not in self._warned:
+                # ``waits_for`` is the error that says why the run's aggregation strategy is not available here.
                 self._warned.add(aggregation)
                 text = "the round is closed and waits for its strategy: %s [%s] (%s)"
                 log.warning(text, missing.message, missing.code, missing.hint, extra=_log_fields(aggregation.state))
@@ -194,6 +196,7 @@ class Aggregator(LiveAgent):
         """
 
         async def add_batch(batch: Sequence[FetchedUpdate]) -> bool:
+            # The inherited method of the same name adds the updates, and returns False if the round has to fail.
             goes_on = await self.add_batch(aggregation, batch)
             if goes_on and self._follower.may_decide:
                 await on_batch(batch[-1].pending.sequence)

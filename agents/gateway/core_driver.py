@@ -4,16 +4,11 @@ The core, ``fedbus.agents.core.client_protocol``, decides about clients, tasks a
 *effect* is an object that describes I/O that the core requests, such as ``SendMessage``. This module performs all
 effects, with the help of ``Spool`` for the files of uploads and of ``CommitPipeline`` for complete updates.
 
-At its start, the gateway follows the broker's stream of events from the oldest open run on. It reads the runs that
-finished earlier in the background, which is called *recall*.
+The core's ``presence`` starts and ends connections, and ``clients`` lists the admitted ones. Its ``pool`` holds the
+tasks and their *leases*, each of which is one client's right to do a task. Calls into the core only queue effects, so
+``_start_effects`` has to follow them.
 
-A *lease* is the right of one client to work on one task. A gateway can also run at an *edge*, a location that stores
-the examples of some users itself and assigns only their tasks.
-A *site* is something else: an institution that connects as a client and trains on its own data. A *grant* contains the
-rights of a client's token.
-
-The core's ``presence`` starts and ends connections, ``clients`` lists the admitted ones, and ``pool`` holds the tasks
-and their leases. Calls into the core only queue effects, so ``_start_effects`` has to follow them.
+For each WebSocket, the caller invokes ``connect``, then ``receive`` with one frame at a time, and ``disconnect`` last.
 """
 
 from __future__ import annotations
@@ -65,8 +60,8 @@ LAG_S = 10.0
 PREFETCH_S = 0.5
 """Seconds to load the examples of fetched tasks into the cache. After that, the clients download them themselves."""
 MIN_PENDING_TASKS = 64_000
-"""Unacknowledged tasks that the broker allows at least. The tasks of other runs that the gateway passes over for a
-client count too, and the broker delivers no new task at this number."""
+"""Lower bound for the broker's limit of unacknowledged tasks, at which it stops delivering. It is high, because the
+gateway also holds tasks that no client takes, in order to reach those behind them in the queue."""
 
 
 @dataclass
@@ -75,8 +70,8 @@ class _Connection:
 
     Attributes:
         origin: the client's website, if the gateway does not allow it in general. The token then has to name it.
-        resumed: set when the next frame of the connection may be processed. ``receive`` then checks whether the
-            last frame is still being processed (``ClientSession.busy``).
+        resumed: wakes ``receive``, which waits while the core is ``busy`` with a frame. Setting it too often is
+            harmless, because ``receive`` checks ``busy`` again.
         stack: closing it removes the callback for the end of the client's token.
     """
 
@@ -93,7 +88,8 @@ class CoreDriver:
     Attributes:
         runs: the core's state of all runs.
         documents: reads the datasets and manifests of runs.
-        seats: which process uses each site's token. Only one may do so at a time.
+        seats: which process uses the token of each *site*, an institution that trains on its own data. Only one
+            process may do so at a time.
         open_runs_changed: is set, and replaced by a new event, when a run has started or finished.
     """
 
@@ -133,7 +129,8 @@ class CoreDriver:
                     max_ack_pending=max(MIN_PENDING_TASKS, self.settings.max_clients * MAX_SLOTS),
                 )
             )
-            # At an edge, the tokens of the main fedbus must not give access to the edge's examples.
+            # An *edge* is a remote location with its own gateway, which stores some users' examples. The tokens in the
+            # main broker must not give access to these, so an edge does not load them.
             token_source = None if self.location.edge else self.bus
             await opening.enter_async_context(self.access.following(token_source))
             self._group = await opening.enter_async_context(asyncio.TaskGroup())
@@ -248,7 +245,7 @@ class CoreDriver:
     # Background tasks
 
     async def _follow(self) -> None:
-        """Pass each event of the stream to the core."""
+        """Pass each event to the core, from the oldest open run on. ``_recall`` reads the earlier runs meanwhile."""
         start = await find_start_position(self.bus)
         self.runs.begin(start.after)
         self._start_cancellable(self._recall())
@@ -261,6 +258,7 @@ class CoreDriver:
                     if isinstance(data, RoundPlanned) and self.core.is_caught_up:
                         # Every client that gets a task of the round needs these objects.
                         self._start_cancellable(self.object_cache.prefetch([data.spec, data.base_model]))
+                    # The core cannot read stored objects, so load any dataset and manifest that the event names.
                     dataset, manifest = await self.documents.named_in(data)
                     self.core.event_read(item, dataset, manifest)
                     if isinstance(data, RunStarted | RunFinished):
@@ -352,13 +350,14 @@ class CoreDriver:
             self._start_effects()
 
         try:
+            # The grant describes a valid token. "work" demands the right to do training tasks.
             grant = await self.access.check(hello.token, "work", connection.address)
             self.access.check_origin(grant, state.origin, is_socket=True)
             if grant.site is not None:
                 hello = hello.model_copy(update={"client": grant.site})
             elif grant.run is not None or hello.visitor:
-                # A token for a single run is public. Events show only the pseudonym, so nobody can copy the client's
-                # name from them and replace its connection.
+                # A token for a single run is public, as is that of a website's visitor. Events show only the pseudonym,
+                # so nobody can copy the client's name from them and replace its connection.
                 hello = hello.model_copy(update={"client": self._signer.pseudonym(hello.client, grant.name)})
             # ``hello.resume`` lists the leases that the client still holds. ``may_bring`` selects those that another
             # gateway process may have granted, and their signatures show whether they are genuine.

@@ -9,11 +9,8 @@
 
 Only examples and labels are required. The files may be tables, arrays or lines of text.
 
-A *part* is a split such as train or test. `part_name` divides a name like X_train into its `part`, "train", and the
-`rest`, "x". A name that mentions no part belongs to `WHOLE`. A *list* is a file with the names of columns or classes.
-
-A `Table` has its `columns` as arrays by name. `label` and `user` name two of them, and `classes` has the class names of
-a column of ids. `noting` returns the table with a further sentence for the user.
+A *part* is a split such as train or test, and files whose paths mention none belong to the part `WHOLE`. A *list* is a
+file with the names of columns or classes.
 """
 
 from __future__ import annotations
@@ -100,12 +97,14 @@ def read_row_files(folder: Path, files: Sequence[Path], options: SourceOptions) 
         if path not in used and has_table(path) and not _is_list(path):
             unused.append(name)
     if unused:
+        # `noting` adds a sentence that is shown to the person who prepares the data.
         tables[main_part] = tables[main_part].noting(f"further tables that are not used: {some_of(unused, 2)}")
     return tables
 
 
 def read_beside(file: Path, options: SourceOptions) -> dict[str, Table]:
     """Return a file such as X_train.txt with the labels of y_train.txt beside it. Other files give no table."""
+    # This divides a name like X_train into its `part`, "train", and the `rest`, "x".
     name = part_name(file.stem)
     has_examples = name.rest == "x" or _is_named_text(file)
     if not has_examples or not file.is_file():
@@ -127,6 +126,7 @@ def _group_files(paths: Mapping[str, Path]) -> dict[str, list[Path]]:
     groups = group_by_part(stems.values())
     if not groups:
         return {WHOLE: list(stems)}
+    # Beside train and test files, those without a part have no examples. They can still serve as lists.
     groups.pop(WHOLE, None)
     files_by_part = {}
     for part, names in groups.items():
@@ -140,16 +140,18 @@ def _belonging_together(files: Sequence[Path]) -> list[Path]:
     Only the topmost files count. The result is empty if several files could have the same role.
     """
     depth = min(len(path.parts) for path in files)
+    # `path.parts` are the components of a path, and not splits.
     topmost = [path for path in files if len(path.parts) == depth]
     files = [path for path in topmost if path.is_file()]
     labels = [path for path in files if is_label_name(path.stem)]
+    # Names such as subject_train or client_id mean the user of each row.
     users = [path for path in files if user_among([path.stem])]
     lists = set(filter(_is_list, files))
     assigned = {*labels, *users, *lists}
     inputs = _likely_inputs([path for path in files if path not in assigned])
     has_other_label_file = not lists.issuperset(labels)
     if has_other_label_file:
-        # Beside y.txt, labels.txt has the names of the classes.
+        # A name like labels.txt suits both a file of labels and a list. Beside a file like y.txt, it is the list.
         labels = [path for path in labels if path not in lists]
     if len(inputs) != 1 or len(labels) > 1 or len(users) > 1:
         return []
@@ -203,10 +205,12 @@ def _read_joined(folder: Path, files: Sequence[Path], lists: Sequence[Path], opt
         origins = ", ".join(f"{role} from {path.name}" for path, role in roles)
         notes = (f"read row by row: {origins}", *notes)
 
+    # A table's `label` and `user` are the names of two of its columns.
     table = replace(examples.with_columns(columns), source=str(folder), label=label, user=user, notes=notes)
     if label is not None and columns[label].ndim == 1:
         table = _with_class_names(table, label, lists)
-    # Arrays need further tidying, such as turning one-hot labels into class ids.
+    # Files of arrays, such as .npy, need further tidying, which turns one-hot labels into class ids, for example.
+    # `needs_label=False` allows a test part without labels.
     return arranged(table, options, needs_label=False) if array_format(files[0]) else table
 
 
@@ -280,6 +284,7 @@ def _with_class_names(table: Table, label: str, lists: Sequence[Path]) -> Table:
     if classes is None:
         return table
     positions = {id_: position for position, id_ in enumerate(classes.names)}
+    # The list names every id, so none is None. `or ""` only serves the type checker.
     labels = np.array([positions[id_ or ""] for id_ in ids])
     table = replace(table, classes={label: make_unique(classes.names.values())})
     return table.with_columns({**table.columns, label: labels}).noting(f"{classes.path.name} names the classes")

@@ -4,12 +4,8 @@ Sites, such as hospitals, keep their rows and send only summaries. `merging.py` 
 `columns` is always one column's summary by the name of the site. In a summary, `sums[0]` has the count, sum and sum of
 squares of the column's numbers, and `frequent` counts each value that has at least the site's `--min-count` rows.
 
-A label has classes, or is a *quantity* for regression. Training rounds a quantity to fixed values, its *levels*.
-Its `low` and `high` are no true extremes, but lie `SPREAD` standard deviations to each side of the mean.
-A disagreement that would spoil training raises an error, and lesser ones are passed to `conflict` as sentences.
-
-`moments` pools sums into a mean and a standard deviation. `sites_by_value` returns for each frequent value the sites
-that have it, and joins spellings with the same key. A survival label also has an event column, see `check_events`.
+A label has classes, or is a number to estimate, a *quantity*. A disagreement that would spoil training raises an error,
+and lesser ones are passed to `conflict` as sentences.
 """
 
 from __future__ import annotations
@@ -53,6 +49,7 @@ def merge_label(name: str, columns: BySite, conflict: Note) -> ClassLabel | Quan
     """Return the label of the schema. Raise PreparationError if the sites have none that they could train together."""
     filled = {site: column for site, column in columns.items() if _has_values(column)}
     numbers = {site: column for site, column in filled.items() if _has_numbers(column)}
+    # `moments` pools the sites' sums into a mean and a standard deviation.
     _, deviation = moments(column.sums[0] for column in numbers.values())
     # A site lists the frequent values of a column only if they may be classes. So a label is a quantity if its numbers
     # vary, and some site has sent no such list.
@@ -63,6 +60,7 @@ def merge_label(name: str, columns: BySite, conflict: Note) -> ClassLabel | Quan
         if differing:
             raise _disagreement(f"the label {name} has {differing}")
         return _quantity(name, numbers, conflict)
+    # Find the sites that list each class. Spellings with the same key count as one class.
     sites_by_class = sites_by_value(columns, _class_key)
     if _has_other_spellings(filled, sites_by_class):
         spellings = {site: "/".join(sorted(column.frequent or ())[:5]) for site, column in filled.items()}
@@ -111,12 +109,12 @@ def merge_times(name: str, columns: BySite, event: str, conflict: Note) -> Quant
             hint="name a --label with the time from the start of follow-up to the event or to its end, such as days",
         )
     label = _quantity(name, numbers, conflict)
-    # Cox's model takes the exact times, so the file that people edit needs no long list of levels.
+    # Cox's model takes the exact times and does not round them. Two levels keep the schema short, which people edit.
     return label.model_copy(update={"event": event, "levels": levels_of(np.array([0, label.high]))})
 
 
 def check_events(name: str, columns: BySite, sites: Sequence[str], conflict: Note) -> None:
-    """Raise PreparationError unless a column says yes or no at all sites, and yes at some."""
+    """Raise PreparationError unless the event column of a survival label has only yes and no, and yes at some site."""
     hint = f"write 1 or yes for an event, and 0 or no for a censored row; {REPAIR}"
     sites_with_events = []
     for site, column in columns.items():
@@ -143,7 +141,7 @@ def _has_numbers(column: ColumnSummary) -> bool:
 
 
 def _class_key(word: str) -> str:
-    """Return what the spellings of a class have in common. The letters a and A may be two classes."""
+    """Return a class name without differences in case and blanks. A single letter stays, as a and A may differ."""
     return lookup_key(word) if len(word) > 1 else word
 
 
@@ -152,8 +150,12 @@ def _disagreement(message: str) -> PreparationError:
 
 
 def _quantity(name: str, columns: BySite, conflict: Note) -> QuantityLabel:
-    """Describe a numeric label by the pooled mean and deviation of the sites that use its usual unit."""
+    """Describe a numeric label by its pooled mean and deviation.
+
+    Sites send no extremes, so `low` and `high` are estimates. Training rounds the label to fixed values, its *levels*.
+    """
     unit = mode(column.unit for column in columns.values())
+    # Report and leave out the sites whose scale suggests another unit than that of the other sites.
     comparable = in_usual_unit(name, columns, conflict)
     mean, deviation = moments(column.sums[0] for column in comparable.values())
     # The levels are dense near the mean, and still reach rare, distant values.
@@ -170,10 +172,8 @@ def _quantity(name: str, columns: BySite, conflict: Note) -> QuantityLabel:
 def _has_other_spellings(columns: BySite, sites_by_class: Mapping[str, set[str]]) -> bool:
     """Return whether the sites plainly have different names for the same classes.
 
-    Evidence: groups of sites share no class, and they write yes and no differently, or one has numbers and another
-    words, or a single site has its own words for as many classes.
-    Limits: sites may really have different classes, such as some digits each. Unclear cases, such as two sites with
-    different words, are therefore only reported as conflicts.
+    That is suspected if the sites fall into groups that share no class. But they may really have different classes,
+    such as some digits each. So unclear cases, such as two sites with different words, return False.
     """
     groups = _groups(sites_by_class)
     if len(groups) < 2:

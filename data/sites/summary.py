@@ -3,15 +3,6 @@
 A site, such as a hospital, keeps its rows. The coordinator, who runs the study, merges the summaries of all sites into
 a common schema. `min_count` is the site's `--min-count`: a value that fewer rows have is *rare*. It is not named, and
 counts and sums are adjusted so that subtracting the frequent values does not reveal it. A *gap* is a missing cell.
-
-A site's data are a `Table`, a list of image files, running texts by user, or `Examples` that are encoded already.
-`rows` always contains the indices of the training rows. A table's column has two forms:
-
-- `table.cells(name)` is the column as it was read: a plain array, or `Cells` for text. `Cells` stores each distinct
-  cell once in `values`, and each row's index into these in `codes`.
-- `contents[name]` is the parsed column, a `Content`. It has a `kind` (number, date, yes-no or words), and counts its
-  `filled` cells and its `distinct` values. Unless it consists of words, `numbers` contains each row's value, with NaN
-  in gaps.
 """
 
 from __future__ import annotations
@@ -110,13 +101,16 @@ class Summary(Frozen):
 def summarise(source: SiteSource, min_count: int, allowed: Collection[str] = ()) -> Summary:
     """Return the summary of the training data. It describes a column of ids only if that is `allowed`.
 
+    The data are a `Table`, a list of image files, running texts by user, or `Examples` that are encoded already.
+
     Raises TableError if the names of a table's columns may be a row.
     """
     data = source.data
     if isinstance(data, Mapping):
         # A mapping has the texts for a language model, which need no description.
         return Summary(version=1, data="running text", min_count=min_count)
-    # Describe only the rows that a new run would train on. An empty `Split` is one that no earlier run has determined.
+    # Find the indices of the rows that a new run would train on. The empty `Split` says that no earlier run has
+    # determined which rows are held out.
     division = source.divided(Split())
     rows, _held_out_rows = division.rows()
     if isinstance(data, Table):
@@ -144,7 +138,9 @@ def _example_fields(data: list[ImageSource] | Examples, rows: Rows, min_count: i
     counts = Counter(filter(None, (entries[row].label for row in rows.tolist())))
     label = ColumnSummary(name="label", type="words", count=counts.total(), frequent=_frequent(counts, min_count))
     if isinstance(data, list):
+        # Images of one oblong shape, such as spectrograms, keep their proportions. Photos get a square format.
         return {"data": "images", "image": oblong_format(data) or photo_format(data), "columns": (label,)}
+    # The form is "images" with the shape [height, width, channels], "tokens" with the shape [length], or "vectors".
     form, shape, vocabulary = data.form
     if form == "images":
         image = ImageFormat.model_validate({"size": as_size(*shape[:2]), "channels": shape[2]})
@@ -181,6 +177,7 @@ def _looks_like_cell(name: str, table: Table, *, are_numbered: bool) -> bool:
         return True
     if name.lower() in NONE or is_date(name) or has_unit(name):
         return True
+    # A column of text is read as `Cells`, whose `values` are its distinct cells. Other columns are plain arrays.
     cells = table.cells(name)
     if isinstance(cells, Cells) and name in cells.values:
         return True
@@ -190,6 +187,7 @@ def _looks_like_cell(name: str, table: Table, *, are_numbered: bool) -> bool:
 
 def _column(contents: Contents, name: str, rows: Rows, min_count: int) -> ColumnSummary:
     """Describe these rows of a column. Its type follows from all rows."""
+    # This is the parsed column. Its `kind` is "number", "date", "yes-no" or "words".
     content = contents[name]
     is_text = is_free_text(name, content)
     # This is [rows, numbers in a cell], because a cell can be an array.
@@ -199,6 +197,7 @@ def _column(contents: Contents, name: str, rows: Rows, min_count: int) -> Column
     if count < min_count:
         return ColumnSummary(**fields)
     if is_text:
+        # `option` would only name a command-line option in an error message.
         texts = contents.table.at(rows).texts(name, option="")
         return ColumnSummary(**fields, usual_length=usual_length(texts, open_tokenizer()))
     is_listed = numbers.shape[1] == 1 and _may_be_categories(name, content)
@@ -240,9 +239,11 @@ def _count_words(contents: Contents, name: str, rows: Rows, numbers: NDArray[np.
     is_filled = ~np.isnan(values)
     words = Counter[str]()
     for row, count in zip(rows[first_indices[is_filled]], counts[is_filled].tolist(), strict=True):
+        # `codes` has each row's index into the distinct cells.
         cell = cells.values[cells.codes[row]] if isinstance(cells, Cells) else cells[row].item()
         word = as_text(cell) or ""
         if contents[name].kind != "words":
+            # Write a number such as 1.0 as 1.
             word = plain_label(word)
         words[word] += count
     return words
@@ -280,7 +281,8 @@ def _sums(numbers: NDArray[np.float64], min_count: int, *, are_listed: bool) -> 
     fewer than `min_count`, they are left out. `are_listed` says whether the summary lists the frequent values.
     """
     values, counts = np.unique(numbers[~np.isnan(numbers)], return_counts=True)
-    # The coordinator knows the listed values, and can guess the most frequent one of a column that lists none.
+    # The coordinator knows the listed values, which are those with at least `min_count` rows. Without a list, it can
+    # guess the most frequent value, unless all values are unique.
     fewest_known = min_count if are_listed else counts.max(initial=_FEWEST_TO_GUESS)
     is_known = counts >= fewest_known
     rare = int(counts[~is_known].sum())

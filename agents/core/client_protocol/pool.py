@@ -5,14 +5,8 @@ If a client is slow or away, its lease becomes *shareable*: a second client may 
 lease. The first accepted update counts. The *holders* of a task are its current leases, and its *key* is its run, round
 and user. A lease is ``committing`` while its update is being stored, and nothing else may end it then.
 
-A second client needs a rank, its ``Eligibility``. ``ANY`` client may join a task whose leases are overdue. A task that
-merely takes a while needs at least an ``IDLE`` one, which has waited in vain for other work. ``NONE`` admits nobody.
-
 The broker has one queue for all runs, but some clients take only certain runs. To reach their tasks, the pool has to
 fetch the tasks in front. It *keeps* those for a while, because the broker would deliver them first again.
-
-A *sequence* is a position in the event stream. Tasks can arrive before the gateway has read the stream up to them.
-``Runs.why_over`` takes a task's key and sequence, and returns why the task needs no update any more, or else None.
 
 This module does no I/O itself. It queues *effects*, such as ``FetchTasks``, which the gateway performs.
 """
@@ -172,8 +166,9 @@ class TaskPool:
         """
         if self.leases.get(lease, client) is not None or self.leases.outcome(lease, client) is not None:
             return False
-        # The task's sequence is not known here. Passing one that has not been read yet makes the task of an unknown run
-        # count as open.
+        # ``why_over`` returns why a task needs no update any more, or None. It takes the task's *sequence*, the
+        # position of its event in the stream, because a task can arrive before the gateway has read that far.
+        # The sequence is not known here. Passing an unread one makes the task of an unknown run count as open.
         key = key_in(lease)
         return key is None or self._runs.why_over(key, self._runs.sequence + 1) is None
 
@@ -215,7 +210,7 @@ class TaskPool:
             is_read = record.sequence <= self._runs.sequence
             if is_read and not self.scheduler.place_rules.allows(connection, task.run, task.round):
                 return
-        # The event that ended the task may not have been read yet.
+        # Check the lease's own outcome too, because the event that ended its task may not have been read yet.
         has_ended = self.leases.outcome(lease.id, client) is not None
         if has_ended or self._runs.why_over(lease.key, record.sequence):
             return
@@ -258,7 +253,9 @@ class TaskPool:
     def give_back(self, lease: Lease, *, delay_s: float = 0.0, outcome: LeaseOutcome | None = None) -> None:
         """End a lease. If no other client works on its task, return the task to the broker.
 
-        Without ``outcome`` the client may still resume the lease.
+        Args:
+            delay_s: seconds before the broker may deliver the task again.
+            outcome: "returned" ends the lease for good. With None, the client may still resume it when it reconnects.
         """
         self.returned += 1
         self._end(lease, outcome)
@@ -276,7 +273,10 @@ class TaskPool:
         self._continue()
 
     def finish(self, lease: Lease, outcome: LeaseOutcome) -> None:
-        """End a lease whose task is over, and acknowledge the task."""
+        """End a lease whose task is over, and acknowledge the task.
+
+        ``outcome`` is "accepted" if this lease's update counts, and "revoked" if the task has ended without it.
+        """
         if outcome == "accepted":
             # In a round of visitors, count the update towards the limits of its visitor and its network address.
             self.scheduler.place_rules.fill(lease)
@@ -299,6 +299,7 @@ class TaskPool:
 
     def credit(self, lease: Lease) -> None:
         """Learn from an accepted update: the task's duration, the device's speed and the client's reputation."""
+        # ``done_at`` is when the complete update arrived. A lease from another gateway has no ``granted_at``.
         if lease.done_at is None:
             return
         if lease.granted_at is not None:
@@ -355,6 +356,8 @@ class TaskPool:
             if not waiting:
                 break
             delivery = self._deliveries.get(key)
+            # This is the lowest rank that a further client needs. ``ANY`` client may join if all leases are overdue.
+            # A task that is merely slow needs at least an ``IDLE`` client, which has waited in vain for other work.
             required = self.scheduler.required(key)
             # Skip a task that this process cannot return, that is already offered, or that admits no second client.
             if delivery is None or key in self._offered or required is Eligibility.NONE:
@@ -405,12 +408,14 @@ class TaskPool:
     def _keep_or_return(self, unassigned: Sequence[TaskDelivery], now: float) -> None:
         """Keep tasks without a client while others are awaited behind them, and return the rest to the broker."""
         # If clients still wait although these tasks are free, the tasks that they can take must be further back.
+        # ``fetch_count`` is 0 if no waiting client may get a task now.
         needs_later_tasks = self._kept or self.scheduler.fetch_count()
         for delivery in unassigned:
             task = _task_in(delivery)
-            # Two kinds of tasks are never kept. One of a run whose start is unread must be fetched again, because only
-            # a fetch of a known run disconnects the clients that are too old for it. One that is bound to the device
-            # with its examples (``task.holder``) would block its run's other kept tasks while that device is absent.
+            # A task of a run whose start is still unread is not kept. It must be fetched again, because only a fetch
+            # of a known run disconnects the clients whose version is too old for it.
+            # Nor is a task with ``task.holder``, which names the only device that has the examples, and is unrelated
+            # to leases. While that device is absent, the task would block its run's other kept tasks.
             if needs_later_tasks and task.run in self._runs and task.holder is None:
                 self._kept.add(key_of(task), delivery, now)
             else:

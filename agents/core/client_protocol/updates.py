@@ -108,6 +108,7 @@ class Updates:
         if self._answer_late(connection, message):
             return
         lease = self._pool.lease_of(connection.client, message.lease, may_be_committing=True)
+        # The final answer names the client's latest upload number.
         lease.upload = message.upload
         if lease.committing:
             # The client has reconnected while its update is being committed. It gets the answer soon.
@@ -116,6 +117,7 @@ class Updates:
         # The number of a ``void`` upload is free again, because that upload was stopped or its lease has ended.
         if data is None and same_number is not None and not same_number.void:
             raise ProtocolError("upload_number", "an upload with this number is in progress")
+        # This attempt replaces any earlier upload for the lease on this connection.
         self._uploads.drop_all(connection, lease)
         if lease.record.sequence > self._runs.sequence:
             # Tasks come from a separate queue, so the gateway may not have read the round's plan in the event stream
@@ -213,7 +215,7 @@ class Updates:
         else:
             self.accepted += 1
             self._pool.finish(lease, "accepted")
-            # An accepted update improves the client's reputation, and clears its count of rejections.
+            # An accepted update improves the client's reputation, and clears its count of rejections towards a ban.
             self._pool.credit(lease)
             self._clients.forgive(lease.record.client, lease.record.token, lease.address)
             self._pool.send(lease, UploadAccepted(lease=lease.id, upload=lease.upload))
@@ -226,7 +228,10 @@ class Updates:
         self._publish_rejection(lease, error, asker=None)
 
     def task_failed(self, connection: ClientSession, message: TaskFailed, now: float) -> None:
-        """Handle a client's report that it cannot do a task, or does not take part in its run.
+        """Handle a client's report that it cannot do a task, which counts as a fault of the client.
+
+        With ``refuses_run``, the client declines the whole run instead. That is no fault, and the task only goes back
+        to the broker.
 
         Raises:
             ProtocolError: ``unknown_lease``.
@@ -257,6 +262,7 @@ class Updates:
             reason = (
                 f"{declined.client_count(lease.key)} clients cannot do the task, and no other client does: {reason}"
             )
+            # Among the codes of ``UpdateRefusedError``, "refused" means that the task is abandoned.
             self._reject(lease, UpdateRefusedError("refused", reason))
         else:
             self._pool.give_back(lease, delay_s=delay_s, outcome="returned")
@@ -277,6 +283,8 @@ class Updates:
         if outcome == "accepted":
             self._effects.send(connection, UploadAccepted(lease=message.lease, upload=message.upload))
         else:
+            # The outcome is "revoked": the task has ended without this lease's update. The new ``Lease`` is not added
+            # to the pool, and only carries the details to ``finish_rejection``.
             connection.busy = True
             lease = Lease(record, upload=message.upload)
             self._publish_rejection(lease, UpdateRefusedError("stale", "the task was over"), connection)
@@ -290,8 +298,8 @@ class Updates:
                 ends the lease.
         """
         task = lease.record.task
-        # The code ``refused`` abandons the task. That can follow the rejection of an invalid update under the same
-        # lease. Each rejection of a task needs its own ``attempt``, so the two get different prefixes.
+        # A lease can have two rejections: one of its invalid update, and then one that abandons the task (sets it
+        # aside). Each rejection of a task needs its own ``attempt``, so the two get different prefixes.
         abandons_task = error.code == "refused"
         prefix = "aside" if abandons_task else "lease"
         event = UpdateRejected(
@@ -311,7 +319,10 @@ class Updates:
         self._effects.add(PublishRejection(event, lease, asker, written=written))
 
     def finish_rejection(self, effect: PublishRejection, now: float, *, published: bool) -> None:
-        """Process the result of a ``PublishRejection``. ``published`` is False if the event could not be stored."""
+        """Process the result of a ``PublishRejection``, and answer the client.
+
+        ``published`` is False only after an error. It is True for a rejection that was to get no event.
+        """
         event = effect.event
         lease = effect.lease
         message = UploadRejected(lease=lease.id, upload=lease.upload, code=event.code, reason=event.reason)

@@ -3,14 +3,6 @@
 A *fit* solves a regression by Newton's method from the sums of several sites. The analyst cannot look at their rows, so
 the cause has to be found in the sums. Each site merges or withholds values that fewer than ``--min-count`` of its rows
 have. A site also refuses a Newton step whose sums would be dominated by a few rows. These are the site's *rules*.
-
-A ``Description`` contains the pooled counts and moments, as one ``Tally`` for each column. ``Tally.merging`` counts the
-sites that may have merged values of that column. ``study.event`` is set only for a survival model. The ``levels`` of a
-variable are its categories, and a number has none.
-
-A ``TableModel`` is the state of the fit after ``steps`` rounds. Its ``vector`` contains the coefficients of each linear
-predictor (``study.outputs``) in turn. Its ``basis`` gives their order: any intercept, and then one *term* of ``width``
-coefficients for each input. ``refusals`` counts the steps that a site has refused.
 """
 
 from __future__ import annotations
@@ -38,6 +30,7 @@ _NO_INFORMATION = 1e-6
 
 def check_size(study: Study, coefficients: int) -> None:
     """Raise FitFailedError if a model has too many classes or coefficients."""
+    # The ``levels`` of a variable are its categories. A numeric variable has none.
     classes = len(study.label.levels)
     if classes > MAX_FIT_CLASSES:
         raise FitFailedError(
@@ -54,8 +47,12 @@ def check_size(study: Study, coefficients: int) -> None:
 
 
 def check_rows(description: Description) -> None:
-    """Raise FitFailedError if there are no rows, no events, or only one value of the label."""
+    """Raise FitFailedError if there are no rows, no events, or only one value of the label.
+
+    ``description`` contains the pooled counts and moments, as one ``Tally`` for each column.
+    """
     label = description.label
+    # Only a survival model has an event column, which says whether a row's time ended in the event or was censored.
     event = description.study.event
     if description.totals.rows <= 0:
         raise too_few_rows(description, "no rows are left")
@@ -63,6 +60,7 @@ def check_rows(description: Description) -> None:
         raise FitFailedError(f"no row has an event; write 1 or yes in {quoted(event.name)} where it has happened")
     if label.is_constant:
         same = f"the label {quoted(label.variable.name)} is the same in all rows"
+        # ``merging`` counts the sites that may have merged rare values of this column.
         if label.merging:
             raise FitFailedError(f"{same}, because no site has --min-count rows of another class; ask for a lower one")
         raise FitFailedError(f"{same}; choose another one")
@@ -90,7 +88,10 @@ def constant(tallies: Sequence[Tally], description: Description) -> FitFailedErr
 
 
 def singular(model: TableModel, sums: Derivatives, index: int) -> FitFailedError:
-    """Return the error for a Hessian whose column ``index`` is a combination of the earlier ones."""
+    """Return the error for a Hessian whose column ``index`` is a combination of the earlier ones.
+
+    ``model`` is the state of the fit after ``steps`` Newton steps, and its ``vector`` contains the coefficients.
+    """
     if model.steps or model.smoothing:
         # Dependent columns are not the cause: they would have failed the first step, and a smoothing penalty tolerates
         # them. Instead, the model predicts some rows so surely that their weights in the Hessian have vanished.
@@ -98,6 +99,7 @@ def singular(model: TableModel, sums: Derivatives, index: int) -> FitFailedError
     names = _column_names(model)
     partners = [names[partner] for partner in _partners(sums.hessian, index) if names[partner]]
     if model.study.event and not partners:
+        # A survival model compares rows only within a site, so a column that is constant there has no information.
         return FitFailedError(
             f"the column {names[index]} is constant within each site, and each site has its own baseline hazard; "
             "leave the column out"
@@ -112,7 +114,8 @@ def _partners(hessian: Floats, index: int) -> list[int]:
     """Return the earlier columns of which column ``index`` is a linear combination."""
     if index == 0 or hessian[index, index] < _NO_INFORMATION:
         return []
-    # Regress the column on the earlier ones, and compare the size of each contribution with that of the column.
+    # Regress the column on the earlier ones (``applied`` multiplies a matrix by a vector). Then compare the size of
+    # each contribution with that of the column.
     weights = applied(inverse(hessian[:index, :index]), hessian[index, :index])
     shares = np.abs(weights) * np.sqrt(hessian.diagonal()[:index] / hessian[index, index])
     return [column for column, share in enumerate(shares) if share > _NOTABLE_SHARE]
@@ -130,7 +133,7 @@ def refused(model: TableModel, sites: int) -> FitFailedError:
     rule = f"the fit does not converge within the rules of {count_of(sites, 'site')}: a step would rest on too few rows"
     small = "Leave a small site out, or ask it for a lower --min-count"
     if model.origin is None:
-        # The fit has taken no step yet, so no coefficient can be the cause.
+        # ``origin`` is where the last step began. The fit has taken none yet, so no coefficient can be the cause.
         return FitFailedError(f"{rule}. {small}")
     column = strongest_column(model, model.vector)
     return FitFailedError(
@@ -139,9 +142,10 @@ def refused(model: TableModel, sites: int) -> FitFailedError:
 
 
 def early_end(model: TableModel) -> str:
-    """Return the note for a model that has not reached its optimum."""
+    """Return the note for a fit that has a result, although it has not reached its optimum."""
     cause = f"The fit has stopped after {model.steps} steps, short of its optimum."
     if model.refusals:
+        # Sites have refused at least one step.
         cause = "The sites' rules have changed the result: the fit has stopped before a step that rests on a few rows."
     return (
         f"{cause} The model predicts most rows with near certainty, above all from "
@@ -174,7 +178,11 @@ def strongest_column(model: TableModel, values: Floats) -> str:
 
 
 def _column_names(model: TableModel) -> list[str]:
-    """Return the quoted column of each coefficient, with its category. The intercept has an empty name."""
+    """Return the quoted column of each coefficient, with its category. The intercept has an empty name.
+
+    The ``basis`` gives the order: any intercept, and then a *term* of ``width`` coefficients for each input. This order
+    repeats for each linear predictor (``outputs``). A classifier has one for each class but the first.
+    """
     if model.basis is None:
         return []
     names = [""] if model.basis.has_intercept else []

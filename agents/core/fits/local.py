@@ -4,13 +4,8 @@ The pooled linear model of all sites uses all rows, also the held-out ones. So a
 have resulted without those (``without_held_out``). The model of the site's rows alone shows whether joining has paid
 (``fitted_alone``).
 
-The *sums* of rows, or ``Derivatives``, are their deviance with the gradient and the negative Hessian of their
-log-likelihood. A model's *origin* contains the coefficients before its last Newton step, and the pooled sums there.
-The deviance is -2 times the log-likelihood, so a Newton step ``solve(hessian, gradient)`` is added to the coefficients,
-and is expected to lower the deviance by ``gradient @ step``.
-
-A *site* is an institution with its own rows. In a ``TableModel``, ``study`` lists the variables and determines the
-family (such as logistic), ``basis`` turns a row into features, and ``vector`` has the current coefficients.
+A *site* is an institution with its own rows. The *sums* of rows, or ``Derivatives``, are their deviance with the
+gradient and the negative Hessian of their log-likelihood.
 """
 
 from __future__ import annotations
@@ -36,8 +31,10 @@ _RIDGE_WITH_OTHERS = 1e-6
 
 
 def derivatives_at(model: TableModel, coefficients: Floats, rows: Rows) -> Derivatives:
-    """Return the sums of rows at these coefficients. They stay at the site, so their privacy ``Support`` is ignored."""
+    """Return the sums of rows at these coefficients."""
     assert model.basis is not None
+    # The family is the likelihood, such as the logistic one, and ``basis`` turns a row into features. ``Support``
+    # records on how many rows the sums rest. That matters only for sums that leave the site, so it is discarded.
     return family_of(model.study).derivatives(rows, model.basis, coefficients, Support())
 
 
@@ -49,6 +46,8 @@ def without_held_out(model: TableModel, training: Rows, held_out: Rows, sent: De
     second set of sums without the held-out rows, and the difference of the two could reveal a single held-out row.
     """
     assert model.origin is not None
+    # ``model.origin`` contains the coefficients before the last Newton step, and the pooled sums at that point.
+    # ``sent`` must have been computed at the same point.
     origin = np.array(model.origin.coefficients)
     others = Derivatives.unpacked(np.array(model.origin.derivatives), len(origin)) - sent
     others += _ridge(_RIDGE_WITH_OTHERS, origin)
@@ -65,17 +64,21 @@ def without_held_out(model: TableModel, training: Rows, held_out: Rows, sent: De
 
 def fitted_alone(model: TableModel, training: Rows) -> TableModel:
     """Return the same kind of model for these rows alone. Raise FitFailedError if they allow none."""
+    # ``fit`` is the algorithm that has made the pooled model, and ``model.vector`` contains that model's coefficients.
     fit = fit_named(model.fit)
     if fit.is_for_estimates:
         # This is the linear model. Its optimum does not depend on the start, and the pooled coefficients are near it.
         own = derivatives_at(model, model.vector, training)
         return _refitted(model, training, model.vector, own, _ridge(_RIDGE_ALONE, model.vector), _MOST_PASSES)
     # The additive model chooses its knots and penalties from the rows. So repeat all its rounds with this site only.
+    # ``owner`` stands for a site with these rows that applies no privacy rules, and so never refuses a step.
     owner = fit.owner_of(training)
     solved = fit.start(model.study)
     while solved.result is None:
-        # One round: the site computes its sums, and the server's part solves them for the next serialised model.
+        # Play both roles of a round. The site computes its sums for the serialised model.
         sums = fit.sums(owner, solved.model)
+        # The server solves for the next model, and sets ``result`` at the end. The empty tuple says that no site is
+        # absent.
         solved = fit.solve(sums, solved.model, ())
     return read_model(solved.model)
 
@@ -90,6 +93,8 @@ def _refitted(
 ) -> TableModel:
     """Minimise the deviance of the rows plus a quadratic function, by Newton steps that are halved if they overshoot.
 
+    The quadratic function stands for the ridge penalty and for the rows of any other sites.
+
     Args:
         origin: the coefficients to start from.
         own, fixed: the derivatives there, of the rows and of the quadratic function.
@@ -99,6 +104,7 @@ def _refitted(
     best = own + fixed
     step = np.linalg.solve(best.hessian, best.gradient)
     for _ in range(passes):
+        # The deviance is -2 times the log-likelihood, so this product is its expected decrease in a Newton step.
         if best.gradient @ step < _SMALL_GAIN:
             break
         tried = derivatives_at(model, origin + offset + step, rows) + _moved(fixed, offset + step)

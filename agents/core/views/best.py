@@ -5,8 +5,8 @@ examples of the selection, the best score would usually be a little higher than 
 more rounds there were to choose from. This is still the case for runs with few held-out examples, and for those that an
 earlier version of fedbus evaluated.
 
-The *criterion* is the measure that decides (``--best-by``), and a *merit* is its value with the sign that makes more
-better. Sites measure models on their own examples, so only rounds that the same sites have scored can be compared.
+In a run at *sites*, such as hospitals, each site measures the models on its own examples. Only rounds that the same
+sites have scored can be compared then.
 """
 
 from __future__ import annotations
@@ -30,11 +30,13 @@ The late rounds of a run that has converged usually differ by less, and any of t
 class ScoredRound(NamedTuple):
     """A round and the score of its model on held-out examples; round 0 is the base model.
 
-    Texts for people show ``score``, like for any other round, so that they have one accuracy for each model.
-    ``halves`` has the scores on each half of the examples, if they are known. ``criterion`` is that of the run.
-    ``users`` are the sites whose examples gave the score. It is empty if the server has the examples.
-    ``is_step`` marks an iteration of a regression that is fitted by Newton's method. Only the converged model is a
-    result there, so the latest iteration is the best, whatever its score is.
+    Attributes:
+        score: the score on all examples. Texts show this one, so that each model has a single accuracy there.
+        halves: the scores on the ``selection`` half and on the ``report`` half, if they are known.
+        criterion: the measure that decides (``--best-by``). Its *merit* is the value, negated if less is better.
+        users: the sites whose examples gave the score. It is empty if the server has the examples.
+        is_step: whether the round is an iteration of Newton's method for a statistical model. Only the converged model
+            is a result there, so the latest iteration is the best, whatever its score is.
     """
 
     round: int
@@ -59,7 +61,7 @@ class ScoredRound(NamedTuple):
 
 
 REPORT_HALF = "the half of the held-out examples that took no part in stopping"
-"""The examples that measure the result of a run with a stop rule, for the end of a sentence."""
+"""Names the report half at the end of a sentence. Early stopping decides on the selection half too."""
 
 
 def name_of(round_number: int) -> str:
@@ -81,7 +83,7 @@ def comparable_rounds(scored: Iterable[ScoredRound]) -> list[ScoredRound]:
     if not rounds:
         return []
     newest = max(rounds, key=lambda entry: entry.round)
-    # The criterion follows from what own code returns, so it can change between rounds.
+    # With custom training code, the criterion follows from the metrics that it returns, and can change between rounds.
     return [entry._replace(criterion=newest.criterion) for entry in rounds if entry.users == newest.users]
 
 
@@ -93,7 +95,7 @@ def best_round(scored: Iterable[ScoredRound]) -> ScoredRound | None:
 
     If a round lacks the scores on the halves, all examples decide, and the result has no ``halves``.
 
-    Only ``comparable_rounds`` compete. None is the best if the users' own code does not report the criterion.
+    Only ``comparable_rounds`` compete. The result is also None if custom training code does not report the criterion.
     """
     rounds = [entry for entry in comparable_rounds(scored) if _competes(entry)]
     if not all(entry.halves for entry in rounds):
@@ -103,9 +105,9 @@ def best_round(scored: Iterable[ScoredRound]) -> ScoredRound | None:
 
 def _competes(entry: ScoredRound) -> bool:
     """Return whether a round can be ranked."""
-    # The server's evaluations of earlier versions have an accuracy, but lack measures such as F1. They still compete,
-    # and the loss breaks their tie. That does not apply to sites, nor to a measure of the users' own training code,
-    # which is the only kind of criterion with a ``direction``.
+    # Earlier versions of the server measured an accuracy, but no measures such as F1. Their rounds still compete: all
+    # have the merit minus infinity, so the loss decides.
+    # This exception does not cover the scores of sites, nor a metric of custom code, which has a ``direction``.
     may_lack_value = not entry.users and not entry.criterion.direction and entry.score.accuracy is not None
     return entry.is_step or may_lack_value or entry.criterion.value(entry.score) is not None
 
@@ -120,7 +122,11 @@ def _order(entry: ScoredRound) -> tuple[float, float, int]:
 
 
 def rounds_in(evaluated: ModelEvaluated) -> tuple[ScoredRound, ScoredRound]:
-    """Return the base model and the evaluated round. Only the event of round 0 names the base model's users."""
+    """Return the base model and the evaluated round, because each evaluation contains the scores of both.
+
+    An event names only the sites that have scored its own round. So at sites, only the base model from the event of
+    round 0 has ``users``, and can compete.
+    """
     criterion = Criterion.parse(evaluated.best_by)
     # Only the evaluations of a fitted regression have a calibration.
     is_step = evaluated.calibration is not None

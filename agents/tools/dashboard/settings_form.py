@@ -6,11 +6,6 @@ The form has a field for each setting that has an option, except those with path
 
 A *table* is a group of settings, as in a TOML run file. Some tables are optional, such as ``protection`` for secure
 aggregation. The form always shows their fields, so it has to infer from the texts whether the run has the table.
-
-A ``Setting`` declares one value: its dotted ``path``, its ``option``, and its ``fixed_default``, which is None if the
-default is empty or depends on other things. A *repeated* setting has several entries. ``flat`` and ``nested`` convert
-between tables and paths. In ``RunSources``, ``users`` is the folder of the training data, and ``artifacts`` that of the
-model. The *partition* divides these data among simulated users.
 """
 
 from __future__ import annotations
@@ -51,9 +46,11 @@ from fedbus.bus.schemas.problems import describe_error
 from fedbus.data.errors import PartitionError
 
 Basis = RunStarted | RunSources | None
-"""Source of a form's defaults, data and model: an earlier run, folders, or None for the bundled data and model."""
+"""Source of a form's defaults, data and model: an earlier run, folders, or None for the bundled data and model.
+
+In ``RunSources``, ``users`` is the folder of the training data, and ``artifacts`` that of the model."""
 _SCHEMES = (RunSources.partition, "iid", "dirichlet:0.3", "shards:2")
-"""Partitions that the form offers for all data."""
+"""The ways to divide data among simulated users (partitions) that the form always offers. The first is the default."""
 _NO = "no"
 _YES = "yes"
 _PROTECT = "protection.enabled"
@@ -128,13 +125,14 @@ def fields(basis: Basis = None) -> tuple[Field, ...]:
     settings.sort(key=lambda setting: (not setting.first_screen, setting.first_screen))
     if isinstance(basis, RunStarted):
         config = basis.config.model_dump(mode="json")
-        # A field shows either one value or a whole table, so offer both by their paths.
+        # A field shows either one value or a whole table. ``flat`` yields the single values under their dotted paths.
         values = {**dict(flat(config)), **config}
         # The earlier run's examples are already divided among its users.
         return tuple(_field(setting, values) for setting in settings if setting.path not in PARTITION_PATHS)
     if basis is None:
         return tuple(_field(setting, {}) for setting in settings)
     manifest = manifest_in(basis.users)
+    # The numbers of users and examples, and the partition, get defaults that suit this dataset.
     values = partition_for(manifest).by_path() | _option_defaults(basis)
     if isinstance(basis, LabelledSources):
         labelling = LabellingSpec.model_validate({"provider": basis.labeller})
@@ -148,11 +146,13 @@ def recommendations(basis: Basis) -> list[Recommendation]:
     """Return the values that ``fedbus demo`` would choose for uploaded data and their model, which the form offers."""
     if not isinstance(basis, RunSources) or not (basis.artifacts / ARTIFACTS_MANIFEST).is_file():
         return []
+    # A ``Draft`` contains the settings that have been chosen so far, which here are none.
     return recommended_settings(Draft(), basis.users, basis.artifacts)
 
 
 def _field(setting: Setting, values: Mapping[str, Any]) -> Field:
     """Return the field of a setting. ``values`` replace the defaults of some settings, by path."""
+    # ``fixed_default`` is None if the default is empty or depends on other things.
     value = _text(setting, values.get(setting.path, setting.fixed_default))
     choices = setting.choices
     if setting.value_type is bool:
@@ -165,6 +165,7 @@ def _field(setting: Setting, values: Mapping[str, Any]) -> Field:
     if choices == _SCHEMES:
         help_text += " The command takes further schemes and values than this list."
     if setting.is_repeated:
+        # Such a setting has several entries, and its option is given once for each.
         help_text += f" Write {setting.metavar}, with spaces between several."
     if choices and value not in choices:
         # A default can be missing from the list: the partition by-user, the operator's own strategy, or an empty text
@@ -224,7 +225,7 @@ def read_form(texts: Mapping[str, str], basis: Basis = None) -> FormResult:
             return FormResult(None, {unknown[0]: "there is no such setting"})
         tables = {}
         if isinstance(basis, RunStarted):
-            # None removes a table that the earlier run may have had.
+            # None removes a table that the earlier run may have had. ``nested`` turns dotted paths into tables.
             tables = nested(dict.fromkeys(_unused_tables(shown, texts)))
         for field, text in _chosen(shown, texts, basis).items():
             try:
@@ -259,12 +260,15 @@ def _chosen(shown: Sequence[Field], texts: Mapping[str, str], basis: Basis) -> d
 def _run_of_form(draft: Draft, basis: RunStarted | RunSources) -> PreparedRun:
     """Return the run with these settings, after a check that its data can be partitioned."""
     if isinstance(basis, RunStarted):
+        # ``X.to(value)`` describes a change of the setting X. The new run reuses the earlier one's stored data and
+        # model, and inherits each setting that the draft lacks.
         return resolve_and_check(draft.changed(STORED_OBJECTS.to(objects_of(basis))), earlier=basis.config)
     draft = draft.changed(ARTIFACTS.to(basis.artifacts), DATA.to(basis.users))
+    # ``FORM`` selects the dashboard's conventions for filling in defaults.
     run = RunPreparer().prepare(RunRequest(draft, FORM))
     config = run.config
-    # This can raise PartitionError. It also caches its result for the run's notices, so that the gateway's event loop
-    # need not partition the data.
+    # Partition the data once, only to raise PartitionError if that fails. ``unused_in`` also caches its result, so the
+    # gateway's event loop need not partition them again for the run's notices.
     unused_in(basis.users, UserExamples(config.users, config.images_per_user, run.files.partition), config.seed)
     return run
 
@@ -280,7 +284,7 @@ def _as_tables(field: Field, text: str) -> dict[str, Any]:
         return nested({field.name: None})
     value = setting.parse(shlex.split(text) if setting.is_repeated else text)
     if isinstance(value, dict):
-        # Entries that were deleted from the field must not come back from the earlier run.
+        # Set the field's initial entries to None first, so that deleted ones do not come back from the earlier run.
         value = dict.fromkeys(setting.parse(shlex.split(field.value))) | value
     return nested({field.name: value})
 
@@ -289,7 +293,8 @@ def _entered(shown: Sequence[Field], texts: Mapping[str, str]) -> dict[Field, st
     """Return the text of each field that has an effect."""
     unused = _unused_tables(shown, texts)
     entered = {field: _text_of(field, texts) for field in shown if all_settings()[field.name].table not in unused}
-    # Drop a switch that is off. It would contradict other settings of protection, which imply it as their options do.
+    # Changing any setting of protection turns it on, as on the command line. The switch's "no" would contradict that,
+    # so it is never passed on.
     return {field: text for field, text in entered.items() if (field.name, text) != (_PROTECT, _NO)}
 
 

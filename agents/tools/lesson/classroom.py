@@ -4,6 +4,7 @@ The teacher names a few *things*, which are the model's classes, and the pupils 
 photos* measure each model. Later, some phones secretly become *saboteurs*: they swap their labels, and may *shout*,
 which scales up their update. The *defence* is a robust strategy. Projector and phones each show a view of this state.
 
+The teacher names the things (``open``), phones join (``seat``), and then ``begin_round`` and ``end_round`` alternate.
 This module does no I/O. ``now`` is a time in seconds on a monotonic clock.
 """
 
@@ -50,6 +51,7 @@ SILENT_S = 2 * POLL_S
 QUORUM = 0.8
 """Fraction of the phones that a round waits for."""
 _LEVELS: tuple[Cheating, ...] = get_args(Cheating)
+"""The kinds of cheating in ascending order: "none", "quiet" and "loud"."""
 
 
 class LessonError(FedbusError):
@@ -65,9 +67,10 @@ class Phone:
     Attributes:
         token: the ID of its access token, which identifies it.
         animal: its name on the projector.
-        seen: time of its latest request.
+        seen: time of its latest request, which ``routes.py`` sets. Minus infinity makes it count as away.
         report: its latest status. ``report.photos`` is its number of photos of each thing.
-        progress: how far it is in the round that has begun last.
+        progress: how far it is in the round that has begun last, or None if it takes no part. ``rounds.py`` sets
+            "sent" when its update arrives.
         sent: the number of updates that it has sent.
         is_stuck: a round has failed without its update, and it has sent none since. No round waits for it.
         was_saboteur: whether it has ever been one, which the end of the lesson reveals.
@@ -141,7 +144,7 @@ class Classroom:
         code: the digits with which phones join.
         deleted: the counts of the previous lesson's deleted data.
         artifacts: manifest of the model; None until the lesson is open.
-        step: the part of the lesson that the pages show.
+        step: what the pages show, usually in the order "join", "photos", "train", "try", "cheat" and "end".
         phones: by the ID of their token.
         models: the untrained model, and that of each round.
         test_photos: the thing of each test photo, by ID.
@@ -150,6 +153,7 @@ class Classroom:
         cheating: what saboteurs may do: nothing, swap their labels ("quiet"), or also shout ("loud").
         is_forced: whether the teacher makes the saboteurs shout, instead of leaving that to the pupils.
         updates: the number of updates that have arrived.
+        is_over: whether the teacher has closed the lesson. The step "end" alone only stops the training.
     """
 
     code: str
@@ -320,8 +324,8 @@ class Classroom:
                 continue
             if self.failure:
                 phone.is_stuck = True
-            # A phone without an update counts as away. That changes its view, which answers its waiting request. So a
-            # phone that is awake sends the next request at once, and is back.
+            # A phone without an update counts as away, so the next round leaves it out. Phones long-poll their view,
+            # and this change ends the poll. A phone that is awake then polls again at once, which renews ``seen``.
             phone.progress = None
             phone.seen = -inf
         if isinstance(result, RoundModel):

@@ -5,10 +5,6 @@ with those of the base model, from which the run started. The base model counts 
 
 An engine of fedbus returns ``ModelScores``, with results by class. *Own code*, the requester's Python file or Flower
 app, can evaluate instead, and returns ``PooledSums`` of its metrics.
-
-A ``RoundEnd`` has a round's number, and for own code the users' states and the metrics of their ``training``. The
-crew's ``evaluate`` queues a model, and ``scores`` waits for the oldest result. ``KeptModels`` deletes models that are
-not needed.
 """
 
 from __future__ import annotations
@@ -87,7 +83,7 @@ class HeldOutEvaluations:
         return bool(self._waiting)
 
     def begin(self, model: Ref, end: RoundEnd) -> None:
-        """Begin to evaluate the model of a round."""
+        """Queue a round's model with the crew. ``end`` has the round's number, and what own code needs to score it."""
         if not self._repeats_base(model, end):
             self._crew.evaluate(np.frombuffer(self._objects.read(model), "<f4"), end)
         self._waiting.append((model, end))
@@ -105,9 +101,10 @@ class HeldOutEvaluations:
         """Wait for the scores of the oldest waiting model, and return its event."""
         model, end = self._waiting.popleft()
         try:
+            # The crew returns its results in the order of ``begin``.
             scores = self._base if self._repeats_base(model, end) else self._crew.scores()
         except OwnCodeError as error:
-            # Tolerate only an exception that the code raises for the base model.
+            # Tolerate only an exception that the code raises for the base model, which is round 0.
             if end.round or error.problem != "code_failed":
                 raise
             return self._without_base(model, error)
@@ -115,6 +112,7 @@ class HeldOutEvaluations:
         if self._base is None:
             self._base = scores
         evaluated = self._event(end, model, self._base, scores)
+        # Delete the earlier models that can no longer turn out to be the best.
         self._models.fold(evaluated)
         return evaluated
 
@@ -124,6 +122,7 @@ class HeldOutEvaluations:
         Flower never lets a client evaluate before its first training, so a working Flower app can fail here.
         """
         log.warning("the first model gets no score, and the run goes on: %s", error.message)
+        # These are empty sums, with 0 classes.
         self._base = PooledSums(0)
         return EvaluationFailed(run=self._started.run, round=0, model=model.sha256, reason="evaluate raised an error")
 

@@ -3,13 +3,8 @@
 The operator approves the start of a run, but the coordinator sends each task later, and could change it. So the site
 derives the expected settings of each task itself, and answers no more tasks and models than the run has announced.
 
-A *request* asks the operator for a part in a run (a *study*), or for the summary of the site's data. The *book* stores
-the requests and the decisions in the site's folder, where the operator's commands can change them at any time.
-Its *verdict* on a request is "approved", "declined", "undecided", or "unasked" if the site needs no approval.
-
-A *site* is an institution with its own data, and the *coordinator* runs the server. The site *answers* a task with an
-update, and a model with scores. *Helpers* are the parties of secure aggregation that unmask a round's sum. The *terms*
-are the privacy settings of the approved run, and a ``Statement`` has those that a helper has actually promised.
+A *site* is an institution with its own data, and the *coordinator* runs the server. A *request* asks the site's
+operator to join a run (a *study*), or to send the summary of the site's data.
 """
 
 from __future__ import annotations
@@ -35,7 +30,8 @@ from fedbus.bus.schemas.values import Ref
 DECISION_EVERY_S = 0.25
 """Seconds between two looks for a new decision. The site also looks just before it sends anything."""
 _FREE_IN_A_ROUND = ("control", "sums", "protection", "learning_rate")
-"""Fields of a task's settings that follow from earlier rounds, or that have a check of their own."""
+"""Fields of a task's settings that are not compared for equality, because they follow from earlier rounds or have a
+check of their own."""
 _ROUNDING = 1e-6
 """Relative difference that two machines may have in a computed setting."""
 log = logging.getLogger(__name__)
@@ -46,7 +42,12 @@ class PausedError(TaskGivenUpError):
 
 
 class Consent:
-    """The operator's present decision on one request."""
+    """The operator's present decision on one request.
+
+    The ``book`` stores requests and decisions in the site's folder. A request is "undecided" until the operator has
+    "approved" or "declined" it. The operator can change that at any time, so the decision is read anew for each check.
+    At a site that needs no approvals, the verdict is "unasked".
+    """
 
     def __init__(self, book: StudyBook, request: Request) -> None:
         self._book = book
@@ -100,6 +101,7 @@ class Consent:
         departures = [*_task_departures(started, task, spec), *_mask_departures(started, helpers)]
         if departures:
             raise _unapproved(f"the task of round {task.round} differs from the study in: {', '.join(departures)}")
+        # Two tasks count as the same if these fields are equal, so a task that is assigned again uses up nothing.
         question = task.model_dump_json(include={"round", "spec", "seed", "state"})
         self._count("updates", question, started.config.rounds)
 
@@ -123,6 +125,7 @@ class Consent:
         coordinator that was restored from a backup repeats rounds with other models.
         """
         request = self._request
+        # ``Answers`` stores the hashes of the tasks and models that the site has admitted, so a restart keeps them.
         answers = self._book.load(request.name, Answers)
         # A changed or renewed request has another identity, and its count begins again.
         if answers is None or answers.identity != request.identity:
@@ -147,6 +150,7 @@ def _check_round(started: RunStarted, number: int) -> None:
 
 def _task_departures(started: RunStarted, task: TaskAssigned, spec: TaskSpec) -> Iterator[str]:
     """Yield the names of the task's settings that do not follow from the approved start of the run."""
+    # A run that continues another one also continues the decay of its learning rate.
     rate = learning_rate_of(started.config, round_since_origin(started, task.round))
     expected = round_spec(started, task.round, spec.base_model, rate)
     for name in TaskSpec.model_fields:
@@ -163,7 +167,11 @@ def _task_departures(started: RunStarted, task: TaskAssigned, spec: TaskSpec) ->
 
 
 def _mask_departures(started: RunStarted, helpers: Sequence[Statement]) -> Iterator[str]:
-    """Yield the settings of secure aggregation in which the helpers promise less than the approved run does."""
+    """Yield the settings of secure aggregation in which the helpers promise less than the approved run does.
+
+    Helpers are the parties that unmask a round's sum. ``helpers`` contains their actual promises, and ``started`` the
+    approved names and limits (``terms``). A run without secure aggregation has no helpers.
+    """
     if {statement.helper for statement in helpers} != set(contents_of(started).helpers):
         yield "helpers"
     elif helpers:
@@ -172,5 +180,6 @@ def _mask_departures(started: RunStarted, helpers: Sequence[Statement]) -> Itera
         promised = helpers[0]
         if promised.min_users < terms.min_users:
             yield "min_users"
+        # Taking part in more sums weakens the privacy as less noise does, so both are reported as "noise".
         if promised.noise < terms.noise * (1 - _ROUNDING) or promised.max_participations > terms.max_participations:
             yield "noise"

@@ -3,13 +3,7 @@
 A request lists in plain words everything that would leave the site. Its digest covers the coordinator's settings and
 the site's own options, so an approval ends when either changes. ``study_book.py`` stores requests and decisions.
 
-The *coordinator* runs the server. Most runs ask for trained parameters. A *fit* asks for sums over the rows of a table,
-for a statistical model. A run with *class sums* asks for sums of a frozen encoder's vectors, for a linear head.
-
-With secure aggregation, updates have *masks*, which separate parties, the *helpers*, remove only from their total.
-``terms_of`` returns the limits that these helpers enforce, and is unrelated to ``SiteTerms``. Among the site's options,
-``without`` drops columns, ``allowed`` releases columns that could identify a person, ``mapping`` replaces values, and
-``min_count`` is the fewest rows that must share a value. With a privacy ``budget``, the site adds its own noise.
+A *site* is an institution with its own data, and the *coordinator* runs the server.
 """
 
 from __future__ import annotations
@@ -43,7 +37,8 @@ _COLUMN_KINDS = {"number": "numbers", "yes-no": "yes or no", "date": "dates"}
 class SiteTerms:
     """The site's side of a request: the coordinator's address, and the site's own options.
 
-    ``policy`` has its demands on secure aggregation. Its ``pins`` are the helpers whose keys the site insists on.
+    ``policy`` has its demands on secure aggregation, in which separate parties, the *helpers*, remove the masks from
+    the total of the updates. Its ``pins`` are the helpers whose keys the site insists on.
     """
 
     coordinator: str
@@ -64,7 +59,11 @@ class SiteTerms:
 
     @property
     def choices(self) -> dict[str, object]:
-        """The options that decide what leaves in a run. An approval does not outlast a change of these."""
+        """The options that decide what leaves in a run. An approval does not outlast a change of these.
+
+        ``min_count`` is the fewest rows that must share a value. ``without`` drops columns, ``allowed`` releases
+        columns that could identify a person, and ``mapping`` replaces values.
+        """
         setup = self.setup
         choices = {
             "min_count": setup.min_count,
@@ -124,7 +123,10 @@ def run_request(terms: SiteTerms, run: SiteRun, start_id: str) -> Request:
 
 
 def _request(name: str, by: str, lines: Iterable[str], content: str, terms: SiteTerms) -> Request:
-    """Return a request with its digest. ``one_line`` keeps a text of the coordinator from posing as further lines."""
+    """Return a request. The operator reads its ``lines``, and the approval is bound to the digest of its ``content``.
+
+    ``one_line`` keeps a text of the coordinator from posing as further lines.
+    """
     digest = hashlib.sha256(json.dumps([name, terms.coordinator, content]).encode()).hexdigest()
     return Request(name=name, by=one_line(by), digest=digest, lines=[*map(one_line, lines)], content=content)
 
@@ -139,6 +141,7 @@ def _data_lines(dataset: RunDataset) -> Iterator[str]:
     Every class, category and gap code (a number that stands for a missing value) is named in full, because a
     coordinator could use any of them to single out a person.
     """
+    # Take the general description of the data. For a table, its lines on the columns are replaced by fuller ones.
     label_line, *column_lines = data_lines(dataset, _names)
     yield label_line
     if dataset.table is None:
@@ -176,9 +179,10 @@ def _summary_lines(setup: SiteSetup) -> Iterator[str]:
 
 def _answer_lines(terms: SiteTerms, run: SiteRun) -> Iterable[str]:
     """Describe what the site would send in a run, and which noise protects it."""
+    # The site adds noise itself if it has a privacy budget, or if the run sets an ε for each row.
     if not adds_noise(terms.setup, run):
         return [*_sent_lines(terms, run), _noise_line(run.started)]
-    # Imported here, because code that reads the data itself needs no reader of files.
+    # Imported here, because it loads the readers of data files, which a site with custom training code does not need.
     from fedbus.agents.tools.sites.private.terms import noisy_lines
 
     return noisy_lines(terms.setup, run)
@@ -189,8 +193,10 @@ def _sent_lines(terms: SiteTerms, run: SiteRun) -> Iterator[str]:
     config = run.started.config
     yield "sends on joining: its numbers of examples, and the kinds of any problems or doubts"
     if config.fit:
+        # The run estimates a statistical model from sums over a table's rows.
         update = "counts, sums and histograms of these columns, and the model's gradient and Hessian over all rows"
     elif config.has_class_sums:
+        # The run solves for a linear classifier from the summed vectors of a frozen encoder.
         update = (
             f"for each class with at least {count_of(terms.setup.min_count, 'example')}, their number and the sum of "
             "their vectors from the encoder; over all these vectors, the total length and the sums of products (the "
@@ -235,6 +241,7 @@ def _mask_line(terms: SiteTerms, started: RunStarted) -> str:
     helpers = contents_of(started).helpers
     if not helpers:
         return "masks: none; the coordinator sees what this site sends"
+    # ``terms_of`` returns the limits that the run's helpers enforce. It is unrelated to the site's ``terms``.
     promise = (
         f"masks: the coordinator gets only the total of at least {terms_of(started.config).min_users} sites' updates "
         f"(helpers: {_names(helpers)}); scores have no masks"

@@ -1,4 +1,4 @@
-"""Check that the schema of a run fits a site's table, before ``encoder.py`` encodes it.
+"""Check that the schema of a run matches a site's table, before ``encoder.py`` encodes it.
 
 A site is an institution that keeps its data, and the schema comes from the coordinator, which it does not trust. The
 site refuses a column that it lacks or withholds (``--without``), one with ids or free text (unless ``--allow`` names
@@ -6,10 +6,7 @@ it), and one that it has in another type or unit. Each check raises SiteProblemE
 each refusal, so none of them may depend on a value that only a few rows have.
 
 A column's *name* is its spelling in the schema, and its *header* that in the site's table. They match if they are equal
-when ``folded``, which ignores case and blanks. ``Contents`` has the parsed cells of each column, by header.
-Each is a ``Content`` with the cells as ``numbers``, the counts of ``filled`` and ``unreadable`` cells, and an
-``example`` of the latter. *Prepared* data (``Examples``) are already encoded as ``values`` [rows, positions], and
-``table`` is their schema.
+when ``folded``, which ignores case and blanks.
 """
 
 from __future__ import annotations
@@ -72,7 +69,10 @@ def check_names_once(names: Sequence[str]) -> None:
 
 
 def check_allowed(contents: Contents, names: Sequence[str], setup: SiteSetup) -> None:
-    """Refuse to encode ids and free text, as an input or as the label, unless the site's operator allows the column."""
+    """Refuse to encode ids and free text, as an input or as the label, unless the site's operator allows the column.
+
+    ``contents`` has the parsed cells of each column, by header.
+    """
     for name, header in _headers(contents.table, names, setup).items():
         if is_id_column(header, contents):
             raise _withheld(name, header, "an id")
@@ -81,9 +81,10 @@ def check_allowed(contents: Contents, names: Sequence[str], setup: SiteSetup) ->
 
 
 def check_text_allowed(contents: Contents, text: str, label: str, setup: SiteSetup) -> None:
-    """Refuse to train on the column ``text`` if it has ids, or only remarks beside the table's other inputs.
+    """Refuse to train a text model on the column ``text``, unless these texts are what the table is about.
 
-    The column ``label`` does not count as such an input.
+    Ids are refused, and so are remarks beside measurements, such as a doctor's notes. ``is_own_text`` accepts a column
+    that is called "text", or one with varied words if no column but the ``label`` is left to learn from.
     """
     label = next((header for header in contents if folded(header) == folded(label)), label)
     for name, header in _headers(contents.table, [text], setup).items():
@@ -94,7 +95,11 @@ def check_text_allowed(contents: Contents, text: str, label: str, setup: SiteSet
 
 
 def check_prepared_allowed(examples: Examples, setup: SiteSetup) -> None:
-    """Refuse a table that was prepared with ids, as it is after `data prepare --like` with an edited schema."""
+    """Refuse an already encoded (*prepared*) table that contains ids.
+
+    `data prepare --like` with an edited schema can write such a table. ``examples.values`` is its array [rows,
+    positions], and ``examples.table`` its schema. A column can take several positions.
+    """
     assert examples.table is not None
     label = examples.table.label
     # Prepared data no longer have their words. With the placeholder ``ANY_WORD``, only a column's name can suggest ids.
@@ -184,6 +189,7 @@ def _check_numbers(table: Table, column: NumberColumn | QuantityLabel, notation:
 
 def _check_readable(table: Table, name: str, content: Content) -> None:
     """Refuse a column in which too few of the non-empty cells can be parsed, and quote one of the others."""
+    # ``filled`` counts the cells that were parsed, and ``example`` is one of the ``unreadable`` ones.
     if content.filled < READABLE_SHARE * (content.filled + content.unreadable):
         row, cell = content.example
         message = (

@@ -2,11 +2,6 @@
  * Adapts `TabClient`, with which the dashboard trains, to a page that uses fedbus-client. A visit lasts from the
  * consent until the client stops, and reports its progress in the package's public terms. `Client` loads it as
  * `client-run.js`.
- *
- * The inherited `view` is the client's live state. `current` is the task in training, `shown` the latest task whose
- * examples have loaded, and `done` the number of accepted updates. A task's `contents.own` is true if it trains on the
- * examples of the person at this page instead of the server's. `problem` is the latest error, and `ownProblem` says
- * why the person's examples are not used. Both are empty if all is well.
  */
 import { sleep } from '../objects/requests';
 import { type GatewayMessage, TabClient, type TabOptions } from '../tab/tab_client';
@@ -15,7 +10,7 @@ import type { Gateway, Survey } from './gateway';
 import type { Agreement } from './offer';
 import type { Converted, Problem } from './worker/messages';
 
-/** The fields of a client's state that have a value now. The others keep theirs. */
+/** A change of the client's public state. Fields that are missing here keep their previous values. */
 export type VisitState = Partial<StateWith<Problem>> & Pick<StateWith<Problem>, 'phase' | 'error'>;
 
 /** Milliseconds between two polls for the run's end. The interval doubles up to the limit while there is no task. */
@@ -85,6 +80,7 @@ export class Visit extends TabClient {
       onChange: () => {
         if (this.#hasEnded) return;
         this.#noteOwnRound();
+        // The inherited `view` is the client's live state, and `done` counts its accepted updates.
         onState({ ...this.#describe(), updates: earlierUpdates + this.view.done });
       },
     });
@@ -98,8 +94,10 @@ export class Visit extends TabClient {
   }
 
   /**
-   * Put the visitor's consent into effect. Runs with less privacy than its `policy` are refused. The visitor's examples
-   * (`own`) are used only if the consent names a run for them, and only under the privacy terms that it names.
+   * Put the visitor's consent into effect. Runs with less privacy than its `policy` are refused.
+   *
+   * `own` are the examples of the person at this page. They are used only for the run and under the privacy terms that
+   * `agreed` names. If either is null, only the server's examples can be trained on.
    */
   apply({ policy, own: agreed }: Agreement, own: Converted | null): void {
     this.follow(policy);
@@ -120,7 +118,7 @@ export class Visit extends TabClient {
     return message;
   }
 
-  /** Add the current task's round to `usedRounds`, if the task trains on own examples. */
+  /** Add the round of the task in training to `usedRounds`, if it uses the person's examples (`contents.own`). */
   #noteOwnRound(): void {
     const { contents, task } = this.view.current ?? {};
     if (!contents?.own) return;
@@ -136,9 +134,10 @@ export class Visit extends TabClient {
     // `renamed` maps the names of the package's files to their URLs. onnxruntime (`ort…`) comes in two builds, for the
     // GPU and for the CPU, and only the files of one are checked.
     for (const [name, url] of Object.entries(renamed)) {
-      // The measured speed is described only after the engine has run, which shows that its files are there.
+      // `speedReason` is the display text of the engine's speed. It is empty until the engine has loaded its files.
       const hasEngineStarted = this.view.speedReason !== '';
       if (this.#hasEnded || hasEngineStarted) break;
+      // The GPU build is recognised by these words in its file names.
       const isForGpu = /webgpu|asyncify/.test(name);
       const isOfOtherEngine = name.startsWith('ort') && isForGpu !== (engine === 'ort-webgpu');
       if (isOfOtherEngine) continue;
@@ -164,7 +163,10 @@ export class Visit extends TabClient {
     }
   }
 
-  /** Return the public state. Between two tasks, it describes the last one (`shown`) as complete. */
+  /**
+   * Return the public state. `share` is the completed fraction of the task in training (`current`). Between two tasks,
+   * the state describes the last one (`shown`) as complete.
+   */
   #describe(): VisitState {
     const { view, state } = this;
     const { task = null, progress = null, contents } = view.current ?? view.shown ?? {};
@@ -180,6 +182,7 @@ export class Visit extends TabClient {
 
   /** Turn the text of the view's problem into a code, a message and a hint. Return null if there is no problem. */
   #problem(): Problem | null {
+    // `problem` is the latest error, and `ownProblem` says why the person's examples are not used.
     const { problem, ownProblem } = this.view;
     if (problem === '' && ownProblem === '') return null;
     const text = problem || `examples_unused: your examples are not used, because ${ownProblem}`;

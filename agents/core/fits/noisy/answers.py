@@ -7,14 +7,8 @@ The bound holds for any valid model, even one that a hostile server has crafted,
 no other row and is weighted to a norm of at most 1. The weight does not depend on the label, so it does not bias the
 estimates.
 
-Histograms and features are given at *knots*, which are values of a variable, and are interpolated linearly in between.
-Both have one further entry for *gaps*, which are missing values. In the shapes of arrays, ``n`` is the number of rows.
-
-The server sends a ``NoisyState`` with a histogram's knots for each variable, and after the rounds of counts also with
-the current model, the ``Predictor``. The model multiplies ``width`` features of a row by its coefficients, which gives
-the *outputs*: one for a numeric label, or one fewer than there are classes. ``Rows.columns`` is the site's table as an
-array [variables, n], with NaN in gaps. A label with ``levels`` is a class, and its values are the indices of these
-levels.
+The first rounds ask for histograms. After these, the server's ``NoisyState`` also contains the current model, the
+``Predictor``. In the shapes of arrays, ``n`` is the number of rows.
 """
 
 from __future__ import annotations
@@ -34,9 +28,10 @@ from fedbus.agents.core.fits.noisy_state import Histogram, NoisyState, Predictor
 from fedbus.agents.core.fits.study import Rows
 
 SIDE_WEIGHT = 0.125
-"""The weight of the count and of the squared residuals in an answer. Together they take 3 % of its budget."""
+"""The factor of the count and of the squared residuals in an answer. Together they take 2 * 0.125², or 3 %, of the
+squared norm that a row may add."""
 MAIN_WEIGHT = math.sqrt(1 - 2 * SIDE_WEIGHT * SIDE_WEIGHT)
-"""The weight of the gradient or the Hessian. The squares of the three weights add up to 1."""
+"""The factor of the gradient or the Hessian. The squares of the three factors add up to 1."""
 _SIDE_SUMS = 2
 """The number of values before the gradient or the Hessian in an answer: the count and the squared residuals."""
 _SMALLEST_FEATURE = 1e-30
@@ -72,6 +67,7 @@ class StepSums(NamedTuple):
 def answer_length(kind: Kind, state: NoisyState) -> int:
     """Return the length of ``bounded_answer``."""
     if kind == "counts":
+        # A histogram has a count at each of its points (knots), and one for missing values.
         return sum(len(histogram.knots) + 1 for histogram in state.histograms)
     assert state.predictor is not None
     size = len(state.predictor.coefficients)
@@ -102,7 +98,8 @@ def in_blocks(rows: Rows) -> Iterator[Rows]:
 def _neighbouring_knots(knots: Sequence[float], values: Floats) -> tuple[NDArray[np.intp], NDArray[np.intp], Floats]:
     """Return the indices of the knots below and above each value, and the interpolation weight of the one above.
 
-    For a gap, the index below is ``len(knots)``, the entry for gaps, and that entry gets the whole weight.
+    *Knots* are the values of a variable at which a histogram or a feature is given. It is linear in between, and has a
+    further entry at the index ``len(knots)`` for *gaps*, the missing values. A gap gives that entry its whole weight.
     """
     points = np.array(knots)
     is_gap = np.isnan(values)
@@ -124,6 +121,7 @@ def counts_at(knots: Sequence[float], values: Floats) -> Floats:
 
 def _counts(histograms: Sequence[Histogram], rows: Rows) -> Floats:
     """Return all histograms in one array. A row counts in each of the k histograms, so they are divided by √k."""
+    # ``rows.columns`` is the site's table as an array [variables, n], with NaN in gaps.
     counts = [counts_at(histogram.knots, values) for histogram, values in zip(histograms, rows.columns, strict=True)]
     return np.asarray(np.concatenate(counts) / math.sqrt(len(counts)))
 
@@ -153,7 +151,7 @@ def _by_row(matrix: Floats, columns: Floats) -> Floats:
 
 
 def outputs_of(predictor: Predictor, features: Floats) -> Floats:
-    """Return the linear predictors [outputs, n]."""
+    """Return the linear predictors [outputs, n]: one for a numeric label, or one fewer than there are classes."""
     return _by_row(np.reshape(predictor.coefficients, (-1, predictor.width)), features)
 
 
@@ -236,10 +234,12 @@ class _Block:
     """Some rows, each with the largest weight up to 1 that keeps its gradient and its Hessian within the bound."""
 
     def __init__(self, predictor: Predictor, rows: Rows) -> None:
+        # The server chooses this factor of the Hessian, so that a typical row's share has nearly the norm 1.
         self._scale = predictor.hessian_scale
         self._features = features_of(predictor, rows)
         outputs = outputs_of(predictor, self._features)
         if rows.study.label.levels:
+            # The label has classes (``levels``), and ``rows.labels`` contains their indices.
             self._errors = _class_errors(outputs, rows.labels)
         else:
             # The label is a number. ``reach`` is the residual, in the label's unit, at which clipping begins.
@@ -250,6 +250,7 @@ class _Block:
         gradient_norms = lengths * self._errors.largest_residual
         hessian_norms = lengths * lengths * self._errors.largest_slope * self._scale
         self._weights = 1 / np.maximum(gradient_norms, hessian_norms).clip(min=1)
+        # No residual is longer than 1, so this sum needs no weights to keep the bound.
         self.squares = float(np.square(self._errors.residuals).sum())
 
     def gradient(self) -> Floats:
@@ -257,7 +258,7 @@ class _Block:
         return np.ravel((self._errors.residuals * self._weights) @ self._features.T)
 
     def hessian(self) -> Floats:
-        """Return the weighted Hessian as a triangle, times a scale with which a typical row nearly fills its bound."""
+        """Return the upper triangle of the weighted Hessian, multiplied by ``hessian_scale``."""
         outputs = len(self._errors.residuals)
         width = len(self._features)
         upper = np.zeros((outputs, width, outputs, width))

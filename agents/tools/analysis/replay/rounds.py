@@ -1,19 +1,10 @@
 """Replay how the aggregator ends each round: repeat its decisions, and compare them with the recorded events.
 
-The aggregator rejects updates, extends, closes or fails a round, and makes its model. ``check`` also returns the event
-that the rules give in place of the recorded one. That is the recorded event if the replay cannot tell, and None or a
-reason if the rules give no such event.
+A round is planned, and then collects updates. Meanwhile, the aggregator may reject updates and extend the deadline. It
+then closes the round and publishes its model. The round can also fail, before or after it has closed.
 
 A ``RoundAggregation`` is the aggregator's work on one round. Its ``state`` follows from the events that were applied
-with ``fold``: the round's ``plan``, the updates that are ``counted``, and the events ``closed`` and ``failed``, if any.
-``decide`` returns the event that is due at a given time, without reading any update.
-
-``DryRun.last_event`` also aggregates the updates' bytes, with the real aggregator's code. It returns the decision or
-the text of an error, and keeps all ``events`` instead of publishing them. ``without_waiting`` runs it without an event
-loop. ``outcome.expect`` and ``outcome.compare`` record a difference unless the two values are equal.
-
-Models are aggregated again only if their updates are at hand. A recording may omit all updates (``has_updates``), and
-an endless run has deleted those before ``outcome.first_round``. Only the events of such rounds are checked.
+with ``fold``. ``decide`` returns the event that is due at a given time, without reading any update.
 """
 
 from __future__ import annotations
@@ -54,6 +45,9 @@ _HELPER_FAILURE_CODES = ("too_few", "helper_missing", "helper_refused")
 class AggregatorReplay:
     """Repeats the aggregator's decisions and aggregations with the recorded events and objects.
 
+    Args:
+        has_updates: whether the recording contains the updates' bytes. Without them, only the events are checked.
+
     Attributes:
         run: the aggregator's state of the run.
     """
@@ -62,6 +56,7 @@ class AggregatorReplay:
         self.run = RunAggregation(started)
         self._has_updates = has_updates
         self._driver = DryRun(RecordedStore(objects))
+        """Runs the real aggregator's code, but collects its ``events`` instead of publishing them."""
         self._events: dict[RoundAggregation, list[Stored]] = {}
         """The events applied to each round so far, from which an earlier state of the round can be rebuilt."""
 
@@ -69,6 +64,10 @@ class AggregatorReplay:
         """If the aggregator published this event, repeat its decision, and add any difference to ``outcome``.
 
         Call this for every event of the run in order, because it also applies the event to ``run``.
+
+        Returns:
+            The event that the rules give in place of the recorded one, or the recorded one if the replay cannot tell.
+            If the rules give no such event, the result is None or a text with the reason.
         """
         data = stored.event.data
         expected: EventOrReason = data
@@ -99,8 +98,8 @@ class AggregatorReplay:
             case RoundClosed():
                 # Updates may have arrived while the aggregator was closing the round, so decide without these.
                 state = self._as_read(aggregation, data)
-                # Versions differ in whether they leave out outliers: the oldest never did, and some later ones even did
-                # in runs with sites or own code. So the filter is replayed only if the event lists outliers.
+                # The oldest versions never left out outliers, so the filter is replayed only if the event lists some.
+                # Some later versions also filtered runs with sites or custom code, so outliers are valid there too.
                 config = self.run.started.config
                 was_filtered = state.rejects_outliers or bool(config.sites or config.code_digest)
                 state.rejects_outliers = was_filtered and bool(data.outliers)
@@ -119,9 +118,11 @@ class AggregatorReplay:
                 # What remains is an extended deadline, or a failure for lack of updates, which has no code.
                 # Clients' reports of progress are not recorded, so trust an extension that says that there were some.
                 aggregation.state.has_progress = isinstance(data, RoundExtended) and data.progress
-                # The first part of a reason has the numbers. Other versions of fedbus word the rest differently.
+                # A failure's reason is compared only up to its first semicolon, because that part contains the numbers.
+                # Other versions of fedbus word the rest differently.
                 decided = aggregation.decide(self._driver.time)
                 expected = _with_reason(decided, data, lambda failed: failed.reason.partition(";")[0])
+        # This records a difference unless the stored event equals the expected one.
         outcome.expect(stored, "aggregator", what, expected)
         return expected
 
@@ -160,8 +161,11 @@ class AggregatorReplay:
             return f"{failed}, but its answers do not show that"
         if not state.counted:
             return f"{failed}, but the strategy has had no update"
+        # A run without a last round deletes its old updates, which are those before ``first_round``.
         if not self._has_updates or data.round < outcome.first_round:
             return data
+        # ``last_event`` aggregates the updates' bytes, and returns the resulting event or the text of an error.
+        # ``without_waiting`` runs this coroutine without an event loop.
         decided = without_waiting(self._driver.last_event(aggregation))
         if isinstance(decided, ModelPublished):
             return f"a model {decided.model.sha256}"
@@ -223,6 +227,7 @@ class AggregatorReplay:
         expected = aggregation.published(data.model, data.server_state, data.negative_variances, data.fit)
         expected = expected.model_copy(update={"privacy": data.privacy, "head": data.head})
         compare("the inputs", data.inputs_digest, expected.inputs_digest)
+        # Leave the digest of the inputs out of this comparison, so that its difference is not reported twice.
         compare("the event", data, expected.model_copy(update={"inputs_digest": data.inputs_digest}))
         # The operator has discarded such a round by returning to an earlier model.
         is_dropped = aggregation.state.failed is not None and aggregation.state.failed.code == "went_back"
@@ -234,6 +239,7 @@ class AggregatorReplay:
             compare("the model", data.model.sha256, made.model.sha256)
             compare("the server state", state_digest(data), state_digest(made))
             compare("the privacy", data.privacy, made.privacy)
+            # In this message, "answers" are the labelled examples behind a linear head.
             compare("the counts of answers", data.head, made.head)
             compare("the negative variances", data.negative_variances, made.negative_variances)
             if not without_waiting(self._driver.agrees_with(data.fit, made.fit)):

@@ -1,20 +1,10 @@
 """Build the report on a run from its view, which is the state that follows from its events.
 
-``content.py`` describes the fields. Results by class come from the *details* of an evaluation: an object with confusion
-matrices, to which its event only refers. *Real users* are sites, such as hospitals, which score each model on their own
-examples. *Visitors* train in the pages of a website, which uses one of the run's models, the *shared* one.
+``content.py`` describes the fields. Those named ``images`` count examples of any kind. The flags in ``view.has`` say
+which figures the server can know in this kind of run, and the other figures become null.
 
-Figures that the server cannot know become null. These flags of ``view.has`` decide that:
-
-- ``labels``: the server has the users' labelled examples, which is not so with sites and visitors.
-- ``user_figures``: updates report their counts and times. Those masked for secure aggregation do not.
-- ``user_counts``: both of these hold, so the number of trained examples is known.
-- ``user_predictions``: updates report what the model predicted for the user's examples.
-- ``classes``: the model is a classifier.
-
-The *base* model is that of round 0, and each evaluation scores it beside the round's ``updated`` model. The *own*
-accuracy is measured on the users' training examples. A round's ``rules`` are its state machine, which keeps the events
-that have ``closed`` it, ``published`` its model or ``failed`` it. Fields named ``images`` count examples of any kind.
+A run's users are simulated, or are *sites* such as hospitals (``real_users``), or are the *visitors* of a website. The
+*base* model is that of round 0, and each evaluation scores it beside the round's ``updated`` model.
 """
 
 from __future__ import annotations
@@ -72,7 +62,7 @@ def build_report(
 
     Args:
         view: the state of the run, computed from all its events so far.
-        details: the stored details of ``view.newest_evaluation``, if known. They add the results per class.
+        details: the confusion matrices to which ``view.newest_evaluation`` refers. They add the results per class.
         clients: number of started clients by kind (``browser``, ``native``). By default, clients that have sent an
             update are counted.
         users: the accuracy for each user, if known.
@@ -92,9 +82,10 @@ def build_report(
     counts = ClientCounts.model_validate(clients) if clients is not None else _client_counts(view)
     wall_s = (view.last_at - view.started_at).total_seconds()
     newest = view.newest_evaluation
+    # This is the accuracy on the users' training examples, by round.
     own_accuracy = view.own_accuracy
     by_class = details if view.has.classes else None
-    # A user's own training code decides on its steps by itself.
+    # ``steps`` are the settings of local training. They do not apply to custom training code (``code_digest``).
     steps = config.steps if config.code_digest is None else None
     return RunReport(
         run=view.run,
@@ -103,6 +94,7 @@ def build_report(
         warnings=run_doubts(view, details),
         seed=config.seed,
         users=view.users,
+        # The server has the labelled examples only of simulated users.
         images_per_user=config.images_per_user if view.has.labels else None,
         kind=config.kind,
         select=steps.select if steps else None,
@@ -114,6 +106,7 @@ def build_report(
         base_own_accuracy=own_accuracy.get(0),
         rounds=tuple(round_report(view, round_view, own_accuracy.get(round_view.number)) for round_view in rounds),
         final=_final(view, rounds),
+        # At sites, the criterion in effect can depend on the metrics that their code returns.
         best_by=str(view.criterion) if view.real_users else config.best_by,
         best=_best(view),
         wall_seconds=wall_s,
@@ -145,16 +138,19 @@ def visitors_report(view: RunView) -> VisitorsReport | None:
     if (visitors := view.visitors) is None:
         return None
     choice = visitors.choice
-    # ``choice.round`` is the round of the shared model. ``choice.held_back`` has, by round, why a model was not shared.
+    # The website uses the *shared* model, that of ``choice.round``. ``held_back`` says by round why a model was not
+    # shared. "worse" means that it scored clearly worse than the best shared one.
     is_newest_worse = choice.held_back.get(choice.newest) == "worse"
     return VisitorsReport(
         count=len(visitors.totals),
         # Visitors label ``examples`` themselves, and ``corrections`` counts those that the model had got wrong.
         new_examples=visitors.examples.total() if view.has.user_figures else None,
         corrections=visitors.corrections.total() if view.has.user_figures and view.has.classes else None,
+        # A pool combines the accuracy that visitors report over neighbouring rounds.
         pools=visitors.pools,
         shared_round=choice.round,
         held_back=choice.newest if is_newest_worse else None,
+        # For a linear head that is solved from sums, this counts the examples in it.
         head=choice.models[choice.round].head,
     )
 
@@ -191,9 +187,11 @@ def _accepted_tasks(view: RoundView) -> list[TaskView]:
 
 def round_report(run: RunView, view: RoundView, own_accuracy: float | None = None) -> RoundReport:
     """Return the report of one round."""
+    # ``user_figures`` is false with secure aggregation, where updates report neither counts nor times.
     visitors = run.visitors if run.has.user_figures else None
     accepted = view.counted
     cost = run.cost.rounds.get(view.number)
+    # ``rules`` is the round's state machine. It keeps the events that have closed, published or failed the round.
     published = view.rules.published
     failed = view.rules.failed
     figures = _with_means(run, view.number, view.evaluation.updated).figures() if view.evaluation else {}
@@ -208,7 +206,9 @@ def round_report(run: RunView, view: RoundView, own_accuracy: float | None = Non
         round=view.number,
         own_accuracy=own_accuracy,
         **figures,
+        # These are the users' examples that the model got wrong, which is known only if updates report predictions.
         mismatched_images=view.mismatched_images if view.has.user_predictions else None,
+        # ``user_counts`` holds for simulated users without secure aggregation.
         trained_images=view.trained_images if view.has.user_counts else None,
         updates_accepted=accepted,
         updates_missing=missing,
@@ -225,6 +225,7 @@ def round_report(run: RunView, view: RoundView, own_accuracy: float | None = Non
         scored_by=view.evaluation.users if view.evaluation else (),
         new_examples=visitors.examples[view.number] if visitors else None,
         corrections=visitors.corrections[view.number] if visitors and run.has.classes else None,
+        # The operator can make a round start from the model of an earlier one.
         went_back_to=run.visitors.went_back.get(view.number) if run.visitors else None,
     )
 

@@ -1,6 +1,9 @@
 /**
  * Follows the gateway while it prepares uploaded data for a run. To prepare them, it reads the files with the person's
  * options, summarises them, and builds a model.
+ *
+ * An upload's phase goes from `uploading` through `waiting` (for its turn) and `preparing` to `over`. `over` only means
+ * that no preparation is in progress. `is_prepared` says that the summary exists. New options lead back to `waiting`.
  */
 
 import { useEffect, useRef, useState } from 'preact/hooks';
@@ -20,7 +23,7 @@ export interface PreparedData {
   readonly state: DataState | null;
   /** Null until the data are prepared. While they are prepared again, this is the earlier summary. */
   readonly summary: DataSummary | null;
-  /** Why the gateway did not answer, such as that the data were deleted. */
+  /** Why the last request failed, or empty. A problem with the data themselves is in `state.problem` instead. */
   readonly problem: string;
   /** Prepare the data again with these options. */
   readonly prepare: (options: Options) => void;
@@ -31,6 +34,7 @@ export interface PreparedData {
  * an empty id, or while this tab is still sending the files.
  */
 export function usePreparedData(id: string): PreparedData {
+  // This is the dashboard's shared state, and no trained model. `api` is null in a dashboard without a gateway.
   const { api, dataUpload } = useModel();
   const [state, setState] = useState<DataState | null>(null);
   const [summary, setSummary] = useState<DataSummary | null>(null);
@@ -48,6 +52,7 @@ export function usePreparedData(id: string): PreparedData {
     // Show the new options at once, so that the next change starts from them.
     const now = { options, phase: 'waiting', is_prepared: false, problem: null, model: null } as const;
     setState((before) => before && { ...before, ...now });
+    // The last argument validates the response.
     api!.post(`data/${id}/prepare`, { options }, dataState).then(
       (next) => {
         setState(next);
@@ -63,6 +68,7 @@ export function usePreparedData(id: string): PreparedData {
 
   useEffect(() => {
     if (id === '' || api === null || isSending) return undefined;
+    // The cleanup clears `isCurrent`, so that late responses to this run of the effect are ignored.
     let isCurrent = true;
     let timer = 0;
     let isSummaryLoaded = false;

@@ -1,9 +1,5 @@
 /**
  * The page that compares runs side by side. Its tables of results are in compare/.
- *
- * `dashboard.run` opens a run by its name, and the run's `playback.view` is the state that its events add up to.
- * `dashboard.comparable` names all runs that can be added. A run's position among the compared ones gives its colour,
- * the CSS variable `run-N`.
  */
 import type { JSX } from 'preact';
 import { useState } from 'preact/hooks';
@@ -33,11 +29,14 @@ import { roundName } from '../run_texts';
 import { labelOf } from '../setting_names';
 
 export function ComparePage({ names }: { names: readonly string[] }): JSX.Element {
+  // `useModel` returns the dashboard's shared state, whose `run` opens a run from the gateway or from a file.
   const dashboard = useModel();
   const shown = names.slice(0, MAX_RUNS);
   const missing = shown.filter((name) => isMissing(dashboard.run(name)));
+  // A run's index in `available` gives its colour, the CSS variable `run-N`, here and in the charts.
   const available = shown.filter((name) => !missing.includes(name));
   const runs = available.map((name) => dashboard.run(name));
+  // `comparable` names all runs that can be added. The menu reverses them, to show the latest first.
   const others = dashboard.comparable.filter((name) => !shown.includes(name));
   const without = (name: string): readonly string[] => shown.filter((other) => other !== name);
   return (
@@ -114,6 +113,7 @@ function Suggestion({ shown }: { shown: readonly string[] }): JSX.Element | null
 /** Show the curves of the runs, their results, the settings that differ, and for classifiers the results by class. */
 function Comparison({ names, runs }: Compared): JSX.Element {
   const [axis, setAxis] = useState<XAxis>('round');
+  // A view is the state that a run's events add up to.
   const views = runs.map(({ playback }) => playback.view);
   const curves = (pointsOf: (view: RunView) => Curve['points']): Curve[] =>
     views.map((view, index) => ({
@@ -123,8 +123,9 @@ function Comparison({ names, runs }: Compared): JSX.Element {
     }));
   // The criterion is the measure that the first chart shows, such as the accuracy or F1.
   const [criterion, criterionMenu] = useCriterion(views);
-  // The default criterion depends on the task type (`kind`): accuracy or R². So `sharedName` and `sharedText` name and
-  // format it. All other criteria mean the same for every task type.
+  // The default criterion is the accuracy or R², depending on each run's task type (`kind`). It gives null here, and
+  // `sharedName` and `sharedText` then find a name and a format that suit all runs.
+  // Other criteria are the same for all task types, so any type will do for looking them up.
   const chosenMetric = criterion === DEFAULT_CRITERION ? null : metricBy(criterion, DEFAULT_KIND);
   const scores = curves((view) => modelCurve(view, axis, criterion));
   const loss = curves((view) => modelCurve(view, axis, 'loss'));
@@ -187,6 +188,7 @@ function durationPoints({ rounds }: RunView): Curve['points'] {
 function DifferingSettings({ names, runs }: Compared): JSX.Element {
   const settings = differences(runs.map((run) => settingsOf(runStartOf(run))));
   // A run can start from a model of another compared run. Show that run and round in place of the model's digest.
+  // The settings are display texts by now, so a model is recognised by its shortened digest.
   const modelNames = new Map<string, string>();
   for (const [index, { playback }] of runs.entries()) {
     for (const { round, model } of playback.view.rounds.values()) {

@@ -3,7 +3,7 @@
  *
  * A user owns one part of the training data. A `UserSummary` describes the distribution of the users' accuracies with
  * the base model (`before`) and with the model of its `round` (`after`). If it is `personal`, each user was measured
- * with a model of their own instead. Hostile users are simulated attackers, and do not count.
+ * with a model of their own instead.
  */
 import type { JSX } from 'preact';
 import { useRef } from 'preact/hooks';
@@ -48,11 +48,13 @@ interface Props {
  */
 function useSummary({ run, details, isLoading }: Props): Omit<Loadable<UserSummary>, 'problem'> {
   const { playback } = run;
-  // The report's summary is that of the run's end, so it does not apply while a replay shows an earlier moment.
+  // The playback applies the run's events (`entries`) up to a `position`. It is live unless a person has rewound it.
+  // The report's summary (`run.measured`) is that of the run's end, so it does not apply to an earlier moment.
   const measured = playback.isLive ? run.measured : undefined;
   const evaluated = details && measured === undefined ? playback.latest('model.evaluated') : null;
-  // A new key starts a new computation, and null starts none. The key moves on to the latest evaluation only when its
-  // `details` have loaded, because the summary would otherwise be computed from the previous ones.
+  // `useLoaded` computes again whenever its key changes, and not at all for null. The key is the position of the latest
+  // evaluation in the event stream. The ref keeps the previous key while that evaluation's `details` are loading,
+  // because the summary would otherwise be computed from outdated ones.
   const key = useRef<string | null>(null);
   if (!isLoading) key.current = evaluated && String(evaluated.sequence);
   const keepsPrevious = true;
@@ -73,6 +75,7 @@ export function UserResults(props: Props): JSX.Element | null {
   const { run } = props;
   const { value: summary, isLoading } = useSummary(props);
   if (summary === null) {
+    // This is true if users have personal models whose accuracy the events do not contain.
     if (needsMeasurement(run.playback.entries)) return <NotMeasured />;
     // Only a classifier will get a summary. Empty cards reserve its room, so that the page does not jump.
     return isLoading && run.playback.view.has.classes ? <ReservedCards /> : null;
@@ -97,6 +100,7 @@ function NotMeasured(): JSX.Element {
 }
 
 function Distributions({ summary }: { summary: UserSummary }): JSX.Element {
+  // `hostile` counts simulated attackers, who are left out. `wrong` is a share of the labels, and not a count.
   const { before, after, users, better, worse, hostile, unmeasured, wrong_labels: wrong } = summary;
   return (
     <Card title="Accuracy by user" id="user-results">

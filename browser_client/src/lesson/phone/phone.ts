@@ -5,12 +5,11 @@
  * teacher can let some pupils cheat: a *quiet* saboteur trains on wrong labels, and a *loud* one also scales its
  * update.
  *
- * A `PhoneView` is what the teacher's laptop says about the lesson, such as its step and its newest model. Whenever the
- * view or the photos change, the phone converts the photos, lets the model classify them, and reports the counts.
- * `view.artifacts` identifies the model's architecture, and `view.model` its newest weights. The training client has a
- * `view` of its own, with the state of its connection.
- *
- * The phone's *seat* is its membership in the lesson, with a token that all of its tabs share.
+ * start.tsx polls the teacher's laptop for a `PhoneView`, which describes the lesson, and passes it to `onView`. After
+ * each change, the phone repeats those of these steps whose results are outdated:
+ * 1. `#convert` encodes the photos, and gives them to the training client, which takes part in rounds by itself.
+ * 2. `#check` classifies them with the newest model.
+ * After each step, the phone reports its counts to the laptop.
  */
 import type { GatewayError } from '../../gateway/answers';
 import { sleep } from '../../objects/requests';
@@ -59,10 +58,11 @@ interface Tried {
 
 export class Phone {
   view: PhoneView | null = null;
+  /** Each change replaces this array, so a result is outdated if its `photos` are not the very same object. */
   photos: readonly Photo[];
   checked: Checked | null = null;
   tried: Tried | null = null;
-  /** Why a file was left out, and the thing that it was for. Null stands for a photo to try. */
+  /** Why a file was left out, and the thing that it was for. `thing` is null if the file came from `tryPhoto`. */
   notice: { readonly thing: string | null; readonly text: string } | null = null;
   /** Null while the lesson goes on. Afterwards, the number of photos that were deleted at its end. */
   deleted: number | null = null;
@@ -73,6 +73,7 @@ export class Phone {
   #failure = '';
   /** Why the laptop no longer answers this phone. */
   #refusal = '';
+  /** Null until the first view. Its own `view` is the state of its connection and downloads, and no `PhoneView`. */
   #client: PhoneClient | null = null;
   #converted: Converted | null = null;
   /** What a saboteur has chosen. The teacher's choice limits it. */
@@ -81,6 +82,7 @@ export class Phone {
   #isWorking = false;
 
   constructor(
+    /** The phone's membership in the lesson, with a token that all of its tabs share. */
     private readonly seat: KeptSeat,
     private readonly reporter: Pick<Reporter, 'send' | 'doubt' | 'stop'>,
     private readonly makeClient: (onChange: () => void) => PhoneClient,
@@ -138,6 +140,7 @@ export class Phone {
   /** Whether the phone is connected, and has run the lesson's model on its present photos. */
   get isLoaded(): boolean {
     const { checked, view } = this;
+    // `artifacts` identifies the model's architecture. Its weights (`view.model`) need not be the newest ones here.
     const isCurrent = checked?.photos === this.photos && checked.view.artifacts.sha256 === view?.artifacts.sha256;
     return isCurrent && this.#client?.view.connection === 'open';
   }
@@ -155,7 +158,8 @@ export class Phone {
       this.#client = this.makeClient(() => this.#onClientChange());
       if (!this.#isHidden) this.#client.start();
     } else if (wasOffline) this.#wake();
-    // The laptop may have missed the last report, or have another tab's. `doubt` makes the reporter send it again.
+    // After an outage, or if the laptop regards this phone as away, it may lack this tab's last report. `doubt` makes
+    // the reporter send the next one even if it is unchanged.
     if (wasOffline || view.state === 'away') this.reporter.doubt();
     this.#followThings(view.things);
     // Reset the wish, so that a pupil who becomes a saboteur later starts as a quiet one.
@@ -207,6 +211,7 @@ export class Phone {
     this.#changed();
   }
 
+  /** Have the model classify a new photo, without training on it. The result appears in `tried`. */
   async tryPhoto(file: Blob): Promise<void> {
     const jpeg = await shrunk(file);
     this.notice = jpeg === null ? { thing: null, text: NO_PHOTO } : null;
@@ -318,7 +323,8 @@ export class Phone {
     const view = this.view!;
     const converted = this.#converted;
     if (this.#isHidden) return null;
-    // A photo to try comes first, because a pupil waits for it. It needs no network.
+    // A photo to try comes first, because a pupil waits for it. It uses the model that `#check` has already loaded, so
+    // it needs no network. It is classified again whenever `#check` has stored another view object.
     if (checked && tried && tried.view !== checked.view) return this.#guess(tried, checked.view);
     if (this.#isOver) return null;
     if (converted?.photos !== photos || !takesSameExamples(converted.view, view)) return this.#convert(view, photos);

@@ -2,16 +2,11 @@
  * The view of `<fedbus-client>` for a run that learns from a website's visitors: the visitor asks the run's model,
  * corrects it, and sees the next model.
  *
- * A `Question` shows one example with its prediction, and the visitor's "answer" is the label that they give it. A
- * `Model` predicts, and a `Client` keeps the answers in the browser and sends updates from them. The `Front`, with the
- * field for an example, is already on the screen. It was drawn from the `Preview`, a few facts about the run.
- *
- * The client's `state.visitor` is null until it has reached the run. It has the stored `examples`, the round of the
- * newest `model`, whether the run is `open` for answers, and a `status`. That says how far the `answers` have got, such
- * as `sending` or `arrived`, and whether the `model` that includes them is there yet. Null hides either sentence.
- *
- * The `Host` is the element: the view fills its `box`, and ends when its `signal` aborts. `h(tag, part, properties,
- * ...children)` creates a node, which styles select by its part.
+ * 1. The visitor enters an example in the `Front`, the input area that is already on the screen.
+ * 2. `use` loads the `Model`, and a `Question` shows the example with its prediction.
+ * 3. The visitor gives it a label, which is called an "answer". `#teach` passes that to the `Client`, which asks for
+ *    consent if necessary, stores the answer in the browser, and sends updates from it.
+ * 4. When the run has a new model, the example is predicted again.
  */
 import type { ConsentFacts, Device, Example, Progress, VisitorStatus } from '../api';
 import { Client, type ClientState, type FedbusError, Model } from '../client';
@@ -35,7 +30,10 @@ const WORDS = { ...FRONT, ...CORRECTING, ...FORMS, ...STATUS, ...ERRORS };
 /** Pixels of the side of the photo in question, enough for a screen with double density. */
 const PHOTO_SIDE = 448;
 
-/** Continue below the front. `example` is what the visitor has already given to it. */
+/**
+ * Fill the `box` of the element (`host`) below the front, until its `signal` aborts. `preview` has the facts about the
+ * run from which the front was drawn. `example` is what the visitor has already entered there.
+ */
 export function correcting(host: Host<ClientState>, front: Front, preview: Preview, example: Example | null): void {
   new Correcting(host, front, preview).use(example);
 }
@@ -53,6 +51,7 @@ class Correcting {
   /** The answers that the client has not stored yet. `isOffline` marks one that waits because the server is down. */
   readonly #pending = new Set<{ isOffline: boolean }>();
 
+  // `h(tag, part, properties, ...children)` creates a node, which styles select by its CSS part.
   readonly #download = h('div', 'download');
   readonly #card = h('div', 'card');
   readonly #status = h('p', 'status news', { role: 'status' });
@@ -107,6 +106,7 @@ class Correcting {
         this.#loading ??= this.#load();
         await this.#loading;
       }
+      // `state.visitor` is null until the client has reached the run. Its `examples` are the stored answers.
       const latest = this.#client.state.visitor?.examples.at(-1);
       if (this.#question === null && latest) this.#showQuestion(latest.example, latest.label);
       await this.#predict();
@@ -152,6 +152,7 @@ class Correcting {
       front.input.replaceChildren(rowForm(about, this.#wording, onRow));
       if (hadFocus) front.input.querySelector<HTMLElement>('[part~=field]')!.focus();
     } else if (about.input !== this.preview.input) {
+      // The model takes another kind of example than the preview said, so the front needs another field.
       front.showField(about.input);
     }
   }
@@ -180,6 +181,7 @@ class Correcting {
     const question = new Question(this.#wording, teacher, example, label);
     this.#consent.answer(/* agrees */ false);
     this.#question = question;
+    // These nodes show the example, the prediction, and the controls for answering.
     this.#card.replaceChildren(question.subject, question.result, question.step);
   }
 
@@ -254,6 +256,7 @@ class Correcting {
     if (this.host.signal.aborted) return;
     const { text } = this.#wording;
     const { state } = this.#client;
+    // These are the round that has made the loaded model, and the number of all visitors' answers in it.
     const { round, answers: learnedAnswers } = this.#model?.about ?? {};
     // An outage ends by itself, and the notice or the status mentions it.
     const clientProblem = isOutage(state.error) ? null : state.error;
@@ -278,8 +281,11 @@ class Correcting {
   }
 
   /**
-   * Return the status to show. The client's status covers only the answers that it has stored, and the visitor could
-   * mistake its `arrived` for news about the present answer. So show `sending` or nothing while one is in progress.
+   * Return the status to show. Its `answers` says how far the stored answers have got, from `sending` to `arrived` at
+   * the server. Its `model` says whether a model includes them yet. Null hides either sentence.
+   *
+   * The visitor could mistake `arrived` for news about the present answer, which is not stored yet. So show `sending`
+   * or nothing while one is in progress.
    */
   #currentStatus(): VisitorStatus | undefined {
     const { phase, visitor } = this.#client.state;

@@ -29,11 +29,12 @@ interface Prepared extends Data {
  * Throws InputError.
  */
 export async function fit(model: Loaded, request: FitRequest, call: Call): Promise<EpochResult[]> {
-  // The `job` describes the model to open, and the `pool` chooses and opens an engine for it.
+  // The `job` describes the model to open, and the `pool` chooses and opens an engine for it. In the model's manifest,
+  // `step.features` is the shape of one example's features.
   const { pool, job } = model;
   const { manifest } = job;
   const plan = planFit(request, manifest.optimizer.learning_rate, model.trainedEpochs);
-  // `validation` can also be a share of the training examples, which adds none to the count.
+  // `validation` is either a set of labelled examples, or the share of the training examples to hold out.
   const sets = [request.training, request.validation].filter(isLabelled);
   const count = sets.reduce((sum, { examples }) => sum + examples.length, 0);
   const featuresPerExample = sizeOf(manifest.step!.features);
@@ -43,7 +44,7 @@ export async function fit(model: Loaded, request: FitRequest, call: Call): Promi
   if (hasFrozenLayers && count > most) {
     throw new InputError('examples', `this model trains on at most ${most} examples at a time`, 'Give them in parts.');
   }
-  // Fail before the examples are converted if no engine can train the model, or if it does not fit into memory.
+  // Fail before the examples are converted if no engine can train the model, or if memory is too small for it.
   await pool.choose({ ...job, batch: plan.batchSize });
   const data = [await dataOf(model, request.training, call)];
   if (isLabelled(request.validation)) data.push(await dataOf(model, request.validation, call).catch(aboutValidation));
@@ -62,7 +63,10 @@ function aboutValidation(error: unknown): never {
 /** The progress of one call of `fit`, which survives a change of the engine. */
 class Training {
   readonly results: EpochResult[] = [];
-  /** The mean loss of each trained epoch. If an engine fails during validation, its epoch is thus not trained twice. */
+  /**
+   * The mean loss of each trained epoch. An epoch is added here after its training, and to `results` after its
+   * validation. So if an engine fails in between, the next one only repeats the validation.
+   */
   readonly #losses: number[] = [];
 
   /** `data` contains the training examples, followed by the validation examples if the page gave separate ones. */
@@ -95,7 +99,7 @@ class Training {
     }
   }
 
-  /** Pass all examples through the frozen layers, in parts of `atOnce` examples that fit into memory. */
+  /** Pass all examples through the frozen layers. `inPasses` divides them into batches of `atOnce` to save memory. */
   async #prepare(engine: Engine, layers: FrozenLayers | null): Promise<Prepared[]> {
     const { model, call } = this;
     const total = this.data.reduce((sum, { shard }) => sum + shard.count, 0);
@@ -155,7 +159,7 @@ class Training {
     const targets = indices.flatMap((index) => {
       // The page may have named its own classes, so a class's index can differ from that of its output.
       const output = classes.outputs[truths[index]!]!;
-      // A model that continues texts has a target for each position.
+      // Only the shard of a language model has `targets`, which returns one for each position of the text.
       return shard.targets?.(index, output) ?? output;
     });
     return engine.trainStep(inputs, targets);
@@ -169,6 +173,7 @@ class Training {
     await inPasses(model, indices.length, this.call, async (start, end) => {
       const features = data.features.ofExamples(indices.slice(start, end));
       const outputs = await logitsFor(model, engine, features, end - start);
+      // `compare` scores one example. `results.length` is that example's index in `truths`, across all batches.
       for (const logits of outputs) results.push(model.scores.compare(logits, truths[results.length]!));
     });
     return model.scores.combine(results, truths);
