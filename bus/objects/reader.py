@@ -3,10 +3,8 @@
 An object is stored in a JetStream stream, as chunk messages and a metadata message (``Meta``), and is named by its
 SHA-256. A ``Ref`` refers to a whole object. A ``RefWithin`` refers to a range of bytes in one, and has its own digest.
 
-``Meta`` states the object's ``size``, its number of ``chunks``, and the stream sequence of the first one, or 0 if that
-is unknown. All chunks but the last have ``max_chunk_size`` bytes. An object can have been uploaded several times. The
-``Bucket`` reads the messages: ``find`` returns the newest metadata with its sequence, and ``candidates`` that of all
-uploads. ``confirmed_candidates`` also makes sure that an empty result does not come from an outdated leader.
+The same object can have been uploaded several times, each time with its own chunks and metadata. The ``Bucket`` reads
+these messages, and its *candidates* are the metadata of all uploads, newest first.
 """
 
 from __future__ import annotations
@@ -133,8 +131,8 @@ class ObjectReader:
     async def stream(self, ref: Ref | str, *, start: int = 0, end: int | None = None) -> AsyncGenerator[bytes, None]:
         """Yield the bytes from ``start`` up to ``end`` in chunks. Memory use does not depend on the object's size.
 
-        A whole object is verified, and its last chunk is held back until then. A range is only checked for missing
-        chunks.
+        A whole object is verified, and its last chunk is held back until then. A partial read has no digest, unlike a
+        ``RefWithin``, and is only checked for missing chunks.
 
         If bytes are missing or wrong, the next attempt reads from the stream's leader, and then from other
         uploads of the object. This happens within the same call as long as no bytes were yielded.
@@ -219,6 +217,8 @@ class ObjectReader:
         Raises:
             ObjectTimeoutError: its chunks stopped arriving.
         """
+        # ``find`` returns the newest metadata and its sequence. ``confirmed_candidates`` makes sure that an empty
+        # result does not come from an outdated leader.
         _, last_sequence = await self.bucket.find(name)
         metas = await self.bucket.confirmed_candidates(name, last_sequence)
         # The candidates come newest first, so this keeps the newest metadata of each claim.
@@ -230,6 +230,7 @@ class ObjectReader:
             with contextlib.suppress(ObjectMissingError, ObjectCorruptError):
                 await self.check(ref)
                 return ref
+        # No claim holds. An object with metadata still exists, and reading it reports the damage.
         return ref_of(metas[0]) if metas else None
 
     async def _write(self, ref: Ref | str, file: IO[bytes]) -> None:
@@ -299,6 +300,7 @@ class ObjectReader:
         meta = await self._best_meta(name, ref) if isinstance(ref, str) or ref.bucket == BUCKET else None
         if meta is None:
             raise ObjectMissingError(f"object {name} is not in the store", hint="was it put on this broker?")
+        # A bare digest states no size, so the metadata's size is taken over.
         expected = reference_to(ref, meta.size, DEFAULT_TYPE) if isinstance(ref, str) else ref
         if meta.size != expected.size:
             raise ObjectCorruptError(f"object {name} has {meta.size} bytes, but its reference states {expected.size}")
@@ -323,6 +325,7 @@ class ObjectReader:
 
         ``hashed`` states whether the caller verifies the digest. If not, missing chunks are detected here.
         """
+        # All chunks but the last have this size.
         chunk_size = meta.options.max_chunk_size
         skipped = start // chunk_size
         index, sequence, is_contiguous = await self._first_chunk(meta, ref, skipped, hashed=hashed)
@@ -361,11 +364,11 @@ class ObjectReader:
             there on are contiguous in the stream.
         """
         first_sequence = meta.first_sequence
-        # If the metadata lacks the sequence, the search begins at the stream's first message.
+        # The sequence is 0 if the metadata lacks it. The search then begins at the stream's first message.
         from_beginning = 0, first_sequence or 1, False
         if hashed:
             return from_beginning
-        # A range is not hashed, so the leader has to confirm that no chunk is missing before it.
+        # A partial read is not hashed, so the leader has to confirm that no chunk is missing before it.
         stored_chunks, last_sequence = await self.bucket.extent(meta)
         if stored_chunks != meta.chunks:
             raise _corrupt_error(ref)

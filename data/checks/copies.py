@@ -1,8 +1,6 @@
 """Find held-out examples that are exact copies of training examples, which a model can score on from memory.
 
-The `Survey` indexes the training examples (`parts[0]`) and then the held-out ones as one sequence. Its `inputs` are the
-columns that the model gets, and are empty unless the data are a table. A *probe* is a held-out example that is looked
-up, and its *twin* is the training example that may equal it.
+A *probe* is a held-out example that is looked up, and its *twin* is the training example that may equal it.
 """
 
 from __future__ import annotations
@@ -41,11 +39,14 @@ def find_copies(survey: Survey) -> Iterator[Finding]:
     Limits: it misses copies with any edit, and copies in tables with few possible rows. It treats columns as
     independent, so it can be wrong where they follow from each other.
     """
+    # The survey numbers the training examples first, and then the held-out ones. Probes and twins are such indices.
     probes = survey.held_out_sample[:_PROBES]
     twins = _possible_twins(survey, probes)
     is_equal = (survey.examples(probes) == survey.examples(twins)).reshape(len(probes), -1).all(axis=1)
+    # `inputs` are the columns that the model gets. There are none unless the data are a table.
     if 0 < len(survey.inputs) < _MANY_INPUTS:
-        # The survey marks a gap by infinity. Only gaps among numbers are filled with a value that other rows can have.
+        # In `column.values`, infinity marks a gap. In the examples, a gap among numbers was filled with a value that
+        # other rows can have too. A gap among words was not.
         gaps = [np.isinf(column.values[probes]) for column in survey.inputs if column.content.kind != "words"]
         is_equal &= ~np.any(gaps, axis=0)
     is_copy = is_equal & (survey.labels[probes] == survey.labels[twins])
@@ -61,11 +62,12 @@ def find_copies(survey: Survey) -> Iterator[Finding]:
 
 def _possible_twins(survey: Survey, probes: Indices) -> Indices:
     """Return for each probe a training example that may equal it. A random projection serves as a fast hash."""
-    # A sketch is a fixed selection of an example's values.
+    # `parts[0]` has the training examples. A sketch is a fixed selection of an example's values.
     sketches = sketch_of(survey.parts[0].values)
     weights = np.random.default_rng(0).random(sketches.shape[1], np.float32)
     training_keys = np.einsum("ij,j->i", sketches, weights)
     probe_keys = np.einsum("ij,j->i", sketch_of(survey.examples(probes)), weights)
+    # A probe without an equal key gets a neighbour, which the caller's exact comparison rules out.
     order = np.argsort(training_keys)
     ranks = np.searchsorted(training_keys[order], probe_keys).clip(max=len(order) - 1)
     return np.asarray(order[ranks])

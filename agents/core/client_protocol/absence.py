@@ -4,9 +4,6 @@ A *site* is an institution that trains and evaluates on its own data. Nobody els
 evaluations do not time out. The gateway *excuses* a site instead: it abandons the site's task, or publishes in the
 site's name that there are no scores. It does so only if the other sites have reached the quorum, and the site's token
 is revoked, the site has reported a problem, or it has been away for the run's ``deadline_s``.
-
-Events call a site a ``user``. A ``Problem`` is a short code, and ``PROBLEMS`` maps it to a sentence. An abandoned task
-is published as ``UpdateRejected`` with the code "refused", and with the word ``EXCUSED`` as its ``attempt``.
 """
 
 from __future__ import annotations
@@ -52,7 +49,7 @@ class Attendance:
     """Tracks the updates and evaluations that the sites of one open run still owe.
 
     Attributes:
-        problems: for each site that has joined, why it cannot take part at present, or None if it can.
+        problems: for each site that has joined, the code of why it cannot take part at present, or None if it can.
     """
 
     def __init__(self, started: RunStarted) -> None:
@@ -71,7 +68,7 @@ class Attendance:
         self._scores[number, model] = _Awaited(quorum_of(self._config.quorum.fraction, len(sites)), set(sites))
 
     def fold(self, data: Payload) -> None:
-        """Apply the run's next event."""
+        """Apply the run's next event. Events call a site a ``user``."""
         match data:
             case UserJoined():
                 # The site reports whether it can take part. Once it can, a later problem gets a new waiting time.
@@ -101,6 +98,8 @@ class Attendance:
     def excuses(self, why_absent: WhyAbsent, now: float = 0.0) -> Iterator[UpdateRejected | UserEvaluated]:
         """Yield the events that excuse sites now, in the order in which the gateway must publish them.
 
+        A site stays awaited until its excuse comes back through ``fold``, so a further call can yield it again.
+
         The first call that sees one of ``_AWAITED_PROBLEMS`` starts that site's waiting time. ``now`` is in seconds, on
         any steady clock.
         """
@@ -114,6 +113,8 @@ class Attendance:
         plan = self._plan
         if plan is not None:
             for site, problem in self._excused(self._updates, plan.deadline_s, why_absent, now):
+                # The code "refused" abandons the task. ``attempt`` normally identifies a client's try at the task, and
+                # here marks the event as an excuse.
                 yield UpdateRejected(
                     run=self._run,
                     round=plan.round,

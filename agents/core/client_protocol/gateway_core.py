@@ -5,11 +5,12 @@ performs the effects. It passes each frame of a client to ``frame_received``, an
 frame causes to ``take_result``. It also passes on the events of the stream and the tasks of the broker, and calls
 ``tick`` when ``next_tick_at`` is reached. No method blocks. Times are seconds of any monotonic clock.
 
-A *lease* is a client's right to do one task. A connection is ``welcomed`` once its ``hello`` has been accepted. While
-it is ``busy``, it waits for the result of an effect, and the gateway does not read its next frame.
+A connection goes through these steps:
 
-A text frame is a JSON message. A binary frame is either a whole update, or a chunk of a numbered upload that
-``UploadBegin`` opens and ``UploadCommit`` completes.
+1. The client sends ``Hello``. Once that is accepted, the connection is ``welcomed``.
+2. It asks for tasks with ``Ready``. With each task it gets a *lease*, the right to submit that task's update.
+3. It reports its progress, and sends the update. That is either one binary frame, or a numbered upload:
+   ``UploadBegin``, binary chunks, and ``UploadCommit``.
 
 All state is in memory. After a restart, the core restores runs, tasks and leases from the stream, from tasks that the
 broker delivers again, and from the leases that clients name when they reconnect. Bans and the counts of clients'
@@ -116,12 +117,12 @@ class GatewayCore:
         Args:
             dataset, manifest: the documents that a ``run.started`` names, if they can be read.
         """
-        # If the event ends a round or a run, the clients must stop working on its tasks.
+        # If the event ends a task, a round or a run, the clients must stop working on the tasks concerned.
         ended = self.runs.fold(stored, dataset, manifest)
         if ended is not None and self.is_caught_up:
             self.pool.revoke(ended)
         if isinstance(stored.event.data, RoundPlanned):
-            # Clients that only this run admits had nothing to fetch so far. Its new round brings tasks for them.
+            # The pool fetches no tasks for a client whose runs have no open round. This round may change that.
             self.pool.fetch()
 
     def left_out(self) -> Counter[str]:
@@ -210,11 +211,13 @@ class GatewayCore:
         """Give the client more time for its task and publish its progress, unless it reports too often."""
         lease = self.pool.lease_of(connection.client, message.lease)
         phase = PHASES.index(message.phase)
+        # ``lease.phase`` is the index of the furthest phase that the client has reported for this task.
         if now - connection.progress_at < PROGRESS_INTERVAL_S and phase <= lease.phase:
             return
         lease.phase = max(phase, lease.phase)
         self.pool.advance(lease, now)
         connection.progress_at = now
+        # The gateway reads no further frame of a busy connection. ``take_result`` clears the flag.
         connection.busy = True
         # ``lease.about`` has the task's run, round and user.
         fields = lease.about | {"client": connection.client, "phase": message.phase, "images_seen": 0}
@@ -251,6 +254,7 @@ class GatewayCore:
                     connection.busy = False
                 case AwaitSequence(connection, _, begin, data):
                     # The update arrived before this gateway had read its round's plan, and has waited for that event.
+                    # ``begin`` is its announcement. ``data`` has its bytes if it came in one frame, and else is None.
                     connection.busy = False
                     if result is not None:
                         raise ProtocolError("busy", "the gateway has not read the round's plan yet; try again later")

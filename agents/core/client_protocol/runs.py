@@ -3,12 +3,14 @@
 ``Runs`` knows which runs a client may join, which tasks are still open, and which objects are *secret*: those that
 clients may not download, such as held-out examples. A *sequence* is the position of an event in the stream.
 
-At its start, the gateway skips the events before the oldest open run. It reads the main events of finished runs later,
-in the background (``recall``). Until that is complete, only the objects that open runs need are known not to be secret.
+The gateway fills it in this order:
 
-Besides ordinary clients, there are *sites*, which are invited institutions with their own examples, and *visitors*, the
-browsers on a website. A *user* owns some examples, and a *client* is the program that trains a user's task.
-A ``TaskKey`` is the run, round and user of a task.
+1. ``begin`` skips the events before the oldest open run, so that the gateway starts quickly.
+2. ``fold`` takes each later event. A run is *open* from its ``run.started`` to its ``run.finished``.
+3. Meanwhile, ``recall`` takes the main events of the skipped runs, all of which have finished.
+4. ``finish_recall`` marks the end of that. Before it, ``is_secret`` cannot decide for every object.
+
+Tasks come from the broker by another path, so a task can arrive before the start or the plan of its run has been read.
 """
 
 from __future__ import annotations
@@ -58,7 +60,7 @@ class Runs:
         sequence: stream sequence of the latest event.
         after: the gateway started to read the stream after this sequence. All runs that started up to it are finished.
         knows_all: True once finished runs have been read, too.
-        of_sites: the runs that name each site, open or finished.
+        of_sites: the open and finished runs of each *site*, an invited institution that keeps its own examples.
         site_data: which events and objects have data of sites.
         secret_sums: which objects have *class sums*, the summed features of each class. In some runs, clients send
             these instead of training.
@@ -175,7 +177,7 @@ class Runs:
         return self._facts.get(run, _UNREAD_RUN)
 
     def replace_summary(self, run: str, events: Iterable[Stored]) -> None:
-        """Summarise a finished run again, because some of its scores may be erased."""
+        """Rebuild a finished run's summary, after an erasure of scores or from more events than ``recall`` takes."""
         self._summaries[run] = summary = RunSummary()
         for stored in events:
             summary.fold(stored)
@@ -223,8 +225,9 @@ class Runs:
     def _is_meant_for(self, client: ClientSession, run: str) -> bool:
         """Return whether a client is of the kind that a run takes.
 
-        It must be able to mask if the run needs that. Visitors get only runs for visitors, and other clients never do.
-        A client is barred from a run that it has refused, or that its token does not open.
+        It must be able to mask if the run needs that. *Visitors*, the browsers on a website, get only runs for
+        visitors, and other clients never do. A client is barred from a run that it has refused, or that its token does
+        not open.
         """
         is_able = self.protection_of(run).admits(can_mask=client.can_mask)
         if client.is_visitor != self._facts_of(run).has_visitors:
@@ -236,7 +239,10 @@ class Runs:
         return [name for name in self._open if not self.admits(client, name)]
 
     def has_nothing_for(self, client: ClientSession) -> bool:
-        """Return whether a client is left out of some open run, while none of the other runs has an open round."""
+        """Return whether the scheduler should fetch no task for a client, because it could not take any.
+
+        That holds if some open run excludes the client, and none of the runs that admit it has an open round.
+        """
         closed = self.closed_to(client)
         others = (run for name, run in self._open.items() if name not in closed)
         return bool(closed) and not any(run.has_open_round for run in others)
@@ -260,7 +266,7 @@ class Runs:
             # The run's start may not have been read yet.
             return True
         config = self._open[run].config
-        # Each site is one user, so only further users leave tasks for other clients.
+        # A user is the owner of a task's examples. Each site is one, so only further users leave tasks for others.
         return site in config.sites if site else config.users > len(config.sites)
 
     # Secret objects
@@ -285,6 +291,7 @@ class Runs:
         """
         parts = (dataset.held_out, dataset.trusted, dataset.truth) if dataset else ()
         if dataset is not None and not any(parts):
+            # The run has nothing to hide. A document that could not be read is hidden as a precaution.
             return
         secrets = (started.dataset, *parts)
         self._secret.update(ref.sha256 for ref in secrets if ref is not None)
@@ -318,6 +325,7 @@ class Runs:
             # A task from before ``after`` belongs to a finished run. A later one may be of a run that is not read yet.
             return "the run is over" if sequence <= self.after else None
         round_ = self._round(name, number)
+        # ``over`` is the reason why the round has ended, if it has.
         if round_.over:
             return round_.over
         if user in round_.refused:
@@ -325,7 +333,10 @@ class Runs:
         return "the task's update was submitted" if user in round_.submitted else None
 
     def is_done_by_others(self, key: TaskKey, client: str) -> bool:
-        """Return whether the task's round has updates, but none of this client."""
+        """Return whether the task's round has updates, but none of this client.
+
+        Only then is a bad update held against the client. Otherwise, the run's settings may be the cause.
+        """
         name, number, _ = key
         clients = self._round(name, number).clients
         return bool(clients) and client not in clients
@@ -388,6 +399,7 @@ class Runs:
 
 def needs_new_clients(config: RunConfig) -> bool:
     """Return whether clients of earlier versions cannot do the tasks of a run with these settings."""
+    # ``uses_methods`` covers changes to local training, such as FedProx. Stragglers train only some of the epochs.
     return uses_methods(config) or config.training.stragglers is not None
 
 

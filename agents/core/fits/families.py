@@ -4,13 +4,8 @@ Classes get logistic regression, a numeric label (a *quantity*) least squares, a
 or simulated user runs this on its own rows, and the server takes a Newton step with the total. Unlike the server's
 step, this code need not give the same bits on every machine, so it may use fast matrix products.
 
-The ``Basis`` turns blocks of n rows into transposed design matrices [width, n]. The linear *predictors* [outputs, n]
-have an output for each class but the first, which is the reference. The ``Support`` collects the rows' weights, so that
-a site can refuse to send sums that a few rows dominate, and that would reveal those rows.
-
-``Rows`` has the inputs and ``labels`` of a table, and its ``study`` describes the columns. In ``Derivatives``, the
-deviance is -2 times the log-likelihood, ``gradient`` is that of the log-likelihood, and ``hessian`` is the negative of
-its Hessian. ``Floats`` is an array of float64.
+In the returned ``Derivatives``, the deviance is -2 times the log-likelihood. ``gradient`` is that of the
+log-likelihood, and ``hessian`` is the negative of its Hessian.
 """
 
 from __future__ import annotations
@@ -31,7 +26,10 @@ from fedbus.agents.core.schemas.fits import FamilyName
 
 
 def logits_of(predictors: Floats) -> Floats:
-    """Return the logits of all classes [classes, n]. Those of the reference class are 0."""
+    """Return the logits [classes, n] from the linear predictors [classes - 1, n].
+
+    The first class is the reference. It has no predictor, and its logits are 0.
+    """
     return np.vstack([np.zeros(predictors.shape[1]), predictors])
 
 
@@ -44,16 +42,19 @@ def log_probabilities(predictors: Floats) -> Floats:
 
 def _logistic_derivatives(rows: Rows, basis: Basis, coefficients: Floats, support: Support) -> Derivatives:
     """Return the sums of multinomial logistic regression. ``coefficients`` lists one output after the other."""
+    # The study describes the table's columns. The model has an output for each class but the first.
     outputs = rows.study.outputs
     total = Derivatives.zeros(len(coefficients))
     # This view writes into the Hessian. ``by_classes[a, :, b]`` is its block for the outputs a and b.
     by_classes = total.hessian.reshape(outputs, basis.width, outputs, basis.width)
+    # The basis yields blocks of n rows, each with its transposed design matrix [width, n].
     for block, design in basis.blocks(rows):
         predictors = coefficients.reshape(outputs, -1) @ design
         logs = log_probabilities(predictors)
         is_label = np.arange(outputs + 1)[:, None] == block.labels
         probabilities = np.exp(logs[1:])
         variances = probabilities * (1 - probabilities)
+        # ``support`` collects the rows' weights, so that a site can withhold sums that would reveal a few heavy rows.
         support.add(variances, predictors)
         total.deviance -= 2 * float((logs * is_label).sum())
         total.gradient += ((is_label[1:] - probabilities) @ design.T).ravel()
@@ -103,6 +104,7 @@ class Family(NamedTuple):
 
 _FAMILIES: dict[FamilyName, Family] = {
     "classes": Family(_logistic_derivatives, "odds ratio"),
+    # A quantity is a numeric label.
     "quantity": Family(_least_squares_derivatives, "", is_least_squares=True),
     "survival": Family(cox_derivatives, "hazard ratio", has_intercept=False),
 }

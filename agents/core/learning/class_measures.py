@@ -67,7 +67,7 @@ def aucs(
     Args:
         probabilities: [n, classes], or other numbers with the same order in each column.
         labels: [n].
-        parts: indices of examples. Each example is in exactly one part.
+        parts: the indices of the examples in each part, such as a half of the test set. Each is in exactly one part.
     """
     results: list[list[float | None]] = [[None] * probabilities.shape[1] for _ in range(1 + len(parts))]
     sizes = [len(labels), *map(len, parts)]
@@ -81,10 +81,12 @@ def aucs(
             np.sort(column.compress(part_labels == label))
             for column, part_labels in zip(columns, labels_by_part, strict=True)
         ]
-        # Probabilities below those of all positives need no order. For a trained model, these are most.
+        # Probabilities below those of all positives need only be counted. For a trained model, these are most. So
+        # ``upper`` has for each part only its other probabilities, sorted, and its full size.
         lowest = min(values[0] for values in positives if len(values))
         upper = [(np.sort(column.compress(column >= lowest)), len(column)) for column in columns]
-        # ``ranks[i][j]`` ranks the positives of part i in part j. The diagonal ranks each part by itself.
+        # ``ranks[i][j]`` compares each positive of part i with each example of part j. It counts 2 for a higher
+        # probability and 1 for a tie, so that it stays an integer.
         ranks = [[_doubled_ranks(values, largest, size) for largest, size in upper] for values in positives]
         # Like ``results`` and ``sizes``, the next two lists begin with all examples, and then have each part.
         ranks_among_all = sum(map(sum, ranks))
@@ -92,6 +94,7 @@ def aucs(
         doubled = [ranks_among_all, *ranks_within_parts]
         counts = [sum(map(len, positives)), *map(len, positives)]
         for result, total, count, size in zip(results, doubled, counts, sizes, strict=True):
+            # The AUC stays None unless there are both positives and negatives.
             if 0 < count < size:
                 # Subtract the comparisons of the positives with each other, which contribute count². Then divide by
                 # twice the number of pairs of a positive and a negative, because the ranks are doubled.

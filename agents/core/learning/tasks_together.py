@@ -2,10 +2,6 @@
 
 Each user has its own copy of the parameters in one engine, and all take their next step together. The results are those
 of ``run_task`` for each user, except for rounding.
-
-A user's ``LocalMethod`` adapts the training to FedProx or SCAFFOLD. Its ``drift`` is SCAFFOLD's correction of each
-gradient, and its ``result`` turns the trained parameters into the update (``delta``) and the user's new ``state``.
-``Predicted.chosen`` has the indices of the examples that a user trains on.
 """
 
 from __future__ import annotations
@@ -70,7 +66,7 @@ def run_tasks(
     The times in the metrics are equal shares of the time for all users.
 
     Args:
-        tasks: the tasks. They have the same settings and base parameters.
+        tasks: the tasks. They need equal settings, and the very same array as ``base``, which is compared by identity.
         task_type: the task type.
         engine: the model.
         clock: returns a time in seconds, such as ``time.monotonic``.
@@ -109,11 +105,11 @@ def _run_group(
     spec = tasks[0].spec
     base = tasks[0].base
     started = clock()
-    # The predictions use the base model, so no user needs a copy yet.
+    # The predictions use the base model, so the engine begins with copies for 0 users.
     engine.begin(base, spec.learning_rate, 0)
     predicted = predict_tasks(tasks, task_type, engine)
     predict_s = (clock() - started) / len(tasks)
-    # Users with similar numbers of steps are trained together.
+    # Users with similar numbers of steps are trained together. ``chosen`` lists the examples that a user trains on.
     order = sorted(range(len(tasks)), key=lambda index: -len(predicted[index].chosen))
     # Without a batch size, a step trains one image with its augmented copies.
     batch_size = spec.batch_size or 1 + spec.augmentations
@@ -123,12 +119,14 @@ def _run_group(
         indices = order[:at_once]
         order = order[at_once:]
         began = clock()
+        # A ``LocalMethod`` applies FedProx or SCAFFOLD for one user. ``vectors`` has the control variates for SCAFFOLD.
         methods = [LocalMethod(spec, base, tasks[index].vectors) for index in indices]
         parameters, losses, trained = _train(
             [(tasks[index], predicted[index]) for index in indices], methods, task_type, engine
         )
         train_s = (clock() - began) / len(indices)
         for position, index in enumerate(indices):
+            # From the trained parameters and the number of steps follow the update, and the state for the next round.
             delta, state = methods[position].result(parameters[position], len(losses[position]))
             metrics = task_metrics(
                 tasks[index], predicted[index], losses[position], trained[position], predict_s, train_s
@@ -153,6 +151,7 @@ def _train(
     correction = None
     if corrects_steps(spec):
         # The engine takes plain steps. Methods such as FedProx and SCAFFOLD adjust the parameters after each of them.
+        # The drift is SCAFFOLD's correction of a user's gradients.
         drifts = [method.drift for method in methods if method.drift is not None]
         correction = StepCorrection(spec, spec.proximal, base, np.stack(drifts) if drifts else None)
     steps = [training_steps(task, predicted, task_type) for task, predicted in users]
@@ -160,6 +159,7 @@ def _train(
     while batches := _next_batches(steps, active):
         active = list(batches)
         before = engine.parameters() if correction else None
+        # The third value of a batch is how many examples it adds to the user's count of trained ones.
         features, targets, counted = zip(*batches.values(), strict=True)
         step_losses = engine.train_step(active, features, targets)
         for user, loss, count in zip(active, step_losses, counted, strict=True):

@@ -2,14 +2,6 @@
 
 In a protected run, clients mask their updates. *Helpers* are the parties that remove the masks from the sum of a round
 and add noise, so the server never sees a single update.
-
-A ``Draft`` contains settings as a user wrote them, before their validation. There, ``protection`` is a table or just
-true or false. Constants such as ``_NOISE`` are the paths of settings. ``draft.written(path)`` returns the raw value or
-None, and ``draft.changed(path.to(value))`` returns a copy with another value.
-
-The ``ProtectionSpec`` contains the validated settings. ``terms_of`` completes them to the *terms* that helpers promise:
-the noise multiplier, the fewest users in a sum, and the most sums in which one user counts (*participations*). The
-*budget* is the ε of differential privacy. A *fork* is a run that continues from a model of an earlier run.
 """
 
 from __future__ import annotations
@@ -36,6 +28,7 @@ from fedbus.bus.errors import FedbusError
 
 Conflict = tuple[str, str]
 """A reason, and what to do."""
+# These are the paths of settings in a ``Draft``, which contains settings as a user wrote them, before their validation.
 PROTECTION = field(lambda run: run.protection)
 _ENABLED = field_in(PROTECTION, lambda table: table.enabled)
 _EPSILON = field_in(PROTECTION, lambda table: table.epsilon)
@@ -72,7 +65,11 @@ def check_protection(config: RunConfig, *, knows_users: bool = True) -> None:
 
 
 def with_changed_protection(earlier: Draft, changes: Draft) -> Draft:
-    """Return an earlier run's settings with changes, which can switch its protection off or give it another budget."""
+    """Return an earlier run's settings with changes, which can switch its protection off or give it another ε.
+
+    A user can write ``protection`` as a table, or just as true or false. ``written`` returns a setting in that raw
+    form, or None if it is absent. ``changed`` and ``without`` return modified copies.
+    """
     if not earlier.is_on(PROTECTION):
         return earlier.changed(changes)
     if changes.written(PROTECTION) is True:
@@ -89,14 +86,15 @@ def with_changed_protection(earlier: Draft, changes: Draft) -> Draft:
 def with_same_noise(config: RunConfig, changes: Draft) -> RunConfig:
     """Return the config with its noise written out, so that a fork with only the remaining rounds keeps that noise.
 
-    Otherwise the noise would be computed anew, and the fewer rounds would spend a whole budget. The config is returned
-    unchanged if ``changes`` touch a setting of the protection that can affect the noise. ``force`` skips the check for
-    too much noise, which the original run has passed.
+    A fork continues an earlier run from one of its rounds. If its noise were computed anew, the fewer rounds would
+    spend the whole ε again. The config is returned unchanged if ``changes`` touch a setting that can affect the noise.
     """
     change = changes.written(PROTECTION) if PROTECTION in changes else {}
+    # These three settings have no effect on the noise.
     is_kept = isinstance(change, Mapping) and change.keys() <= {"helpers", "helper_wait_s", "force"}
     if config.protection is None or not is_kept:
         return config
+    # ``force`` skips the check for too much noise, which the original run has passed.
     kept = config.protection.model_copy(update={"noise": terms_of(config).noise, "force": True})
     return config.model_copy(update={"protection": kept})
 
@@ -211,7 +209,11 @@ def _way_to_more_updates(config: RunConfig) -> str:
 
 
 def _impossible_terms(config: RunConfig, spec: ProtectionSpec) -> Iterator[Conflict]:
-    """Yield the conflicts of what helpers would promise: the noise, the participations and the size of a sum."""
+    """Yield the conflicts of the *terms*, which the helpers promise and which follow from the settings.
+
+    The terms are the noise multiplier, the fewest users in a sum, and the most sums in which one user counts
+    (``max_participations``). The last is 0 if a single sum with the chosen noise would exceed the chosen ε.
+    """
     terms = terms_of(config)
     if terms.max_participations == 0:
         yield (
@@ -221,6 +223,7 @@ def _impossible_terms(config: RunConfig, spec: ProtectionSpec) -> Iterator[Confl
         )
     # The browsers of a website's visitors enforce minimum terms themselves, and would refuse a run with weaker ones.
     if config.visitors and config.has_class_sums:
+        # Class sums have no noise, so only the size of a sum is checked.
         if terms.min_users < DEFAULT_MIN_USERS:
             yield f"browsers mask only for sums of at least {DEFAULT_MIN_USERS} visitors", "omit `protection.min_users`"
     elif config.visitors and (terms.noise < DEFAULT_NOISE or terms.min_users < DEFAULT_MIN_USERS):

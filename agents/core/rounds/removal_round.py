@@ -1,10 +1,13 @@
-"""End the rounds of visitors early when the operator takes answers out of the class sums.
+"""End a round early when the operator removes labelled examples from a model that a website's visitors train.
 
-Such a run solves its model from the stored sums of the examples (*answers*) that visitors of a website have labelled.
-So the operator can remove what a round or a visitor has sent.
+This needs *class sums*: visitors send the summed features of each class, and the server solves the model from the
+stored sums. So it can leave out what a round or a visitor has sent. Messages call such examples *answers*.
 
-The operator requests the next round with the field ``without``, which names what to remove. The open round then closes
-with the updates that it has. The requested round has no tasks, so it closes at once, and its model lacks those answers.
+While round N is open, a removal takes these steps:
+
+1. The operator requests round N + 1 with a ``RoundStarted``, whose field ``without`` names what to remove.
+2. Round N is interrupted. It closes with the updates that it has, or fails if they are too few.
+3. Round N + 1 gets a plan with ``without`` and no tasks. It closes at once, and its model lacks those examples.
 """
 
 from __future__ import annotations
@@ -21,7 +24,7 @@ from fedbus.bus.schemas.payload import Payload
 
 
 def allows_removals(config: RunConfig) -> bool:
-    """Return whether a run can take answers out. Other runs ignore ``RoundStarted.without``."""
+    """Return whether a run can remove examples. Other runs ignore ``RoundStarted.without``."""
     return config.has_class_sums and config.visitors is not None
 
 
@@ -34,20 +37,20 @@ def interrupted_round(data: Payload) -> int:
 class RoundWithRemovals(AnswerRound):
     """A round of visitors that a removal can interrupt, or that is a removal itself.
 
-    The aggregator calls ``fold`` with each event, and then ``decide``. The inherited ``counted`` holds the valid
-    updates. The inherited ``answers`` are not those of visitors, but the replies of the *helpers*, which remove the
-    masks from the round's sum. That attribute is None if there are no masks.
+    The aggregator calls ``fold`` with each event, and then ``decide``. The base class keeps each visitor's newest valid
+    update in ``counted``. A round is ``open`` from its plan until it has closed or failed.
     """
 
     is_interrupted: bool = False
 
     def fold(self, stored: Stored) -> PendingUpdate | Rejection | None:
-        """Apply one event: see ``RoundState.fold``. ``RoundRouter`` also delivers the request for a removal."""
+        """Apply an event of this round, or the request for a removal. Return the base class's verdict on an update."""
         verdict = super().fold(stored)
         if interrupted_round(stored.event.data) == self.round:
             self.is_interrupted = True
         if self.plan and self.plan.without:
-            # Without updates there are no masks, so no helper has to answer.
+            # ``self.answers`` is unrelated to the visitors' examples. It tracks the replies of the helpers, which
+            # unmask a round's sum. A removal has no updates to unmask, and None means that no helper is awaited.
             self.answers = None
         return verdict
 
@@ -58,7 +61,7 @@ class RoundWithRemovals(AnswerRound):
     def decide(self, now: datetime) -> Payload | None:
         """Return the event to publish at ``now``, or None."""
         if self.open and self.plan and self.plan.without:
-            # A removal expects no updates, so it has "all" of them.
+            # ``_close`` builds the closing event from its reason. A removal expects no updates, so it has "all".
             return self._close("all")
         if self.open and self.is_interrupted:
             return self._end_early()

@@ -1,11 +1,7 @@
 """Summarise the privacy of a protected run: its figures, and sentences on what they do and do not promise.
 
 In a *protected* run, clients mask their updates, and *helpers* remove the masks only from a sum, to which they add
-noise. The *operator* runs the server, and an *outside* helper is one that somebody else runs. The *terms* are the
-limits that the helpers enforce. A *plain* run has no masks, and no privacy ``budget``.
-
-A ``RunView`` is the state that follows from a run's events. ``view.has`` and ``contents_of`` give flags for what this
-kind of run contains. Of each round, ``rules.plan`` is its plan, and ``privacy`` is published with its model.
+noise. The *operator* runs the server. A *plain* run has no masks.
 
 ``browser_client/src/runs/privacy.ts`` selects the same sentences for the dashboard. ``tests/vectors/run_views.json``
 has the expected results for both.
@@ -73,14 +69,17 @@ class Privacy(Frozen):
 
 
 def privacy_of(view: RunView) -> Privacy | None:
-    """Return the privacy of a run so far, or None for a plain run."""
+    """Return the privacy of a run from the state after its events so far (``view``), or None for a plain run."""
     started = view.started
+    # Every protected run has the flag ``budget``, even one without noise.
     if started is None or not view.has.budget:
         return None
+    # The terms are the limits that the helpers enforce. Their ``epsilon`` is for the whole run, and None without noise.
     terms = terms_of(started.config)
     rounds = [round_ for _, round_ in sorted(view.rounds.items())]
-    # The ε of a round includes all earlier rounds, so the last one is the total.
+    # A round gets its ``privacy`` with its model. That ε includes all earlier rounds, so the last one is the total.
     spent = [round_.privacy.epsilon for round_ in rounds if round_.privacy]
+    # With adaptive clipping, each round's plan can have another norm.
     plans = [round_.rules.plan for round_ in rounds if round_.rules.plan]
     norms = [plan.protection.clip_norm for plan in plans if plan.protection]
     assert started.config.clip_norm is not None
@@ -121,6 +120,7 @@ def _notes(view: RunView, terms: Terms) -> Iterator[str]:
     """Yield the sentences of ``NOTES`` that apply: first on who can see the updates, and then on what ε means."""
     assert view.started is not None
     is_live = view.started.simulated is None
+    # Only helpers that somebody else runs protect against the operator. The notes named "own" are for runs without any.
     outside = terms.outside_helpers
     if not is_live:
         yield NOTES["simulated"]

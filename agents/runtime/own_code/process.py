@@ -71,12 +71,18 @@ serve(int(sys.argv.pop()))
 
 
 def blames_interpreter(error: OwnCodeError) -> bool:
-    """Return whether a call failed because the Python cannot be started, is too old, or lacks a package."""
+    """Return whether a call failed because the Python cannot be started, is too old, or lacks a package.
+
+    Only the text of the hint marks these errors, so other errors must not reuse these two hints.
+    """
     return error.hint in (_PYTHON_HINT, _PACKAGE_HINT)
 
 
 class CodeProcess:
-    """A child process, which only one thread may call at a time. A call that fails ends the process."""
+    """A child process, which only one thread may call at a time. A call that fails ends the process.
+
+    The constructor starts the child. The caller then uses ``import_code``, any number of calls, and ``close``.
+    """
 
     def __init__(self, source: Source, python: Path | None, environment: Mapping[str, str] | None = None) -> None:
         self._source = source
@@ -209,5 +215,6 @@ class CodeProcess:
     def close(self) -> None:
         """End the process. It gets ``_FLUSH_S`` seconds to flush its files."""
         with self._running, contextlib.suppress(subprocess.TimeoutExpired):
+            # The closed socket tells the child to exit. Leaving ``_running`` kills whatever remains.
             self._socket.close()
             self._child.wait(_FLUSH_S)

@@ -1,14 +1,9 @@
 """Prepare datasets from files as people have them. The command line, the dashboard and the Python API call this.
 
 The steps are: unpack archives, read the source, encode and split its examples, check them, and write them. The result
-has one or two *parts*: the examples for the users, and held-out ones. A model (``--artifacts``) or an *earlier* dataset
-(``--like``) can prescribe their *form*: the type and shape of one example. Images take their own path after reading, in
-``image_preparation.py``. *Findings* are the warnings of the data check, and *notes* are other sentences for the user.
-
-A ``Preparation`` contains the command's options. ``split`` and ``latest`` choose which examples are held out, and
-``distinct`` removes duplicates. Each part is an ``Examples``, with one row of ``values`` and one of the ``entries``
-(label and user) for each example. If it comes from a table, its ``table`` is the schema of the source's columns, and
-its ``columns`` name the encoded inputs. The ``table`` of an earlier dataset is such a schema too.
+has one or two *parts*, in this order: the training examples for the users, and held-out ones. A model (``--artifacts``)
+or an *earlier* dataset (``--like``) can prescribe their *form*: the type and shape of one example. Images take their
+own path after reading, in ``image_preparation.py``. ``request`` always contains the command's options.
 """
 
 from __future__ import annotations
@@ -55,7 +50,9 @@ _SHOWN_INPUTS = 20
 _SHOWN_COLUMNS = 50
 """Most columns that the note names instead, if there are more inputs."""
 _ADVICE_WITH_PATH = re.compile("write .* with this command|prepare it: |prepare one of them, ")
-"""The words with which a note or a hint of the readers begins to name a file for the next command."""
+"""The words with which a note or a hint of the readers begins to name a file for the next command.
+
+Such advice is recognised only by its wording, so this pattern has to change with those messages."""
 
 
 def prepare_data(request: Preparation, *, progress: Progress = lambda label, done, total: None) -> PreparedData:
@@ -73,6 +70,7 @@ def prepare_data(request: Preparation, *, progress: Progress = lambda label, don
             held_out = _unpack(held_out, stack, progress)
 
         def advice(text: str) -> str:
+            # ``source`` is another object only if it was unpacked above.
             is_unpacked = source is not request.source
             return _without_unpacked_path(text) if is_unpacked else text
 
@@ -110,6 +108,7 @@ def _check_options(request: Preparation, earlier: EarlierDataset | None) -> None
         )
     if request.split and request.latest:
         raise PreparationError("--split and --latest both choose the held-out examples", hint="use one of them")
+    # ``default_share`` is the fraction to hold out if neither ``--held-out`` nor the source itself divides the data.
     uses_default_share = request.held_out is None and request.default_share is not None
     has_share = isinstance(request.held_out, float) or uses_default_share
     if (request.split or request.latest) and not has_share:
@@ -124,13 +123,16 @@ def _prepare(request: Preparation, progress: Progress) -> PreparedData:
     held_out_source = None if isinstance(request.held_out, float) else request.held_out
     earlier = None if request.like is None else read_earlier(request.like)
     _check_options(request, earlier)
-    # A dict keeps each note once, in order.
+    # Notes are sentences for the user. As keys that ``setdefault`` adds, they are kept once each, in order.
     notes: dict[str, None] = {}
     contents = read_sources(
         request.source,
         held_out_source,
         request,
+        # The output folder may lie inside the source, and must not be read as data.
         leave_out=request.out,
+        # ``earlier.table`` is the schema of an earlier table's columns. With it, the reader need not guess what a table
+        # is for, and takes its rows as the examples.
         has_schema=earlier is not None and earlier.table is not None,
         # A source can come divided into training and test data. That division stays unless an option asks for another.
         own_parts=share is None and not (request.split or request.latest),
@@ -148,7 +150,8 @@ def _prepare(request: Preparation, progress: Progress) -> PreparedData:
     else:
         examples = [content for content in contents if not isinstance(content, list)]
         prepared = _prepare_examples(request, examples, share, earlier, notes.setdefault)
-    # A user in both parts makes the scores too good. Add a note, unless the data check has reported that already.
+    # A user in both parts makes the scores too good. Add a note, unless a warning of the data check (a finding) has
+    # reported that already.
     if len(contents) > 1 and all(finding.kind != "users" for finding in prepared.manifests[0].findings):
         # Despite its name, ``images`` lists examples of any type.
         training_manifest, held_out_manifest = prepared.manifests
@@ -183,6 +186,7 @@ def _prepare_examples(
         contents: the source, followed by a held-out source if there is one.
         share: the fraction of the source to hold out, or None to leave it undivided.
     """
+    # Find the form that the examples must have, if any. A model also brings its tokenizer.
     model = None
     expected = None
     vector_length = None
@@ -199,6 +203,8 @@ def _prepare_examples(
     if expected is not None and expected.name == "tokens" and request.tokens is None:
         request = replace(request, tokens=expected.shape[0])
 
+    # Encode and split. Each part has a row of ``values`` and an entry with label and user for each example. If it comes
+    # from a table, ``table`` is the schema of the source's columns, and ``columns`` names the encoded inputs.
     parts = examples_of(
         contents[0],
         request,
@@ -220,6 +226,7 @@ def _prepare_examples(
         )
 
     if request.distinct:
+        # ``--distinct`` removes duplicates.
         kept = distinct_indices([_keys_of(part) for part in parts], request.seed, note)
         # ``divided`` returns one subset for each list of indices.
         parts = [part.divided([indices])[0] for part, indices in zip(parts, kept, strict=True)]
@@ -235,6 +242,7 @@ def _prepare_examples(
         note(f"input columns: {_input_names(parts[0])}")
     if request.standardise is None and model is not None and parts[0].table is not None:
         _warn_of_large_values(parts[0], note)
+    # With a schema, the check's advice refers to schema.json, because options can no longer choose the columns.
     findings = check_examples(parts, request, has_schema=has_schema, note=note)
     return write_datasets(parts, request.out, name=request.name, licence=request.licence, findings=findings)
 

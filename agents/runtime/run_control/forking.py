@@ -4,11 +4,7 @@ A *successor* is a new run that starts from the model of an earlier run (``from_
 also continues the seeds, the learning rate, and the states of the server and of the users. The server's state is what
 its strategy keeps between rounds, such as a momentum. A user's state is a control variate or a personal model.
 
-Two kinds of run are solved from sums over the examples, and so have no training to continue: a *fit*, which is a
-statistical model such as a regression, and *class sums*, which give a linear head.
-
-A ``Draft`` holds only the settings that the requester has named, and ``fields`` has their keys. A successor's ``file``
-has the new run's complete ``config``, and its ``sources``: the names of its stored dataset and model (``RunObjects``).
+``fork_of`` works out the fork. ``put_fork_sources`` then stores the users' states, before the new run starts.
 """
 
 from __future__ import annotations
@@ -52,7 +48,8 @@ class Fork:
     """A run that continues another one.
 
     Attributes:
-        successor: the original run and round, and the settings and sources of the new run.
+        successor: the original run and round. Its ``file`` has the new run's complete ``config``, and as ``sources``
+            the names of its stored dataset and model.
         states: the states that users had after that round, by user.
     """
 
@@ -89,13 +86,16 @@ async def fork_of(bus: EventBus, started: RunStarted, choice: RoundChoice, chang
         FedbusError: see ``successor_of``.
     """
     if started.config.fit:
+        # A fit is a statistical model that is solved from sums over rows, so it has no training to continue.
         raise RunFileError(
             "a fit cannot be forked, because its result depends only on the rows", hint="start a new one"
         )
     # This refuses a run whose examples stay with its users.
     check_on_server(started)
+    # A draft holds only the settings that the requester has named.
     draft = parse_draft(changes)
     _check_changes(started, draft)
+    # Among other things, this refuses changes that would move the run to sites, which keep their own data.
     draft_with_sites = await with_sites_of(bus, started, draft)
     successor = await successor_with(bus, started, choice, draft_with_sites)
     config = _config_of_fork(successor, draft)
@@ -112,7 +112,10 @@ async def fork_of(bus: EventBus, started: RunStarted, choice: RoundChoice, chang
 
 
 def _check_changes(started: RunStarted, changes: Draft) -> None:
-    """Raise RunFileError if either run uses class sums, or if the changes name other data."""
+    """Raise RunFileError if either run uses class sums, or if the changes name other data.
+
+    With class sums, a linear head is solved from the summed features of each class, so no training can be continued.
+    """
     if CLASS_SUMS in (started.config.strategy, changes.get(fields.STRATEGY)):
         raise RunFileError(
             "a fork cannot have class sums, because their result depends only on the examples",
@@ -151,7 +154,9 @@ async def _origin(bus: EventBus, started: RunStarted, number: int, config: RunCo
     return ForkedFrom(
         run=started.run,
         round=number,
+        # Each fork counts its rounds from 1. Seeds and learning rate depend on all rounds since the very first run.
         earlier_rounds=earlier.earlier_rounds + earlier.round if earlier else 0,
+        # Another strategy could not use the original one's state.
         server_state=await _server_state(bus, started, number) if config.strategy == started.config.strategy else None,
     )
 

@@ -3,9 +3,8 @@
 Images may not fit into memory, so an ``ImageSource`` only says how to open one. A ``Target`` is what all of them are
 converted to: size, channels and classes. The *parts* are the images for the users, and any held-out ones.
 
-A ``Preparation`` contains the options of the command. Its ``model`` is the folder of a model that the images must fit.
-Without one, they fit the *default model* that comes with fedbus, unless a model will be built for them
-(``for_new_model``). If a table lists the images, their *origin* is that table, with the row of each image.
+The request's ``model`` is the folder of a model whose input the images must match. Without one, they usually match the
+*default model* that comes with fedbus.
 """
 
 from __future__ import annotations
@@ -70,6 +69,8 @@ def prepare_images(
     if separate_held_out and target.classes is None:
         separate_held_out[0] = _with_classes_of(sources, separate_held_out[0], request)
 
+    # ``split`` and ``latest`` are the options that choose the held-out images. If a table lists the images,
+    # ``origin_of`` returns that table with each image's row. Without a share, all images stay in one part.
     splitter = Splitter(share, request.seed, request.split, note, request.latest)
     owners = [source.user for source in sources]
     labels = [source.label for source in sources]
@@ -116,6 +117,7 @@ def _new_target(request: Preparation, sources: Sequence[ImageSource]) -> tuple[T
     # Images that all have one oblong shape, such as spectrograms, keep it, because a square would blur the longer axis.
     oblong = oblong_format(sources)
     natural = oblong or photo_format(sources)
+    # With ``for_new_model``, a model will be built for these images, so they can keep the format that suits them.
     if oblong is not None or request.for_new_model:
         return replace(target, image=natural, resizing=Resizing()), None
     return target, natural if is_larger(natural, target.image) else None
@@ -125,6 +127,7 @@ def _target_like(earlier: EarlierDataset, request: Preparation) -> Target:
     """Return a target with the format and the classes of an earlier dataset."""
     like = earlier.manifest
     if like is None or like.image is None:
+        # ``image`` is the dataset's image format, which tables and texts lack.
         raise PreparationError(f"{request.name} has images, but the earlier dataset has none")
     return Target(like.image, like.resizing, like.classes or None, request.name, request.licence, like.grey_range)
 
@@ -173,14 +176,17 @@ def _write_images(
         unclear: Mapping[str, Sequence[str]] = {}
         if target.classes is not None:
             sources, unclear = labelled_as(sources, target.classes)
+        # This converts the images, and writes the dataset.
         manifest = prepare(sources, folder, target, progress=progress)
-        # The held-out images get the range of grey that was found in the users' images.
+        # Images with more than 8 bits are scaled by a range of grey. The held-out ones reuse that of the users' images.
         target = replace(target, grey_range=manifest.grey_range)
         manifests.append(manifest)
         notes += _image_notes(manifest.grey_range, unclear)
         origin = origin_of(sources, manifest)
         pixels = Dataset(folder, manifest).thumbnails(_CHECKED_SIDE)
         thumbnails.append(Examples(pixels, manifest.images, origin=origin))
+    # ``are_files`` says that each example is an image file. The check needs the written pixels of all parts, so its
+    # warnings are added to the manifests afterwards.
     if findings := check_examples(thumbnails, request, are_files=True):
         manifests = [manifest.model_copy(update={"findings": findings}) for manifest in manifests]
         for folder, manifest in zip(folders, manifests, strict=True):

@@ -1,8 +1,7 @@
 """Convert the model of a fit, which is a linear or additive model of a table, into an ONNX graph.
 
 The graph takes encoded rows, float32 [n, positions]. A numeric column has one *position*, with the unscaled value, or
-NaN if that is missing (a *gap*). A column of words has a position for each category (one-hot). The model's *study*
-describes the columns and the label, and its *basis* lists the terms with the span of each one's coefficients.
+NaN if that is missing (a *gap*). A column of words has a position for each category (one-hot).
 
 The model has a *term* for each column: a ``Slope``, the effects of its ``Levels`` (categories), or a ``Curve`` that is
 straight between its knots. Each of them is a sum of *pieces* of the form ``slope * clip(value, low, high)``. So the
@@ -50,6 +49,7 @@ class _Pieces:
 
     def __init__(self, model: TableModel) -> None:
         assert model.basis is not None
+        # The study describes the table's columns. This list has the slice of positions of each input column.
         positions = [span for _, span in model.study.positions()]
         coefficients = _in_output_units(model)
         self.pieces: list[_Piece] = []
@@ -58,6 +58,7 @@ class _Pieces:
         self.fillings = np.zeros(positions[-1].stop)
         self.of_gaps = np.zeros((len(self.fillings), len(self.constant)))
         self.is_known = np.zeros((len(self.fillings), 1))
+        # ``span`` selects the term's rows of ``coefficients``, and ``term.input`` is the index of its column.
         for term, span in model.basis.spans():
             match term:
                 case Slope():
@@ -73,7 +74,11 @@ class _Pieces:
         self.constant -= coefficient * term.centre / term.spread
 
     def _add_levels(self, term: Levels, coefficients: Floats, positions: slice) -> None:
-        """Add the effect of each category. One without a coefficient has the effect 0."""
+        """Add the effect of each category.
+
+        ``term.levels`` has the indices of the categories with a coefficient. All others have the effect 0, including
+        the ``reference``, with which they are compared.
+        """
         # The last row is for an empty cell, which sets no position. So its effect goes into the constant, and the piece
         # of each category adds only the difference from it.
         effects = np.zeros((positions.stop - positions.start + 1, len(self.constant)))
@@ -85,6 +90,7 @@ class _Pieces:
 
     def _add_curve(self, term: Curve, heights: Floats, position: int) -> None:
         """Add a curve from its heights at the knots. If the term has a flag for gaps, the last row is its effect."""
+        # A gap counts as the median knot, whose index is ``term.median``.
         self.fillings[position] = term.knots[term.median]
         self.of_gaps[position] = heights[-1] * (1.0 if term.has_flag else 0.0)
         # Limits of 1 make this piece a constant: the height at the first knot.
@@ -97,7 +103,7 @@ class _Pieces:
 
 
 def _in_output_units(model: TableModel) -> Floats:
-    """Return the coefficients [columns, outputs] of all logits, of the quantity in its unit, or of the log-hazard."""
+    """Return the coefficients, with a column for each output: the logits, the label in its unit, or the log-hazard."""
     study = model.study
     coefficients = model.vector.reshape(study.outputs, -1).T
     if study.family == "classes":
@@ -143,8 +149,9 @@ def graph_of(model: TableModel) -> ModelProto:
     total = graph.add("Sum", graph.add("MatMul", limited, slopes), graph.add("MatMul", gaps, parts.of_gaps))
     total = graph.add("Add", total, parts.constant)
     if fit_named(model.fit).is_for_estimates:
-        # The linear model was fitted only on complete rows, so the graph returns NaN for others. ``filled`` counts a
-        # row's known categories minus its gaps. Only a complete row reaches the number of columns of words.
+        # A model for estimates, such as odds ratios, was fitted only on complete rows, so the graph returns NaN for
+        # others. ``filled`` counts a row's known categories minus its gaps. Only a complete row reaches the number of
+        # columns of words.
         word_columns = sum(bool(variable.levels) for variable in model.study.inputs)
         filled = graph.add("Sub", graph.add("MatMul", values, parts.is_known), graph.add("ReduceSum", gaps, [1]))
         total = graph.add("Where", graph.add("Less", filled, float(word_columns)), np.nan, total)

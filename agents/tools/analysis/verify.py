@@ -8,11 +8,6 @@ that its sums and its ε keep to these settings.
 ``fedbus replay`` reports every difference from the rules. A sound run can have some, because an event may arrive while
 an agent decides. So ``verify`` compares only what timing cannot change (``_FACTS``). It reads models and updates one at
 a time, so that a run need not fit into memory.
-
-Each agent has a replay class. Its ``check`` takes the recorded events in order, and returns the event that the agent's
-rules give in place of each, or a text on why they give none. A ``DryRun`` aggregates a round without publishing
-anything. Its ``last_event`` returns the resulting event, or a text with the error that prevents one. The *server state*
-is what an aggregation strategy keeps between rounds, such as a momentum.
 """
 
 from __future__ import annotations
@@ -76,7 +71,9 @@ class _Fact(NamedTuple):
 
 _FACTS: dict[type[Payload], tuple[_Fact, ...]] = {
     RoundPlanned: (
+        # The server state is what an aggregation strategy keeps between rounds, such as a momentum.
         _Fact("server_state", state_digest, "the planned server state is not that of the previous round"),
+        # ``without`` names labelled examples of a website's visitors ("answers") that the operator removes.
         _Fact("removal", lambda plan: plan.without, "the round takes out other answers than were requested"),
     ),
     TaskAssigned: (
@@ -116,6 +113,7 @@ _FACTS: dict[type[Payload], tuple[_Fact, ...]] = {
             "the model is {recorded}, but its accepted updates give {replayed}",
         ),
         _Fact("server_state", state_digest, "the server state is {recorded}, but its accepted updates give {replayed}"),
+        # ``head`` describes a linear head that is solved from the summed features of each class.
         _Fact("answers", lambda model: model.head, "the model claims {recorded}, but its class sums give {replayed}"),
         _Fact(
             "privacy", lambda model: model.privacy, "the run reports {recorded}, but its unmasked sum gives {replayed}"
@@ -129,9 +127,7 @@ _FACTS: dict[type[Payload], tuple[_Fact, ...]] = {
         _Fact("final_model", lambda end: end.final_model, "the final model is not the model of the last round"),
     ),
 }
-"""The facts of each type of event. A text can name the ``event``, and the ``recorded`` and ``replayed`` values.
-
-"Answers" are the labelled examples of a website's visitors. A linear head can be solved from their sums by class."""
+"""The facts of each type of event. A text can name the ``event``, and the ``recorded`` and ``replayed`` values."""
 
 
 @dataclass(frozen=True)
@@ -206,7 +202,15 @@ def check_sequence(sequences: Sequence[int], first: int, last: int) -> list[Prob
 
 
 async def _verify(driver: DryRun, events: Sequence[Stored], result: Verification) -> Verification:
-    """Replay the events of one run, and add what it finds to ``result``."""
+    """Replay the events of one run, and add what it finds to ``result``.
+
+    Each agent of the server has a replay class, whose ``check`` takes the recorded events in order. It returns the
+    event that the agent's rules give in place of each, or a text on why they give none. After all events,
+    ``_check_round`` looks for what each round lacks.
+
+    Args:
+        driver: reads objects, and aggregates a round without publishing anything.
+    """
     # A site that withdraws has its data erased, so its runs cannot be verified any more.
     check_not_withdrawn(events)
     result.events = len(events)
@@ -215,7 +219,7 @@ async def _verify(driver: DryRun, events: Sequence[Stored], result: Verification
         result.problems.append(Problem("no_start", "the run has no run.started event"))
         return result
     result.first_round = first_kept_round(started, events)
-    # The replays get no objects, so they compare only events. ``_recompute`` reads the models and updates.
+    # The empty dicts are the replays' objects, so they compare only events. ``_recompute`` reads models and updates.
     aggregator = AggregatorReplay(started, {}, has_updates=False)
     dispatcher = DispatcherReplay(started, {})
     checks = [aggregator.check]
@@ -225,6 +229,7 @@ async def _verify(driver: DryRun, events: Sequence[Stored], result: Verification
         # Read the users without validating the run's settings, because this machine may lack its strategy, for example.
         dispatcher.state.read_users(dataset)
         gateway = GatewayReplay(dataset, {}, has_updates=False)
+        # None stands for no held-out examples, so no model is scored again.
         evaluator = EvaluatorReplay(started, dataset, {}, None)
         checks += [dispatcher.check, gateway.check, evaluator.check]
         if started.config.sites:
@@ -235,11 +240,12 @@ async def _verify(driver: DryRun, events: Sequence[Stored], result: Verification
         data = stored.event.data
         found = list[Problem]()
         has_updates = result.has_updates and getattr(data, "round", 0) >= result.first_round
+        # Recompute before the checks below apply this event. After that, the round is over and is not aggregated again.
         if has_updates and isinstance(data, ModelPublished):
             recomputed_event = await _recompute(driver, aggregator.run.round(data.round), result)
             if recomputed_event is not None:
                 recomputed.add(data.round)
-                # The result of a statistical fit can have equal numbers but other bytes, which is no difference.
+                # ``fit`` refers to the result of a regression. Equal numbers in other bytes are no difference.
                 if await driver.agrees_with(data.fit, recomputed_event.fit):
                     recomputed_event = recomputed_event.model_copy(update={"fit": data.fit})
                 found += _contradictions(stored, recomputed_event)
@@ -250,7 +256,7 @@ async def _verify(driver: DryRun, events: Sequence[Stored], result: Verification
                 found += _contradictions(stored, "it failed with unusable_sum, but its uploads and sums give a model")
         for check in checks:
             replayed = check(stored, ignored_outcome)
-            # A check returns the recorded event itself if it cannot judge it.
+            # A check returns the very object that it got if it cannot judge the event.
             if replayed is not data:
                 found += _contradictions(stored, replayed)
         # Recomputing and replaying can find the same problem.
@@ -331,13 +337,18 @@ def _contradictions(stored: Stored, replayed: object) -> Iterator[Problem]:
 
 
 async def _recompute(driver: DryRun, aggregation: RoundAggregation, result: Verification) -> ModelPublished | None:
-    """Aggregate the updates of a closed round again, and return the event with its model."""
+    """Aggregate the updates of a closed round again, and return the event with its model.
+
+    Return None if the round has not closed, already has a model, or has failed. If the aggregation itself gives no
+    model, add a problem and return None.
+    """
     if aggregation.state.closed is None or aggregation.is_over:
         return None
     result.models += 1
     decision = await driver.last_event(aggregation)
     if isinstance(decision, ModelPublished):
         return decision
+    # Instead of an event, ``last_event`` can return the text of the error that prevents one.
     reason = decision.reason if isinstance(decision, RoundFailed) else decision
     text = f"round {aggregation.state.round}: its model cannot be recomputed: {reason}"
     result.problems.append(Problem("object", text))
@@ -366,6 +377,7 @@ async def _check_round(
     if state.round < result.first_round:
         return
     spec = await _document(objects, result, f"{where}: the spec", state.plan.spec, TaskSpec)
+    # The spec has the settings that clients got for this round, including the helpers' signed statements.
     if spec and budget.contradicts(state.plan, spec):
         text = f"{where}: clients got another norm or other statements than the events have"
         result.problems.append(Problem("protection", text))

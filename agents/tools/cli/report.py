@@ -3,8 +3,6 @@
 ``saved_report.py`` writes the files. It returns the ``report``, which is the content of report.json, and the ``view``,
 which is the run's state after its events. The summary is a table of rounds with lines on the results. A *fit* is a
 statistical model, such as a regression, and gets the table of its coefficients instead.
-
-A report's ``real_users`` are sites: institutions that keep their data, and score each model themselves.
 """
 
 from __future__ import annotations
@@ -89,7 +87,11 @@ async def make_report(
     users: UserResults | None = None,
     photos: bool = False,
 ) -> None:
-    """Call ``save_report``, and print the run's summary and the paths. ``note`` ends the summary's caption."""
+    """Call ``save_report``, and print the run's summary and the paths of the files.
+
+    ``note`` ends the summary's caption. All other arguments are only passed on, such as ``others``, the runs to
+    compare.
+    """
     saved = await save_report(bus, run, out, clients=clients, others=others, users=users, photos=photos)
     print_warnings(saved.report.warnings)
     is_fit = saved.view.has.coefficients
@@ -118,7 +120,9 @@ def _print_fit(saved: SavedReport) -> None:
         console.print(ruled_table(table.headings, table.rows, "<<>", caption=table.caption or None))
     last_round = max(view.rounds)
     if scored := view.evaluations.get(last_round):
+        # ``images`` counts examples of any type, and ``updated`` is the score of this round's model.
         console.print(f"on {scored.images:,} held-out rows: {measures_text(scored.updated)}", soft_wrap=True)
+    # Real users are sites: institutions that keep their data, and score each model themselves.
     if saved.report.real_users:
         print_sites(saved.report, view)
 
@@ -136,8 +140,8 @@ def _print_training(saved: SavedReport, note: str) -> None:
         console.print(advice, soft_wrap=True)
     if timing := timing_in_words(view):
         console.print(timing, soft_wrap=True)
-    # ``merits`` has the rounds that were scored on the same examples as the newest one. The gains and losses by class
-    # need the base model (round 0) among them.
+    # This line shows which classes have gained and lost against the base model, which is round 0. ``compared`` means
+    # that a trained model was evaluated. ``merits`` has the rounds that were scored on the same examples as the newest.
     if result.compared and result.per_class and 0 in view.merits:
         console.print(sides_in_a_line(result.per_class))
     baseline = baseline_in_words(result.per_class)

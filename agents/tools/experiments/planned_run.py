@@ -1,8 +1,6 @@
 """Plan one run of an experiment: its settings, its data, and the digest by which its recording is found again.
 
 The digest includes the source of the strategy, so that a run is simulated again after its strategy has changed.
-``devices`` are the users' simulated phones, while ``Speed.device`` is the processor on which torch trains.
-The text of ``devices`` can name files. ``with_files`` rewrites each part of it that may be such a name.
 """
 
 from __future__ import annotations
@@ -52,6 +50,8 @@ class Speed(NamedTuple):
     ``together`` trains many users in one call, which the torch engine always does.
     """
 
+    # ``device`` is the processor on which torch trains. It is unrelated to ``devices``, the users' simulated phones.
+
     together: bool = False
     engine: str | None = None
     device: str | None = None
@@ -70,9 +70,10 @@ class Speed(NamedTuple):
             raise RunFileError(f"together is true or false, not {self.together!r}")
         # A process that has opened a GPU cannot fork. So check with the CPU here, and let each run open the GPU.
         is_gpu = re.fullmatch(r"mps|cuda(:\d+)?", str(self.device))
-        # The result is the device for torch, or None if onnxruntime trains.
+        # The result is the device for torch, or None if onnxruntime trains. ``devices`` is passed to detect a mix-up.
         device = torch_device(self.engine, "cpu" if is_gpu else self.device, devices)
         if device:
+            # ``together`` makes no difference to torch, so it gets its default.
             return Speed(together=False, engine="torch", device=str(self.device or device))
         return Speed(together=self.together)
 
@@ -110,6 +111,7 @@ def plan_run(
     Args:
         content: settings as in a run file, ``devices``, and those of ``Speed``.
         folder: start of relative paths.
+        preparer: turns the settings into a complete config and the paths of data and model.
 
     Raises:
         RunFileError: a setting is unknown or invalid, or the data are not files.
@@ -120,6 +122,7 @@ def plan_run(
     devices = settings.pop(DEVICES, "")
     if not isinstance(devices, str):
         raise RunFileError(f"{DEVICES} is a name or a file, not {devices!r}")
+    # The text can name several files. ``with_files`` passes each possible name to the function, which may replace it.
     devices = with_files(devices, lambda name: _path_if_file(folder, name))
     speed = Speed(**{name: settings.pop(name) for name in Speed._fields if name in settings})
     prepared = (preparer or RunPreparer()).prepare(RunRequest.from_settings(settings, RUN_FILE, folder))
@@ -139,7 +142,7 @@ def checked_run(label: str, config: RunConfig, sources: RunSources, devices: str
     run = with_digest(PlannedRun(label, config, sources, devices, speed.checked(devices)))
     if sources.code and run.speed.given():
         raise RunFileError("own code replaces the engine", hint="omit together, engine and device")
-    # Only a model with training artifacts has a manifest to compare with the data and the settings.
+    # A regression from sums and a user's own code have no ONNX graph to compare with the data and the settings.
     if config.has_graph:
         check_model(config, sources)
     return run
@@ -178,6 +181,7 @@ def with_digest(run: PlannedRun) -> PlannedRun:
     if labels := _labels_of(config):
         parts["labels"] = labels
     if code := sources.code:
+        # The user's own code trains. Its files, the file of its first model and its interpreter all affect the result.
         files = {name: hashlib.sha256(content).hexdigest() for name, content in code.source.files.items()}
         initial = cached_sha256_of(code.initial) if code.initial else None
         parts["code"] = (files, initial, code.python)

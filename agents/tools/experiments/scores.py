@@ -5,11 +5,7 @@ scores of each round. Those of single classes are in an object for each evaluati
 have two halves: the selection half chooses the best round, and the report half gives its unbiased score.
 
 A *criterion* names one score, such as the loss or the recall of a class. A *curve* has its value for each round, with
-NaN where it is unknown. A *central* baseline trains on all examples in one place.
-
-A ``ScoredRound`` has a round's ``score`` on all held-out examples, its scores on the two ``halves`` if there are any,
-and as ``reported`` that on the report half. In an evaluation, ``updated`` is the round's model, and ``images`` counts
-the held-out examples. *Held-back* examples are different: each user keeps them out of its own training.
+NaN where it is unknown.
 """
 
 from __future__ import annotations
@@ -75,7 +71,8 @@ def read_scores(path: Path) -> RunScores:
         hint = _hint_without_scores(first_start(reader.events))
         raise MalformedRecordingError(f"{path.name} has no finished run with scores", hint=hint)
     scores = replace(scores_of(reader.events, reader.details), recording=path)
-    # If users held back examples, a file beside the recording has their accuracies, which take precedence.
+    # Each user may have kept some own examples out of its training. A file beside the recording then has the accuracies
+    # on these, which replace the estimated ones.
     if measured := read_users(path):
         by_user = tuple(sorted(measured)) if len(measured) <= MAX_USERS else ()
         return replace(scores, users=statistics.fmean(measured), by_user=by_user)
@@ -143,7 +140,8 @@ def scores_of(events: Sequence[Stored], details: Mapping[str, EvaluationDetails]
     evaluated = {data.round: data for data in payloads if isinstance(data, ModelEvaluated)}
     config = started.config
     last = evaluated[max(evaluated)]
-    # Each evaluation has the scores of the base model, and then those of its own round.
+    # ``rounds_in`` returns the scores of the base model, and then those of the evaluation's own round. Each has a
+    # ``score`` on all held-out examples, any scores on the two ``halves``, and as ``reported`` that on the report half.
     base_round, _ = rounds_in(last)
     rounds = [base_round, *(own_round for _, own_round in map(rounds_in, evaluated.values()))]
     best = best_round(rounds)
@@ -154,6 +152,7 @@ def scores_of(events: Sequence[Stored], details: Mapping[str, EvaluationDetails]
         )
     length = last.round + 1
     cost = RunCost.of(events)
+    # A central baseline trains on all examples in one place, so it has no users and no traffic.
     is_central = started.partition == CENTRAL
     criteria = [*map(Criterion, CRITERIA), config.criterion]
 
@@ -182,18 +181,19 @@ def scores_of(events: Sequence[Stored], details: Mapping[str, EvaluationDetails]
     reported = {}
     if best.halves:
         reported = of_classes.reported | curves({scored.round: scored.reported for scored in rounds})
-    # A run has stalled if early stopping ended it as soon as ``stop_after`` allowed, and no round beat the base model.
-    # A merit is a score for which more is better, and the first one is the base model's.
+    # Early stopping ends a run after ``stop_after`` rounds without a gain. The run has stalled if these were its very
+    # first rounds. A merit is a score for which more is better, and ``merits[0]`` is the base model's.
     merits = [config.criterion.merit(scored.halves.selection) for scored in rounds if scored.halves]
     has_gain = any(merit > merits[0] for merit in merits)
     stopped_at_first_chance = 0 < last.round < config.rounds and last.round == config.stop_after
+    # A simulation can imitate the speed of phones. This text names them, and its times are then virtual.
     devices = started.simulated.devices if started.simulated else ""
     return RunScores(
         seed=config.seed,
         task_type=config.kind,
         model=last.model,
         dataset=started.dataset.sha256,
-        held_out=last.images,
+        held_out=last.images,  # This counts examples of any type.
         curves=of_classes.curves | curves({scored.round: scored.score for scored in rounds}),
         best_round=best.round,
         reported=reported,
@@ -234,6 +234,7 @@ class _ClassScores(NamedTuple):
 
 
 def _class_scores(details_by_round: Mapping[int, EvaluationDetails], last_round: int) -> _ClassScores:
+    """Collect the curves of each class. In the details, ``updated`` has the results of the round's own model."""
     on_all = {}
     on_half = {}
     for number, details in details_by_round.items():

@@ -3,11 +3,6 @@
 The site locks its folder, and connects to the gateway of the coordinator. Four tasks then run side by side: the
 WebSocket client receives training tasks, ``DataWatch`` notices changed files, ``SummaryOffer`` sends the summary of the
 data, and a loop polls the gateway for the runs that name the site. ``RunRoster`` adds a task for each of these runs.
-The *book* stores in the site's folder which runs (*studies*) were requested, and what the site's operator has decided.
-
-Three objects describe the operator's choices. ``setup`` has the options for the data, including any privacy ``budget``,
-whose *ledger* records what was spent. ``policy`` is the masking and noise that a run must offer. ``site.terms.limits``
-lists, as texts, the options that restrict what the site sends.
 """
 
 from __future__ import annotations
@@ -70,6 +65,7 @@ async def serve_site(
     """Run a site until it is cancelled, or until ``only_run`` has ended.
 
     Args:
+        setup: the operator's options for the data, including any privacy budget.
         folder: gets the log of all messages, and a folder for each run.
         open_learner: creates the object that trains and evaluates for one run.
         data: tracks which version of the site's files may be used.
@@ -82,6 +78,7 @@ async def serve_site(
     """
     async with contextlib.AsyncExitStack() as stack:
         sent = stack.enter_context(_locked_log(folder))
+        # The book stores in the folder which runs (studies) were requested, and what the site's operator has decided.
         _choose_asking(StudyBook(folder), asks)
         _keep_budget(setup.budget, folder)
         # A secret in the folder keeps the coordinator from computing the random numbers of the site's own code.
@@ -103,7 +100,8 @@ async def serve_site(
             open_learner=open_learner,
             data=data,
         )
-        # The operator may have forgotten an option that limits what the site sends, such as ``--without``.
+        # ``limits`` lists the options that restrict what the site sends, such as ``--without``. The operator may have
+        # forgotten one since the last start.
         for option in site.book.dropped_limits(site.terms.limits):
             log.warning("this site had %s at its last start, and now runs without that option", option)
 
@@ -131,6 +129,7 @@ def _keep_budget(budget: Budget | None, folder: Path) -> None:
     """Store the privacy budget of ``--epsilon``, note a changed ε in the audit trail, and log how much is left."""
     if budget is None:
         return
+    # The ledger records the budget and what was spent. It is absent until the first start with ``--epsilon``.
     earlier = Ledger.of_site(folder)
     if earlier is None and has_answered(folder):
         log.warning("this site has answered without noise before, and --epsilon cannot take that back")
@@ -182,6 +181,7 @@ async def _introduce(gateway: SiteGateway) -> SiteRuns:
 
 async def _serve(address: Address, site: SiteContext, listed: SiteRuns) -> None:
     """Run the site's tasks until one of them raises an error or ``OnlyRunEnded``."""
+    # The summary describes the site's data to the coordinator. It is updated once now, and later by ``offer.serve``.
     await site.data.begin()
     offer = SummaryOffer(site, listed)
     await offer.update()
@@ -205,6 +205,7 @@ def _runs_to_resume(site: SiteContext) -> list[str]:
     """Return the runs to follow even if the gateway does not list them. They may have ended while the site was away."""
     # A run's working folder exists from the site's consent until the model is exported.
     joined = [path.parent.name for path in site.folder.glob(f"*/{WORK}*")]
+    # The site has refused these runs or waits to join them, and the book has not recorded their end.
     waiting = [request.name for request in site.book.requests() if request.progress == OPEN]
     return [site.only_run] if site.only_run else joined + waiting
 
@@ -218,6 +219,7 @@ async def _watch_list(gateway: SiteGateway, runs: RunRoster, listed: SiteRuns, o
         failures_before = gateway.failures
         # The gateway should answer only after a change. The pause prevents a busy loop if it answers at once.
         await asyncio.sleep(FIRST_PAUSE_S)
+        # ``patiently`` repeats this long poll during an outage. ``gateway.failures`` counts failed requests.
         listed = await patiently(partial(gateway.site_runs, waits=True))
         # Another list or an outage can mean that the coordinator was restored from a backup. Runs that the site has
         # left can then be open again, which ``review`` checks.

@@ -5,9 +5,11 @@
  * is drawn. Its base class keeps what the gateway, the server of the dashboard, has reported. A report is the same
  * dashboard in a single file, without a gateway.
  *
- * Each opened run has a `Playback`, which derives its state (`view`) from its events (`entries`). It `isRead` once it
- * has processed the run's past events, and `isLive` unless a replay shows an earlier moment. A feed is the connection
- * over which the gateway sends these events. A run from a recording (a file of events) has no feed.
+ * The events of a run reach the screen in these steps:
+ * 1. A component calls `run`, which creates the run's `Playback`, and a feed: the connection that delivers its events.
+ * 2. The feed adds them to the playback's `entries`. A run from a recording (a file of events) needs no feed.
+ * 3. `#process` lets the playback apply them to its `view`, the state of the run.
+ * 4. `changed` schedules a drawing.
  */
 import type { FunctionComponent } from 'preact';
 import { type GatewayApi, GatewayError } from '../gateway/api';
@@ -68,7 +70,7 @@ export interface OpenRun extends ReportParts {
   readonly object: (ref: Ref) => Promise<Uint8Array<ArrayBuffer> | null>;
 }
 
-/** Return true if neither the gateway nor an opened file has this run. */
+/** Return true if neither the gateway nor an opened file has this run. `isUnknown` is the gateway's "no such run". */
 export const isMissing = ({ playback, feed }: OpenRun): boolean =>
   playback.entries.length === 0 && (feed === null || feed.isUnknown);
 
@@ -133,7 +135,7 @@ export class Model extends GatewayState {
     this.route = parseRoute(location.hash);
   }
 
-  /** Return the time that a view of a run shows: now, or that of its last event if it shows the past. */
+  /** Return the time that a run's page shows: now if it `isLive`, or during a replay that of the last applied event. */
   timeOf({ isLive, view }: Playback): number {
     return isLive ? this.now() : Date.parse(view.last_at ?? '');
   }
@@ -163,6 +165,7 @@ export class Model extends GatewayState {
       this.opened.get(name)!.feed!.close();
       this.opened.delete(name);
     }
+    // The new view may need other lists. This makes a poll due, which `tick` then sends.
     this.pollSoon();
     this.#process();
     this.tick();
@@ -222,7 +225,7 @@ export class Model extends GatewayState {
     if (this.api === null)
       throw new GatewayError('unreachable', 'The dashboard was opened from a file and has no gateway.');
     const answer = await request(this.api);
-    // The request may have started a run.
+    // The request may have started a run. The flag makes the next poll fetch the runs, even if the view shows no list.
     this.isRunListOld = true;
     this.pollSoon();
     this.tick();
@@ -290,7 +293,8 @@ export class Model extends GatewayState {
     const { route } = this;
     // The page for own examples chooses its run itself, so any opened run may be on screen there.
     const isShown = route.view === 'own' || runsOf(route).includes(playback.run);
-    // Read all existing events first: the last evaluation can follow the end of a cancelled run.
+    // `isRead` means that all existing events are processed. Wait for that, because the last evaluation can follow the
+    // end of a cancelled run.
     const ended = playback.isLive && playback.isRead && playback.view.finished_at !== null;
     // `refused` means that the gateway has rejected this tab's token.
     if (ended || !isShown || !this.#isVisible || this.link.state === 'refused') return false;
@@ -331,6 +335,7 @@ export class Model extends GatewayState {
   /** Open the replay of a run, or close it and return to the present. */
   toggleReplay(playback: Playback): void {
     this.replayed = this.isReplaying(playback) ? null : playback;
+    // A replay also opens at the present. Its controls then call `seek` with earlier positions.
     this.seek(playback, null);
   }
 

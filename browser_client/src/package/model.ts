@@ -31,6 +31,7 @@ export class Model {
   /** Asks the gateway of a shared model for its newest version. */
   #newest: (() => Promise<SharedModel>) | null = null;
 
+  /** JavaScript ignores `private`, so the check catches a page that calls `new Model(…)` itself. */
   private constructor(calls: unknown) {
     if (!(calls instanceof WorkerCalls)) throw new FedbusError('options', 'write `await Model.load(…)`');
     this.#calls = calls;
@@ -47,12 +48,13 @@ export class Model {
     const gateway = Gateway.at(address, token);
     // The survey lists the runs that the token can access.
     const { run } = onlyRun(await gateway.survey());
+    // `shared` describes the current version of the weights. `source` says where the run's model files are.
     const shared = await gateway.model(run);
     const source = await gateway.sourceOf(run, shared.artifacts);
     const model = await Model.#open(settings, { ...source, shared }, options);
-    // Let a `Client` in this page reuse the worker to encode a visitor's labelled examples, which saves starting
-    // another. With the option `classes`, the worker would number the labels differently from the run, so it is not
-    // offered.
+    // A `Client` is the package's class for training with a website's visitor. It can borrow this worker to encode the
+    // visitor's examples, which saves starting another. With the option `classes`, the worker would number the labels
+    // differently from the run, so it is not offered.
     if (!('classes' in options)) readyWorkers.set(model.#calls, source);
     // A `Client` may open these files before the visitor's consent, because that needs no large download any more.
     downloadedArtifacts.add(shared.artifacts.sha256);
@@ -64,6 +66,7 @@ export class Model {
   static async #open(settings: ReturnType<typeof engineSettings>, sent: Source, options: LoadOptions): Promise<Model> {
     const { classes } = options;
     const modelUrls = typeof sent === 'string' ? [sent] : [];
+    // If the page's Content-Security-Policy blocks one of these URLs, all calls fail with an explanation.
     const calls = new WorkerCalls([...Object.values(settings.renamed!), ...modelUrls]);
     try {
       // Copy the array, because it may be a framework's proxy, which cannot be posted to a worker. Any other value is
@@ -90,6 +93,7 @@ export class Model {
 
   /** Return the most probable classes of each example, the best first. */
   async predict(examples: Examples, options: PredictOptions = {}): Promise<Prediction[][]> {
+    // `sendable` converts the examples for posting. `call` takes the promise, so that calls keep their order.
     const request = sendable(examples).then((sent) => ({ examples: sent, top: options.top }));
     return this.#calls.call('predict', request, options);
   }

@@ -60,7 +60,7 @@ export interface TaskInputs {
   readonly layers?: FrozenLayers | null;
   /** Largest number of examples to process between two reports of progress. By default, the task type's limit. */
   readonly atOnce?: number;
-  /** Largest number of values in the model's inputs that are kept. Tests set it. */
+  /** Most values of the model's inputs that stay in memory from the prediction for the training. Tests set it. */
   readonly keptValues?: number | undefined;
 }
 
@@ -115,6 +115,7 @@ async function predictAll(
 ): Promise<Features> {
   const { task, shard, layers = null, keptValues } = inputs;
   const atOnce = Math.min(taskType.predictBatchSize, inputs.atOnce ?? Infinity);
+  // Features are the inputs of the trainable layers: the examples after any frozen layers.
   const features = new Features(engine, layers, shard, atOnce, reporter.reportIfLate, keptValues);
   let mismatched = 0;
   for (let start = 0; start < shard.count; start += atOnce) {
@@ -167,11 +168,12 @@ export async function runTask(
   const steps = new TrainingSteps(shardFeatures, () => shard.batches(chosen, task, spec), areStepsReused);
   // This total is only for the progress. Each chosen example comes with `augmentations` altered copies.
   const toTrain = chosen.length * (1 + spec.augmentations) * passes;
-  // `CorrectedSteps` adds to the engine's plain SGD: momentum, weight decay, the `drift` of SCAFFOLD (the server's
-  // minus the user's control variate, with zeros for null), and the `pull` of FedProx towards the round's model. It is
-  // used only if the spec asks for one of these, and then holds the current parameters itself.
+  // The drift is SCAFFOLD's correction: the server's minus the user's control variate, with zeros for null.
   const drift = spec.has_control ? difference(control, state, base.length) : null;
+  // FedProx pulls the parameters towards the round's model.
   const pull = { strength: spec.proximal, anchor: base };
+  // If the spec asks for drift, pull, momentum or weight decay, `CorrectedSteps` adds them to the engine's plain SGD.
+  // It then holds the current parameters itself.
   const corrected = correctsSteps(spec) ? new CorrectedSteps(engine, spec, base, pull, drift) : null;
   const hasPlainSteps = spec.ditto === 0 && corrected === null;
   // After the misclassified examples, a task may rehearse those that the model gets right, so that it forgets less.
@@ -185,6 +187,7 @@ export async function runTask(
   const losses: number[] = [];
   let trained = 0;
   for await (const { examples: countedExamples, features, targets } of planned) {
+    // A repetition is recognised only by its count of 0 examples.
     const isJoined = joinsRepetitions && countedExamples === 0;
     const loss = isJoined ? await engine.trainSummed!(features, targets) : await trainer.trainStep(features, targets);
     losses.push(loss);

@@ -1,21 +1,18 @@
 """Lead a fit with noise through a fixed plan of rounds, each of which spends a share of the sites' privacy budget.
 
-The fit is a regression whose sites add noise to their sums, for the differential privacy of each row. Its first rounds
-count the values of each column, to place the knots of the features. Then it twice measures a Hessian, and takes a
-series of gradient steps with it. The result is the average of the second series.
+The fit is a regression whose sites add noise to their sums, for the differential privacy of each row. Each round of the
+plan is a ``Stage`` of one of three kinds:
+
+1. "counts": the first rounds count each column's values at *knots*, which are categories or points on a numeric axis.
+   The model's features follow from these histograms.
+2. "hessian": one round measures the Hessian at the present coefficients.
+3. "gradient": a series of rounds each measure a gradient, and take a step with that Hessian.
+
+Steps 2 and 3 run twice, and the result is the average of the second series.
 
 In each round, every site calls ``sums``, and the aggregator calls ``solve`` with the noisy total. Unlike the exact fit,
 this one does not start over when a site is absent, because the budget cannot be spent twice.
-
-A ``Study`` lists the input variables and the label. A ``Stage`` is one round of the plan, with its ``share`` of the
-budget and its ``kind``: "counts", "hessian" or "gradient". Values of ε do not add up, so the shares divide a *cost*
-that does (``cost_of``). Between rounds, the model's bytes carry a ``NoisyState`` with these fields:
-
-- ``stage``: the number of finished rounds, and so the index of the next ``Stage``.
-- ``histograms``: for each variable, a count at each *knot* (a category or a point on its axis), and of missing values.
-- ``rows``: the estimated number of rows. ``missed`` names the sites that were absent from any round.
-- ``predictor``: the features and their present coefficients. The sites multiply their Hessian by its ``hessian_scale``.
-- ``curvature``: the newest Hessian, and the gradients that were measured since.
+All progress is kept in a ``NoisyState``, which travels inside each round's model.
 """
 
 from __future__ import annotations
@@ -82,8 +79,8 @@ class NoisyFit(Fit[Rows]):
 
     def noise_in(self, share: float, absent: int = 0) -> float:
         """Return the standard deviation of the noise in a total that costs this share of the budget."""
-        # A site's variance is inverse to the cost, so each adds 1 / sharing of what ε needs. The variances of the sites
-        # that are present add up.
+        # Values of ε do not add up, so the shares divide a cost that does. A site's variance is inverse to that cost,
+        # so each adds 1 / sharing of what ε needs. The variances of the sites that are present add up.
         return deviation_for(cost_of(self.epsilon) * share * self.sharing) * math.sqrt(self.sites - absent)
 
     def fewest_rows(self, study: Study, absent: int = 0) -> int:
@@ -98,12 +95,13 @@ class NoisyFit(Fit[Rows]):
 
     def start(self, study: Study) -> Solved:
         """Return the base model. Raise FitFailedError if the study is too large, or has survival times."""
+        # The study lists the input variables and the label. Only survival times come with an ``event`` column.
         if study.event:
             raise FitFailedError(
                 "noise cannot protect survival times, because each row changes the sums of all earlier ones",
                 hint="predict whether the event has happened within a fixed time, or choose sites without --epsilon",
             )
-        # The size has to fit even with the simplest curves.
+        # Even the simplest curves, with two knots, must stay within the limit for coefficients.
         failures.check_size(study, _coefficients(study, knots=2) if self.exact.has_curves else 0)
         base = self.exact.start(study)
         first_state = state_of(read_model(base.model))
@@ -122,6 +120,8 @@ class NoisyFit(Fit[Rows]):
         parent = read_model(model)
         study = parent.study
         state = state_of(parent)
+        # ``state.stage`` counts the finished rounds. From the update below on, it includes the present one.
+        # ``missed`` collects the sites that were absent from any round.
         stage = self.stages[state.stage]
         state = state.model_copy(update={"stage": state.stage + 1, "missed": tuple(sorted({*state.missed, *absent}))})
         if stage.kind == "counts":
@@ -129,9 +129,8 @@ class NoisyFit(Fit[Rows]):
         # The design derives the features of each input from the histograms.
         design = design_of(self.exact.name, study, state)
         sums = StepSums.unpacked(total)
-        # ``sums.main`` is the gradient or the Hessian's triangle. The sites send it times ``MAIN_WEIGHT``, beside their
-        # number of ``rows`` and squared residuals (``squares``). Unpacking divides it, and so its noise, by that
-        # weight.
+        # ``sums.main`` is the gradient or the Hessian's triangle. The sites multiply it by ``MAIN_WEIGHT`` before they
+        # add noise. Unpacking has divided it, and so its noise, by that weight.
         noise = self.noise_in(stage.share, len(absent)) / MAIN_WEIGHT
         if stage.kind == "hessian":
             return self._solved(study, _with_hessian(design, state, sums, noise, tuple(absent)))
@@ -180,10 +179,12 @@ class NoisyFit(Fit[Rows]):
         """Return the model after a gradient: the next step, or after the last gradient of a series their average."""
         assert state.predictor is not None
         assert state.curvature is not None
+        # ``predictor`` holds the present coefficients. ``curvature`` holds the newest Hessian, and the gradients since.
         remaining_gradients = [*takewhile(lambda stage: stage.kind == "gradient", self.stages[state.stage :])]
         steps = Steps(design, state.curvature, planned=len(state.curvature.gradients) + len(remaining_gradients))
         coefficients = steps.next_coefficients() if remaining_gradients else steps.estimate()
-        # After a series, the next Hessian is measured near the optimum, where it needs another scale.
+        # Sites scale their Hessian so that a typical row nearly reaches the bound on its contribution. After a series,
+        # the next Hessian is measured near the optimum, where that takes another scale.
         scale = state.predictor.hessian_scale if remaining_gradients else design.second_hessian_scale()
         changes = {"coefficients": tuple(coefficients.tolist()), "hessian_scale": scale}
         state = state.model_copy(update={"predictor": state.predictor.model_copy(update=changes)})
@@ -197,7 +198,7 @@ class NoisyFit(Fit[Rows]):
 
 
 def noisy_fit_of(config: RunConfig) -> NoisyFit | None:
-    """Return the fit of a run whose sites add noise."""
+    """Return the run's fit if its sites add noise, and otherwise None."""
     if config.fit is None or config.row_epsilon is None:
         return None
     return NoisyFit(fit_named(config.fit), config.row_epsilon, config.users, config.noise_sharers)
@@ -232,7 +233,8 @@ def _with_hessian(
     measured = symmetric_of(sums.main) / scale
     # By Wigner's semicircle law, this is the largest eigenvalue of the noise.
     largest_noise = noise / scale * math.sqrt(2 * len(measured))
-    # The histograms count the rows with less noise, but only as long as the sites stay the same.
+    # ``state.rows`` was estimated from the histograms, with less noise than this round's ``sums.rows``. But it holds
+    # only if no site was ever absent. Otherwise this round's number counts, with a floor against its noise.
     rows = max(sums.rows, state.rows / _MOST_ENLARGED) if state.missed else state.rows
     hessian = triangle_of(design.cleaned(measured, largest_noise, rows))
     curvature = Curvature(hessian=tuple(hessian.tolist()), noise=largest_noise, rows=rows, absent=absent)
@@ -251,7 +253,7 @@ def _with_gradient(state: NoisyState, sums: StepSums, noise: float, absent: tupl
         at=state.predictor.coefficients,
         values=tuple(np.asarray(sums.main * enlarged).tolist()),
         noise=noise * enlarged,
-        squares=sums.squares * enlarged,
+        squares=sums.squares * enlarged,  # This is the sum of the squared residuals.
         enlarged=enlarged,
     )
     curvature = curvature.model_copy(update={"gradients": (*curvature.gradients, gradient)})

@@ -1,14 +1,16 @@
 """Find the distribution of each variable from noisy counts. Each round moves a number's knots to its quantiles.
 
-With differential privacy, a site cannot send quantiles. It sends a noisy count for each *knot*, to which the values
-near that knot contribute, and a last count for *gaps*, which are missing values. ``noise`` is the standard deviation of
-one pooled count. So ``counts[:-1]`` belong to the knots, and ``counts[-1]`` to the gaps. ``asked`` is the histogram
-whose knots the server sent to the sites. A count is *clear* if it is too large to be mere noise.
+With differential privacy, a site cannot send quantiles. So the server sends it a histogram with *knots*, which are
+points on the variable's axis (``asked``). The site returns a noisy count for each knot, and a last count for *gaps*,
+which are missing values. A value between two knots counts partly for each.
 
-A variable with categories keeps one knot for each, and its counts are ``averaged`` over the rounds. For a number, a
-round drops the empty knots (``clear_knots``), and then chooses those of the next round (``refined``).
-A value between two knots counts partly for each. The *schema* is what is public about a ``Variable`` beforehand: its
-categories (``levels``), or its rough mean and standard deviation (``centre`` and ``spread``).
+``fit.py`` begins with ``first_histogram``, and divides each round's total with ``split_counts``. Then:
+
+- A variable with categories keeps one knot for each. Its counts are ``averaged`` over the rounds, and go through
+  ``clear_levels`` after the last one.
+- A numeric variable loses its empty knots in ``clear_knots``. If another round follows, ``refined`` chooses new knots.
+
+``noise`` is always the standard deviation of one count in the total of all sites.
 """
 
 from __future__ import annotations
@@ -35,8 +37,8 @@ _COMMON_VALUES = (0.0, 1.0)
 _CLEAR_KNOT = 1.5
 _CLEAR_GAPS = 3.0
 _CLEAR_LEVEL = 1.0
-"""Multiples of the noise above which the count of a number's knot, of the gaps, or of a category is clear. Most columns
-have no gaps, so a count of gaps needs the strongest evidence."""
+"""A count is *clear* if it is too large to be mere noise. These are the multiples of the noise that it must exceed at a
+numeric knot, for the gaps, and for a category. Most columns have no gaps, so gaps need the strongest evidence."""
 _ROWS_PER_KNOT = 4.0
 """The rows that a new knot should have, in deviations of the noise."""
 _ROUNDING_SHARE = 0.5
@@ -44,12 +46,12 @@ _ROUNDING_SHARE = 0.5
 
 
 def fixed_knots(variable: Variable) -> int:
-    """Return the number of a variable's values if the schema names them all, or else 0."""
+    """Return the number of a variable's categories (``levels``), or 0 for a numeric variable, whose knots move."""
     return 2 if variable.is_yes_no else len(variable.levels)
 
 
 def first_histogram(variable: Variable) -> Histogram:
-    """Return the knots of the first round, which follow from the schema."""
+    """Return the first round's knots, from the rough mean and standard deviation in the table's public schema."""
     if fixed_knots(variable):
         return Histogram(knots=tuple(range(fixed_knots(variable))))
     knots = variable.centre + variable.spread * np.array(_FIRST_KNOTS)
@@ -78,6 +80,7 @@ def rows_in(counts: Sequence[Floats]) -> float:
 
 def averaged(asked: Histogram, counts: Floats, rounds: int) -> Histogram:
     """Return the mean counts of ``rounds`` rounds. ``asked`` has the mean so far, and ``counts`` the latest round."""
+    # In the first round, ``asked`` has no counts yet.
     earlier = np.array(asked.counts or counts)
     return Histogram(knots=asked.knots, counts=tuple(earlier + (counts - earlier) / rounds))
 

@@ -3,7 +3,6 @@
  *
  * A criterion is the key of a measure, such as `loss` or `auc`, and a run chooses its best round by the one in
  * `best_by`. `DEFAULT_CRITERION` is the main metric of the run's task type (`kind`): accuracy, or R² for regression.
- * `keptRounds` lists a run's evaluated models in order, beginning with the base model from before the first round.
  */
 import type { ComponentChildren, JSX } from 'preact';
 import { areComparable, bestRound, isIndependent, keptRounds, resultOf, type ScoredRound } from '../../runs/best';
@@ -42,17 +41,20 @@ export function Results({ names, runs }: Compared): JSX.Element {
 
 /** Yield the rows with the latest scores, the gain over the base model, and the best model. */
 function* scoreRows(views: readonly RunView[]): Generator<ComparedRow> {
+  // This is the displayed name of the main metric, or the word "score" if the runs have different ones.
   const metricName = sharedName(views.map(({ kind }) => kind));
   const latest = (criterion: string): string[] => views.map((view) => latestText(view, criterion));
   if (views.some(isMeasuredOnHalf)) yield { name: 'measured on', cells: views.map(examplesText) };
   yield { name: `latest ${metricName}`, cells: latest(DEFAULT_CRITERION).map(emphasised) };
-  // The name is "score" if the runs have different main metrics. Their changes then have no common unit.
+  // Changes of different metrics have no common unit. That case is recognised only by the displayed name.
   const unit = metricName === 'score' ? 'change' : metricOf(views[0]!.kind).unitOfChange;
   yield { name: `${unit} vs. base model`, cells: views.map(gainText) };
 
+  // `criteriaOf` lists what any of the runs measures, except the loss. That gets a row only if a run chooses by it.
   const further = criteriaOf(views).filter((criterion) => criterion !== DEFAULT_CRITERION);
   if (views.some(({ best_by }) => best_by === 'loss')) further.unshift('loss');
   for (const criterion of further) {
+    // The row is shared by runs of any task type, so it takes the name that the default type has for the measure.
     yield { name: `latest ${metricBy(criterion, DEFAULT_KIND).name}`, cells: latest(criterion) };
   }
   const isByAccuracy = views.every(({ best_by }) => best_by === DEFAULT_CRITERION);
@@ -81,11 +83,13 @@ const isMeasuredOnHalf = (view: RunView): boolean => keptRounds(view).some((scor
 const examplesText = (view: RunView): string =>
   isMeasuredOnHalf(view) ? 'half of the held-out examples' : 'all held-out examples';
 
+/** Return a model's result. `valueIn` needs `best_by`, as scores cover only the class that it names. */
 function valueOf(view: RunView, model: ScoredRound | undefined, criterion: string): number | null {
   return model === undefined ? null : valueIn(resultOf(view, model), criterion, view.best_by);
 }
 
 function latestText(view: RunView, criterion: string): string {
+  // `keptRounds` lists the evaluated models in order, beginning with the base model from before the first round.
   const value = valueOf(view, keptRounds(view).at(-1), criterion);
   return metricBy(criterion, view.kind).text(value);
 }
@@ -101,7 +105,7 @@ function gainText(view: RunView): string {
   return metricOf(view.kind).change(latest - base);
 }
 
-/** Format the value by which the run has chosen its best model, and name that model. */
+/** Format the best model's value, and name that model. Set `namesMetric` if the row's heading lacks the measure. */
 function bestText(view: RunView, namesMetric: boolean): string {
   const best = bestRound(view);
   if (best === null) return NONE;
@@ -111,6 +115,7 @@ function bestText(view: RunView, namesMetric: boolean): string {
   return namesMetric ? `${metric.name} ${text}` : text;
 }
 
+/** Count the users, or in a run with a website's visitors those who have sent an update (`totals`). */
 const usersText = ({ users, visitors }: RunView): string =>
   visitors ? quantity(visitors.totals.size, 'visitors') : counted(users);
 

@@ -2,13 +2,11 @@
  * The card in which a person trains a run's model on examples from this device. It shows the model's prediction for
  * each example, and the person corrects it before training. images.tsx, rows.tsx and texts.tsx add the examples.
  *
- * `list.chosen` contains the added examples, and `list.shard` their bytes for the training worker, or null while they
- * are being converted. `guesses` has for each example its most probable classes, the best first.
- *
- * Three things decide whether the tab may train on them:
- * - The run's terms say how it masks updates and how much noise it adds. They are null if it does neither.
- * - Its offer is the result of verifying those terms, and has the state `open` if that has succeeded.
- * - The policy is the least protection that the person demands.
+ * The examples go through these steps:
+ * 1. They are added to `list.chosen`. `list.shard` gets their bytes for the worker, and is null during that conversion.
+ * 2. The model predicts them. `guesses` is null until then, and later has each one's probable classes, the best first.
+ * 3. A click on "Train" hands them to the tab's training client, which uses them once per round.
+ * 4. "Stop using them" ends that. So does any edit of the list, which sets `wasEndedByEdit`.
  */
 import type { ComponentChildren, JSX } from 'preact';
 import { useContext } from 'preact/hooks';
@@ -52,16 +50,19 @@ interface Props<Item> {
 
 export function OwnTraining<Item>(props: Props<Item>): JSX.Element {
   const { run, noun, list, classes, onFiles, onCardFiles, children } = props;
-  // `participation` is the training client of this browser tab, once its code has loaded.
+  // `useModel` returns the dashboard's state. `participation` is this tab's training client, once its code has loaded.
   const dashboard = useModel();
   const name = run.playback.run;
   const participation = dashboard.tab?.participation ?? null;
   const { guesses, status } = useGuesses(run, list.shard);
   const hasEnded = run.playback.view.finished_at !== null;
+  // This compares `list.chosen` by identity with the array that the person has agreed to train on.
   const isTraining = !hasEnded && dashboard.own.isTraining(name, list);
-  // The page shows the terms of this offer, and a click on "Train" agrees to exactly those.
+  // The offer is `open` once the run's terms are verified. They state its masks and noise, and are null without either.
+  // The page shows these terms, and a click on "Train" agrees to exactly those.
   const offer = useContext(RunOffer);
-  // For a person's own examples, `obstacleOf` also refuses the weak terms that are meant for simulations.
+  // `obstacleOf` compares the terms with the policy, the least protection that the person demands. For a person's own
+  // examples, it also refuses the weak terms that are meant for simulations.
   const areOwnExamples = true;
   const isAcceptable =
     offer?.state === 'open' && !obstacleOf(offer.terms, dashboard.tab!.demands.policy, areOwnExamples);
@@ -69,6 +70,7 @@ export function OwnTraining<Item>(props: Props<Item>): JSX.Element {
   // The training client can still refuse the examples later, as when the run's privacy budget is spent.
   const whyUnused = isTraining ? (participation?.view.ownProblem ?? '') : '';
 
+  // `list` is the hook's key: the handler is registered anew only when the list is another one.
   useDroppedFiles(onFiles, list);
 
   // An example that the person has not labelled takes its predicted class as its label.
@@ -84,6 +86,7 @@ export function OwnTraining<Item>(props: Props<Item>): JSX.Element {
     const examples = { shard: list.shard!, labels: list.labels(classes, predictions) };
     // A token that is limited to one run (`me.run`) counts as public: strangers may have the same one.
     client.trainOn({ ...examples, run: name, terms: acceptableOffer!.terms, isPublic: Boolean(dashboard.me?.run) });
+    // This only records the choice for `isTraining`.
     dashboard.own.train(name, list);
     client.start();
     dashboard.drawNow();
@@ -92,10 +95,12 @@ export function OwnTraining<Item>(props: Props<Item>): JSX.Element {
     dashboard.own.stopTraining();
     dashboard.drawNow();
   };
+  // These are the names of the classes that get a small card of their own within this one.
   const cards = onCardFiles === undefined ? [] : classes;
   const gallery = (card: string | null): JSX.Element => (
     <OwnGallery {...props} {...{ card, cards, guesses, predictions, labels }} />
   );
+  // `isTraining` is what the person has asked for, and `isUsed` whether the client also does it.
   const isUsed = isTraining && !whyUnused;
   const hint = (): string => {
     if (status !== '') return status;

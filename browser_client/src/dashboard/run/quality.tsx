@@ -25,6 +25,7 @@ import { useBaseName } from './base_name';
 import { roundsText } from './progress_text';
 import { type Reading, readingsOf } from './readings';
 
+/** `details` has the results by class, if there are any. `view.has` says what this kind of run can contain. */
 export function Quality({ run, details }: { run: OpenRun; details: ClassResults | null }): JSX.Element {
   const { view } = run.playback;
   const baseName = useBaseName(run);
@@ -85,9 +86,13 @@ function Verdict({ view, reading }: { view: RunView; reading: Reading }): JSX.El
   );
 }
 
-/** Name the model that the card is about: the newest evaluated one, but none after the one that web pages get. */
+/**
+ * Name the model that the card is about, which is the last of `keptRounds`. That is normally the newest evaluated one.
+ * If a run gives an earlier model to web pages (`shared_round`), the later ones are left out.
+ */
 function titleOf(view: RunView): string {
   const round = keptRounds(view).at(-1)?.round;
+  // Without any evaluation, the figure comes from the visitors' reports.
   if (round === undefined) return 'The model, as visitors found it';
   if (round === view.visitors?.shared_round) return 'The model on your pages';
   return wordingOf(view.has).modelTitle(round);
@@ -98,6 +103,7 @@ function Margin({ reading: { metric, value, alternatives } }: { reading: Reading
   const [strongest] = alternatives;
   if (strongest === undefined) return null;
   const change = shownChange(metric, strongest.value, value);
+  // A difference of percentages is given in points. This relies on the "%" in the metric's formatted text.
   const size = metric
     .text(Math.abs(change))
     .replace('%', ' points')
@@ -114,11 +120,13 @@ function Margin({ reading: { metric, value, alternatives } }: { reading: Reading
 /** The figures that say what the score rests on, and what it has cost. */
 function Counts({ view }: { view: RunView }): JSX.Element {
   const shown = keptRounds(view).at(-1);
+  // Sites are institutions that score models on their own data. `pooled` lists by round those in the overall score.
   const scoringSites = shown && view.pooled.get(shown.round);
   const rounds = [...view.rounds.values()];
   const trained = rounds.reduce((sum, round) => sum + round.trained_images, 0);
   // A run has no pace if its rounds wait for visitors, so a typical duration would mean nothing.
   const usual = view.has.pace ? usualSeconds(rounds) : null;
+  // Only a run with masked updates has a privacy budget.
   const spent = view.has.budget ? epsilonSoFar(view) : null;
   // The count is shown for simulated users, whose labels the server has, unless masks hide the updates' figures.
   const countsExamples = view.has.labels && view.has.user_figures;
@@ -156,10 +164,12 @@ function whyNoScore({ playback }: OpenRun): string {
   if (failure) return `${asSentence(failure.reason)} Training does not need scores.`;
   // Only a run with visitors and without held-out examples is never evaluated.
   if (!hasEvaluations(has)) {
+    // Visitors can report right and wrong only for a classifier, and only if no masks hide their figures.
     const reports = has.classes && has.user_figures ? 'Visitors report how often the model is right. ' : '';
     return `${reports}For a score of your own, start a run with held-out examples (--held-out).`;
   }
   if (finished_at !== null) return 'The run ended before a model was measured.';
   if (has.held_out) return 'The base model has yet to be measured.';
+  // The server has no held-out examples, so sites measure the model. An excused one is no longer waited for.
   return 'The score appears when every site has measured the model or is excused.';
 }

@@ -1,9 +1,10 @@
 /**
  * Describes what has become of a visitor's answers, as the page reads it in `client.state.visitor`.
  *
- * An answer is an example that the visitor has labelled, and the ledger is the browser's stored list of them. It has
- * "arrived" once the gateway has accepted an update with it. The `Rule` decides when answers are sent. `model.places`
- * counts the visitors that the current round needs (`count`) and has (`taken`), and is null if no round will follow.
+ * An answer is an example that the visitor has labelled, and the ledger is the browser's stored list of them. Answers
+ * are first `queued`, `sending` or `offline`, or wait for the `nextRound`. They have `arrived` once the gateway has
+ * accepted an update with them, and are `lost` if that can no longer happen. After arrival, the status follows the
+ * model that will include them, from `waiting` through `coming` to `here`.
  */
 import type { SharedModel } from '../../schemas/generated/gateway';
 import type { KeptExample, VisitorState, VisitorStatus } from '../api';
@@ -17,13 +18,18 @@ import { textOf } from './words';
  */
 export type Activity = 'offline' | 'sending' | 'queued';
 
-/** Return the state for the page. `model` is the gateway's description of the run's current model. */
+/**
+ * Return the state for the page. `kept` holds the ledger, if there is one, and the examples' contents. `rule` decides
+ * when answers are sent. `model` is the gateway's description of the run's current model.
+ */
 export function describe(kept: Kept, rule: Rule, model: SharedModel, activity: Activity): VisitorState {
   const { ledger } = kept;
+  // `places` counts the visitors that the current round needs (`count`) and has (`taken`). It is null if none follows.
   const { places } = model;
   const entries = ledger?.entries ?? [];
   const arrivalRounds = entries.map((entry) => rule.arrivedIn(ledger!, entry));
   const underway = entries.filter((_, index) => arrivalRounds[index] === null);
+  // This is one status for all answers together.
   const answers = entries.length > 0 ? fateOf(underway, ledger!, rule, model, activity) : null;
   const missing = places ? Math.max(0, places.count - places.taken) : 0;
   // Report on the next model only once this visitor has nothing more to send in the current round.

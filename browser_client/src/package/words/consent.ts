@@ -3,8 +3,7 @@
  *
  * Two facts decide. With class sums, the device sends sums of its examples' features instead of a change of the
  * weights. With masks, the server can open only totals of several visitors, unless all helpers, who hold the keys,
- * collude with it. `masks.helpers` lists only the helpers other than the operator's own, and `masks.epsilon` is the ε
- * of differential privacy, or null if no noise is added.
+ * collude with it.
  */
 import { DEFAULT_DELTA, LARGEST_USEFUL_EPSILON, VISITOR_ROUNDS } from '../../schemas/generated/constants';
 import type { ConsentFacts } from '../api';
@@ -17,9 +16,11 @@ type Key = keyof typeof CONSENT_WORDS;
 export interface Consent {
   /** What a visitor must know. The other fields are the details. */
   readonly summary: string;
+  /** The line that names the server, and introduces the list `sends`. */
   readonly sendsTo: string;
   readonly sends: readonly string[];
   readonly unprotected: readonly string[];
+  /** What the browser stores, and for how long. */
   readonly keeps: string;
 }
 
@@ -33,6 +34,7 @@ export function consentOf(facts: ConsentFacts, owner: string, wording: Wording<K
   };
   const sent: Key[] = [
     facts.hasClassSums ? 'sendsSums' : 'sendsChange',
+    // The device also reports how well the model did. `sendsEncrypted` refers to the line above it, so keep the order.
     facts.masks ? 'sendsEncrypted' : 'sendsCounts',
     'sendsName',
     'sendsDevice',
@@ -47,17 +49,20 @@ export function consentOf(facts: ConsentFacts, owner: string, wording: Wording<K
 }
 
 function summaryOf({ hasClassSums, masks }: ConsentFacts): Key {
-  // Masks hide nothing from an owner who holds all keys, so the summary does not mention them.
+  // `helpers` omits the server's own helper. If it is empty, the owner holds all keys, so the summary omits the masks.
   const isHiddenFromOwner = masks !== null && masks.helpers.length > 0;
   if (hasClassSums) return isHiddenFromOwner ? 'consentMasked' : 'consentSums';
+  // `epsilon` is null without noise. The only summary for masked weights promises noise, so the plain one applies then.
   return isHiddenFromOwner && masks.epsilon !== null ? 'consentNoise' : 'consentPlain';
 }
 
 /** Return the keys of the sentences about what remains unprotected. */
 function risksOf({ hasClassSums, masks }: ConsentFacts): Key[] {
+  // Without masks, the server can reconstruct examples, and the model can reveal them to other visitors.
   if (masks === null) return [hasClassSums ? 'riskSums' : 'riskChange', 'riskOthers'];
   // Class sums have no noise, and so no budget that would limit the rounds.
   const limit: Key[] = hasClassSums ? [] : ['roundLimit'];
+  // `riskKeys` says that the server can decrypt an update alone, and `riskHelpers` that it needs the helpers for that.
   if (masks.helpers.length === 0) return ['riskKeys', 'riskTiming', ...limit];
   return ['riskHelpers', riskOfTotals(masks.epsilon), 'riskTiming', ...limit];
 }
@@ -76,6 +81,7 @@ function valuesOf({ server, masks }: ConsentFacts, wording: Wording<Key>): Value
   if (masks === null) return common;
   return {
     ...common,
+    // These are the fewest visitors in a total, and the most rounds in which one browser takes part.
     visitors: masks.visitors,
     rounds: masks.rounds,
     helpers: new Intl.ListFormat(wording.language).format(masks.helpers),
