@@ -104,6 +104,7 @@ class Sweep(_Experiment):
         self._results = self._showing(metric)
         # An entry is one combination of settings, with a run for each seed. A dimension is a setting that varies.
         scores = [results.finished(entry) for entry in planned.entries]
+        # The figure has a panel for each column of the sweep's table.
         self._plotted = of_sweep(
             [dimension.name for dimension in planned.dimensions], planned.columns, planned.entries, scores
         )
@@ -156,7 +157,7 @@ class Sweep(_Experiment):
         results = self._results
         if not (measures := measures_of(metric)):
             return results
-        # This call only checks that the runs have the metrics.
+        # This call only checks that the runs have the metrics. It takes groups of runs, and a sweep is one group.
         choose_measure(measures, [[*results.scores.values()]], _ignore)
         return replace(results, sweep=replace(results.sweep, measures=measures))
 
@@ -196,6 +197,7 @@ class Comparison(_Experiment):
         """Return a data frame of pandas, with the results of both methods and their baselines for each seed."""
         columns: dict[str, type] = {"seed": int, "a": float, "b": float, "difference": float}
         columns |= {side.name.lower().replace(" ", "_"): float for side in self._comparison.baselines}
+        # For each seed, ``values`` has the first four columns, and ``central_values`` one for each central baseline.
         rows = zip(self._comparison.values(), self._comparison.central_values(), strict=True)
         return as_frame(ResultTable(columns, [(*row, *central) for row, central in rows]))
 
@@ -212,6 +214,7 @@ class CrossValidation(_Experiment):
     def __init__(self, results: FoldResults, problems: Mapping[str, str]) -> None:
         if (spread := results.spread) is None:
             raise _without_result("no fold has the metric", problems.values())
+        # "folds" means that a curve's band shows the spread over folds, instead of over seeds.
         self._plotted = Plotted({"": results.methods}, "folds")
         self._results = results
         self.problems = dict(problems)
@@ -269,12 +272,14 @@ def sweep(
     if config is not None and (settings or data is not None or model is not None):
         raise TypeError("pass a config or settings, not both")
     preparer = RunPreparer(PreparationListener(watch or _ignore))
+    # These arguments replace the keys of the same name in a sweep file, unless they are None or False.
     changes = {"metric": metric, CENTRAL: central}
     if isinstance(config, str | os.PathLike):
         planned = read_sweep_file(Path(config), short=short, preparer=preparer, changes=changes)
     else:
         content = _shared(settings, data, model) if config is None else _with_names(config)
         planned = sweep_of(with_changes(content, changes), Path(), short=short, preparer=preparer)
+    # Choose the measure that ranks the settings. This also refuses one that the runs will lack, before they start.
     measure = choose_measure(planned.measures, [planned.runs], watch or _ignore)
     progress = simulate_all(planned.runs_by_seed, out, workers, watch, cluster=cluster)
     return Sweep(SweepResults(planned, progress.scores, measure), progress.problems_by_name)
@@ -339,6 +344,7 @@ def compare(
         central=central,
         listener=PreparationListener(watch or _ignore),
     )
+    # A method can name a finished sweep. Its runs are then read from ``earlier_folders``, and not simulated again.
     progress = simulate_all(planned.runs, out, workers, watch, planned.earlier_folders, cluster)
     result = replace(planned, scores=progress.scores, detect=detect)
     # A pair is the two runs of one seed, if both have a result.

@@ -1,16 +1,11 @@
 """Get replies about images from an OpenAI-compatible API, despite its temporary errors and its differences.
 
-``BatchLabeller`` calls ``LabelApi.ask`` for each batch. Each request first reserves its possible cost. If the server
-refuses a parameter, later requests avoid it.
+``BatchLabeller`` calls ``LabelApi.ask`` for each batch. A request passes through four layers:
 
-``LabelApi`` coordinates these objects:
-
-- ``RequestForm`` has the parameters and the most images of a request, as learned from refusals.
-- ``CostBudget.hold`` reserves dollars, between a highest and a lowest useful amount. ``settle`` replaces this ``Hold``
-  by the real cost. ``_facts`` has the model's prices, and gives the cost None if they are unknown.
-- ``Messages`` words errors for the operator. It is unrelated to the chat ``messages`` that ``Prompt`` builds.
-- A ``Reply`` has an *answer* for each image, which is the text that names its class, or else a ``failure``. After
-  ``too_many``, the caller can try fewer images. Its ``problem`` says why the server's text could not be read.
+1. ``ask`` changes the request and sends it again if the server refuses one of its parameters.
+2. ``_attempts`` repeats the same request after temporary errors.
+3. ``_send`` waits for the end of a rate limit, and charges the request to the budget.
+4. ``_exchange`` makes the HTTP call, and parses the reply.
 """
 
 from __future__ import annotations
@@ -75,7 +70,9 @@ class LabelApi:
     """Requests to one model. At most ``concurrency`` of them are in flight.
 
     Args:
-        command: the option names for error messages, and callbacks that show delays. An empty text ends a delay.
+        command: has the calling command's option names for error messages, and two callbacks for its status line.
+            ``on_delay`` gets a sentence before each wait for a retry. ``on_silence`` gets one if requests in flight
+            take unusually long. Each gets "" when that is over.
 
     Attributes:
         requests: number of requests sent.
@@ -99,17 +96,21 @@ class LabelApi:
         self._prompt = prompt
         self._command = command
         self._messages = Messages(settings, model, command)
+        """Words errors for the operator. It is unrelated to the chat messages of a request."""
         self._free = asyncio.Semaphore(concurrency)
         self._blocked_until = 0.0
         """The monotonic time until which a rate limit delays all requests."""
         self._has_answered = False
+        """Whether any reply so far was readable, which proves that the address is right."""
         self._last_reply_at = self._longest_silence_s = 0.0
+        """When the present silence began, and the longest one that ended with a reply. See ``watch_silence``."""
         self._warned: dict[str, float] = {}
         """For each reason of a delay, the time from which it may be logged again."""
         self._stopped_by: FedbusError | None = None
         self._refusal: ApiRefusedError | None = None
         """A refusal that no change of the request avoids. All later calls of ``ask`` raise it."""
         self._facts = read_models(settings.prices).facts(model)
+        """The model's prices. Its ``cost`` returns None if they are unknown, which counts as 0 here."""
         # Local and new models may need many more tokens for an image than estimated. Replies correct this factor.
         self._prompt_factor = 1.0
         self._budget = CostBudget(settings.max_cost, command.max_cost)
@@ -128,8 +129,8 @@ class LabelApi:
         server sends one. A rate limit also delays all other requests. If the server refuses a parameter, the request is
         sent again without it. If it refuses the images, the reply has no answers.
 
-        Args:
-            images: the pixels.
+        The reply's ``answers`` has a text for each image, which names its class. Without answers, ``failure`` is
+        "refused", "failed" for an unreadable reply, or "too_many" if the caller should try fewer images.
 
         Raises:
             CostLimitError: the request may cost more than is left of the limit.
@@ -163,6 +164,7 @@ class LabelApi:
             reraise=True,
         )
         messages = await asyncio.to_thread(self._prompt.messages, images, explain_json=self.form.explains_json)
+        # Estimate the cost of a single request with all images, as if each had the size of the first.
         expected = estimate(len(images), images[0], self._prompt, self._facts, len(images))
         try:
             reply: Reply = await retrying(self._send, messages, parameters, expected)
@@ -207,6 +209,7 @@ class LabelApi:
                 cost = 0.0
             raise
         finally:
+            # Replace the reserved amount by the real cost.
             await self._budget.settle(hold, cost)
 
     async def _set_money_aside(
@@ -214,9 +217,11 @@ class LabelApi:
     ) -> tuple[Mapping[str, Any], Hold]:
         """Set money aside for a request. Return its parameters, with a lower token limit if little money is left.
 
-        The hold should cover the longest reply that the request allows. If the budget has less, it may shrink to the
-        cost of the expected reply, and the token limit shrinks with it. A limit that is fixed needs the full amount.
+        The ``Hold`` is the reserved amount in dollars. It should cover the longest reply that the request allows. If
+        the budget has less, it may shrink to the cost of the expected reply, and the token limit shrinks with it.
+        A token limit cannot be lowered if the operator has set it, or if the model needs tokens for reasoning.
         """
+        # Servers have different names for the token limit. Both values are None if the request has no limit.
         limit_name, tokens = self.form.token_limit(parameters)
         prompt_tokens = math.ceil(expected.prompt_tokens * self._prompt_factor)
         highest_cost = self._facts.cost(prompt_tokens, tokens or expected.completion_tokens) or 0.0
@@ -253,15 +258,17 @@ class LabelApi:
         return reply
 
     def _adapt(self, reply: Reply, images: int, parameters: Mapping[str, Any]) -> Reply:
-        """Return the reply, and adapt later requests if it could not be read."""
+        """Return the reply. If it has a ``problem``, which says why it is unreadable, adapt later requests."""
         if not reply.problem:
             return reply
         reply = replace(reply, problem=self._messages.line(reply.problem))
         log.info("the reply about %d images cannot be read: %s", images, reply.problem)
         if reply.not_json:
+            # The server has ignored the JSON schema, so later prompts describe the format in words.
             self.form.explain_json()
         if reply.is_reasoning:
-            # The model has used up its tokens for reasoning, before it could answer.
+            # The model has used up its tokens for reasoning, before it could answer. The flag makes later errors
+            # advise less reasoning. ``has_raised_limit`` shows the caller that another try may succeed.
             self._messages.thinks_too_long = True
             raised = self.form.allow_more_tokens(parameters, self._prompt.most_answer_tokens(images))
             return replace(reply, has_raised_limit=raised)
@@ -294,6 +301,7 @@ class LabelApi:
                 limit = most_images(error) or len(images) // 2
                 self.form.limit_images(min(limit, len(images) - 1))
             else:
+                # The cause is unknown, so this limit is only a trial. It is undone below if another cause is found.
                 self.form.try_fewer_images(len(images) // 2)
             return Reply(answers=None, failure="too_many")
         if kind == "size" and self.form.allow_fewer_tokens(parameters, self._prompt.most_answer_tokens(len(images))):
@@ -309,6 +317,7 @@ class LabelApi:
                 log.warning("the API refused an image, which gets no label: %s", self._messages.text(error))
                 return Reply(None, "refused", grey_reply.prompt_tokens, grey_reply.completion_tokens)
             # Some servers refuse the parameter ``store``, which asks them not to keep the request, without naming it.
+            # If the grey image passes without it, leave it out from now on.
             plain = {name: value for name, value in parameters.items() if name != STORE}
             if STORE in parameters and await self._reply_about(grey, plain) and self.form.leave_out(STORE, parameters):
                 self.form.restore_limit()

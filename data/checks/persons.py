@@ -5,17 +5,13 @@ examples, such as a patient, a lesion or a machine.
 
 A *user* is a person whom the data declare, for example by `--user`. `person_column` looks for undeclared ones.
 
-A `Survey` holds the training examples followed by the held-out ones. Of each of its columns, `values` has every
-example's number, or the index of its word. `tally` has the `distinct` values in a random sample, with their counts, and
-`content` describes the whole column. A `finding` is a warning with its evidence, advice, and the options that mend it.
-
 To judge a column, the `Survey` sorts a sample of the examples by it, and pairs each with the next. The pairs in
-`column.neighbours.equal` have the same value, and those in `unequal` have adjacent values. There are two measures:
+`column.neighbours.equal` have the same value, and those in `unequal` have adjacent values. In a column of persons, the
+equal pairs resemble each other more than the unequal ones, by one of two measures:
 
-- `survey.explained(pairs)` is the share of the label that the pairs *explain*. It is 1 if the two labels of a pair
-  always agree, and 0 if they agree only by chance.
-- `survey.distances(pairs, others)` has a *distance* for each numeric input, in ascending order. That is how much the
-  input differs within the pairs, where 1 is as much as within the other pairs. The typical distance is their median.
+- The share of the label that pairs *explain* is 1 if their two labels always agree, and 0 if they agree only by chance.
+- The *distance* of a numeric input is how much it differs within the equal pairs, relative to the unequal ones. The
+  typical distance is the median over the inputs.
 """
 
 from __future__ import annotations
@@ -69,7 +65,7 @@ _PERSON_NAME = re.compile(r"(volunteer|respondent|donor|subj|pat|pid|uid|mrn)( ?
 
 
 def find_shared_users(survey: Survey) -> Iterator[Finding]:
-    """Find users, the declared owners of examples, in both parts of data that came already divided.
+    """Find declared users who are in both the training and the held-out data, if these came already divided.
 
     Evidence: the same names of users occur in both sources.
     Limits: the overlap is intended if the model is meant for these same users.
@@ -82,17 +78,20 @@ def find_shared_users(survey: Survey) -> Iterator[Finding]:
     common = len(trained & evaluated)
     if len(trained) >= MIN_USERS and common > MIN_SHARED * len(evaluated):
         evidence = f"{common:,} of {len(evaluated):,} held-out users have training examples too"
+        # The warning's advice is completed by the command-line options that follow it.
         yield finding("users", evidence, "if the model is for new users, hold out whole ones with", *survey.new_split)
 
 
 def find_shared_persons(survey: Survey, column: Column) -> Iterator[Finding]:
-    """Find persons in both parts, unless the options have asked for such a split.
+    """Find persons in both the training and the held-out data, unless the options have asked for such a split.
 
     Evidence: many held-out examples share their value in `column` with a training example.
     Limits: it relies on the guess of `person_column`, and cannot know whether the model is meant for new persons.
     """
+    # Both options hold out some examples of known persons on purpose: a share of each user's, or the newest ones.
     if survey.options.split == "within-users" or survey.options.latest:
         return
+    # `values` has each example's number, or the index of its word.
     held_out = column.values[survey.is_held_out]
     training = column.values[~survey.is_held_out]
     # A missing cell has the value infinity, and names no person.
@@ -119,6 +118,7 @@ def person_column(survey: Survey) -> Column | None:
         """Prefer a telling name, then a larger share of the label, then words over numbers, then groups of one size."""
         # Rounding lets the later criteria decide between columns that explain about as much.
         explained = round(survey.explained(column.neighbours.equal), 1)
+        # `tally` has the distinct values in the sample, and the size of each one's group of examples.
         counts = column.tally.counts
         evenness = -counts.std() / counts.mean()
         return _has_person_name(column), explained, column.content.kind == "words", evenness
@@ -138,8 +138,10 @@ def _names_persons(survey: Survey, column: Column) -> bool:
         return False
     explained = survey.explained(column.neighbours.equal)
     has_ids = is_id(column.name, column.content) or may_be_id(column.name, column.content)
+    # A column of ids counts if it helps to predict the label, or if its whole name is "id".
     if has_ids and (explained >= TELLING or words_of(column.name) == "id"):
         return True
+    # There is one distance for each other numeric input, in ascending order.
     distances = survey.distances(column.neighbours.equal, column.neighbours.unequal, without=[column])
     if _groups_share_label(survey, column, explained, distances):
         return True
@@ -150,11 +152,13 @@ def _has_recurring_names(survey: Survey, column: Column) -> bool:
     """Return whether most rows have a word or a whole number, and these recur."""
     values, counts = column.tally
     has_fractions = (values % 1).any()
+    # One position of an array is ruled out, because `--user` could not name it.
     if len(values) < MIN_USERS or has_fractions or column.is_time or column.is_in_array:
         return False
     is_mostly_empty = 2 * counts.sum() < len(survey.sample)
     if is_mostly_empty:
         return False
+    # Unlike `tally`, `content` covers all rows. `filled` is the number of cells that are not empty.
     return column.content.distinct <= _MAX_DISTINCT_SHARE * column.content.filled
 
 
@@ -166,7 +170,8 @@ def _groups_share_label(survey: Survey, column: Column, explained: float, distan
     """Return whether equal values mean equal labels, while adjacent values do not, as they would in a measurement."""
     by_next_value = 0.0
     if column.content.kind != "words":
-        # There is only one such pair for each value. Counting each twice lets `MIN_GROUPS` values reach `MIN_PAIRS`.
+        # `explained` needs `MIN_PAIRS` pairs, and each value gives only one with its next value. Counting each pair
+        # twice makes a column with as few as `MIN_GROUPS` values sufficient.
         adjacent_pairs_twice = np.tile(column.neighbours.unequal, (2, 1))
         by_next_value = max(0, survey.explained(adjacent_pairs_twice))
     decides_label = explained > _DECIDING + _NEXT_VALUE_WEIGHT * by_next_value

@@ -4,12 +4,11 @@ Each cell is mapped by itself, so the result for one row does not depend on the 
 
 The rule ``Alter=age`` renames a column, and ``disease:1=yes`` replaces a value. The site's file stays unchanged.
 
-A `SiteSource` has the site's training data, and may have held-out data. Each is a `SitePart`, of which only a `Table`
-or a list of photos can be mapped. After mapping, the source keeps its original as `unmapped`.
+A site is an institution that keeps its data. Its `SiteSource` has training data, and may have held-out data. Each of
+the two is a `SitePart`, of which only a `Table` or a list of photos can be mapped.
 
-A site is an institution that keeps its data. Besides its `columns`, a `Table` has metadata that name columns:
-`classes`, `nameless`, `nominal` and `label`. Its `texts` returns a column as strings, and names the given option in an
-error if the column is missing.
+`mapped` applies the rules, and keeps the original in its result as `unmapped`. Later checks and descriptions parse the
+rules again against that original.
 """
 
 from __future__ import annotations
@@ -67,9 +66,12 @@ class _Map:
 
         columns = dict(table.columns)
         for name in self.values.keys() & columns.keys():
+            # `texts` returns the cells as strings. "--map" is only for its error message.
             columns[name] = object_column([self._cell(name, cell) for cell in table.texts(name, "--map")])
         return replace(
             table.with_columns({renamed(name): cells for name, cells in columns.items()}),
+            # These fields refer to columns by name: the names of class ids, the columns without a header, those that
+            # are declared to be categories, and the label.
             classes={renamed(name): classes for name, classes in table.classes.items() if name not in self.values},
             nameless=frozenset(map(renamed, table.nameless)),
             nominal=frozenset(map(renamed, table.nominal)),
@@ -136,6 +138,7 @@ def _old_and_new(rule: str) -> tuple[str, str]:
 
 
 def _as_table(part: SitePart) -> Table:
+    """Return a table as the same object, and photos as a new table whose only column has their classes."""
     if isinstance(part, Table):
         return part
     if isinstance(part, list):
@@ -147,6 +150,7 @@ def _read_rules(source: SiteSource, rules: Sequence[str]) -> _Map:
     """Parse the rules. One whose left side is a header renames that column, and any other replaces a value."""
     usable = _as_table(source.data)
     # `whole_table` also has the columns that --without removed, so that a rule for one gets a precise error below.
+    # The identity check is true if the data are a table, and false for photos.
     table = source.whole_table if source.whole_table and usable is source.data else usable
     pairs = [_old_and_new(rule) for rule in rules]
     changes = _Map()
@@ -193,6 +197,7 @@ def _check_kinds(source: SiteSource, changes: _Map, allowed: Collection[str]) ->
     """
     for old in (*changes.names, *changes.values):
         new = changes.names.get(old, old)
+        # `TEXT_COLUMN` is the name that marks free text, so a rule may neither give it nor take it away.
         renames_text = old != new and TEXT_COLUMN in (old.casefold(), new.casefold())
         if new not in allowed and (renames_text or is_id_column(old, source.contents)):
             message = f"--map names {old}, which this site regards as {'free text' if renames_text else 'an id'}"

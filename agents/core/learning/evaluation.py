@@ -5,12 +5,14 @@ The event has the means over the classes. The results by class are in a stored o
 An evaluation compares a round's model with the run's base model. The base model is evaluated as round 0. The later
 evaluations of the run contain its scores again.
 
-With enough held-out examples, the scores are also given for two *halves* of them: one selects the best round, and the
-*report half* gives that round an unbiased score. A model of a *quantity* estimates a number. Its scores have a ``fit``
-(R² and the mean absolute error), which is None for a classifier.
+In memory, a model's complete result is a ``ModelScores``. It is stored in three pieces:
 
-``ModelScores`` is a model's complete result in memory. The event keeps its totals as a ``Score``, and the details keep
-its confusion matrix and the AUC of each class as ``ClassScores``. ``backdoor`` is the success rate of such an attack.
+- ``Score``, in the event, has the totals, such as accuracy, loss and the success rate of a ``backdoor`` attack.
+- ``Halves``, in the event, has the scores on two halves of the held-out examples, if there are enough of them. One half
+  selects the best round. The other one, the *report half*, gives that round an unbiased score.
+- ``ClassScores``, in the details, has the confusion matrix and the AUC of each class.
+
+A regression model is said to estimate a *quantity*. Its confusion matrix has ranges of that number as classes.
 """
 
 from __future__ import annotations
@@ -51,6 +53,7 @@ def details_of(classes: tuple[str, ...], base: ModelScores, updated: ModelScores
 
 def result_classes(classes: tuple[str, ...], scores: ModelScores) -> tuple[str, ...]:
     """Return the names of the classes in ``scores``: the model's classes, or ranges of the quantity it estimates."""
+    # ``fit`` holds R² and the mean absolute error, and is None for a classifier.
     return classes if scores.fit is None else ranges_of(classes)
 
 
@@ -69,6 +72,7 @@ def evaluation_of(
 
     Args:
         model: the SHA-256 of this model.
+        details: the reference to the stored result of ``details_of``.
         best_by: the criterion that selects the run's best round, such as ``accuracy`` or ``recall:fraud``.
         classes: the names of the model's classes, one of which the criterion can name.
     """

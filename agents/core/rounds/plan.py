@@ -1,21 +1,19 @@
 """The rules of the dispatcher: select users, plan rounds, assign tasks, start the next round and finish the run.
 
-This module does no I/O. ``RunState.fold`` applies events, and ``RunState.decide`` returns the next action. A ``Driver``
-carries it out, and the resulting events come back through ``fold``.
+This module does no I/O. ``RunState.fold`` applies events, and ``RunState.decide`` returns the next action, an
+``Intent``. A ``Driver`` carries it out, and the resulting events come back through ``fold``. A round has these steps:
 
-``round.started`` only requests a round, so that any program can publish it without knowing the users or the base model.
-The dispatcher decides these in ``round.planned``, which is written once, so two dispatchers cannot plan differently.
+1. ``round.started`` requests it. Any program can publish that without knowing the users or the base model.
+2. ``round.planned`` fixes the users and the base model. It is written once, so two dispatchers cannot plan differently.
+3. The dispatcher assigns a task to each of these users.
+4. The aggregator closes the round and publishes its model, or the round fails.
+5. The model is evaluated. The dispatcher waits for that only after the last round, or if the run can stop early.
 
 A simulated user gets a task once the labeller has labelled its examples. A *real user* keeps its examples, and needs no
 labels. It is a site, such as a hospital, or a *place*: a task that any visitor of a website may take.
 
 In two kinds of runs, users send sums over their examples instead of trained weights. A *fit* is a regression, which
 ends when it has converged. With *class sums*, the server solves for a linear head from the sums of all rounds so far.
-
-A *protected* run masks its updates, and *helpers* unmask only their sum. A *plain* run does not. In an *asynchronous*
-run, tasks outlive their round, and a user with such an open task is *busy*. The *server state* is what a strategy keeps
-beside the model, such as momentum. A *fork* continues another run, so its seeds and learning rates use the round's
-number in that run (``round_since_origin``). An ``Intent`` is an event to publish, or another action for the driver.
 """
 
 from __future__ import annotations
@@ -91,8 +89,8 @@ class RunState:
         rounds: the events of each round so far, by number: its request (``started``), its plan, the users with a task
             (``assigned``), and its model (``published``) or failure.
         problem: why the run has to fail; empty if it can go on.
-        states: the state that each user's next task begins with, if the run keeps any.
-        budget: the users' privacy budget, which decides who may take part in a round. A plain run's is unlimited.
+        states: the vector that each user keeps between tasks, such as a personal model or a control variate.
+        budget: decides which users may take part in another round, for instance by their privacy budget.
         stop: the rule for stopping early, at a target score or after rounds without a gain.
         further_places: the places that a round of class sums gains when a visitor sends more than one update.
     """
@@ -110,7 +108,8 @@ class RunState:
     """The latest result of ``picked``, by round and number of users."""
     _next_round: int = field(default=1, repr=False)
     _busy: BusyUsers | None = field(default=None, repr=False)
-    """The users with an open task of an earlier round. It is None unless the run is asynchronous."""
+    """The users with an open task of an earlier round. It is None unless the run is asynchronous, which lets a task
+    outlive its round."""
     _is_labelled: bool = field(default=False, repr=False)
     """Whether an asynchronous run has the labels of all users."""
 
@@ -243,6 +242,7 @@ class RunState:
             reasons = "; ".join(f"{user}: {reason}" for user, reason in self._real.items())
             return self._finished_event("failed", f"nobody can take part: {reasons}", last)
         if self._fit and self._fit.result:
+            # Only a regression gets a result, once it has converged.
             return self._finish(last, f"the fit has its result after {number_of(last, 'rounds')}")
         is_unplanned = progress is None or not (progress.planned or progress.failed)
         # A run whose base model meets the target ends only once its operator has requested the first round.
@@ -259,6 +259,7 @@ class RunState:
             if reason:
                 return self._finish(last, reason)
         if last >= rounds:
+            # ``missed_target`` is a sentence if the run had a target score, and otherwise empty.
             return self._finish(last, self.stop.missed_target)
         if progress is None or progress.started is None:
             # Only an operator can request the first round.
@@ -281,7 +282,10 @@ class RunState:
 
     @property
     def _fit(self) -> FitProgress | None:
-        """The number of sums in the next round's updates, or a fit's result. It is None if users train weights."""
+        """The progress of a regression or of class sums, or None if users train weights.
+
+        Its ``sums`` is the number of values in each update of the next round. ``result`` is set after convergence.
+        """
         # Class sums have the same size in all rounds. A regression states the next size with each of its models.
         if self.started.config.has_class_sums:
             return self.started.fit
@@ -321,7 +325,7 @@ class RunState:
         return AssignTasks(tasks) if tasks else None
 
     def name_in_round(self, user: str, number: int) -> str:
-        """Return the name that a user of the dataset has in the events of a round."""
+        """Return a user's name in a round's events. A place gets a new one in each round, such as ``place-1-r7``."""
         return place_name(user, number) if self._has_places else user
 
     def _plan(self, number: int, started: RoundStarted, picked: tuple[str, ...]) -> Intent | None:
@@ -360,7 +364,8 @@ class RunState:
             sums=self._fit.sums if self._fit else 0,
         )
         if started.without and allows_removals(config):
-            # This round only removes earlier rounds or visitors from the class sums, so it has no tasks.
+            # ``without`` names earlier rounds or visitors that the operator removes from the class sums. Such a round
+            # has no tasks, and so needs no settings for secure aggregation (``terms``).
             return replace(plan, users=(), quorum=1, terms=RoundTerms(), without=started.without)
         return plan
 
@@ -410,13 +415,14 @@ class RunState:
         return before.published.model if before and before.published else self.started.base_model
 
     def _server_state(self, number: int) -> Ref | None:
-        """Return the server state that was published with ``newest_model``."""
+        """Return the strategy's state, such as its momentum, that was published with ``newest_model``."""
         before = self.rounds.get(number - 1)
         origin = self.started.forked_from
         if before and before.planned and self._is_dropped(before):
             return before.planned.server_state
         if before and before.published:
             return before.published.server_state
+        # This is the first round. A fork, which continues another run, takes over that run's state.
         if origin is not None:
             return origin.server_state or self.started.server_state
         return self.started.server_state
@@ -424,8 +430,8 @@ class RunState:
     def picked(self, number: int, fraction: float | None = None) -> tuple[str, ...]:
         """Return the users selected for a round at random, in the order of the dataset.
 
-        An asynchronous run selects users without an open task, until ``fraction`` of all users have one. A protected
-        run selects users with a privacy budget.
+        An asynchronous run selects users without an open task, until ``fraction`` of all users have one. A run with a
+        privacy budget selects only users who have some of it left.
         """
         config = self.started.config
         busy = self._busy_at(number)
@@ -438,6 +444,7 @@ class RunState:
             return free
         if (number, count) not in self._selected:
             # Cached, because this is called after every event. Only the current round is needed.
+            # A run that continues another one goes on counting its rounds, so that it draws as that run would have.
             since = round_since_origin(self.started, number)
             generator = random_generator(config.seed, "users", since)
             selected = self.budget.select(free, count, generator, number)
@@ -453,12 +460,13 @@ class RunState:
         return user in self.labelled and any(label is not None for label in self.labelled[user].labels)
 
     def _weight(self, user: str) -> int:
-        """Return the weight of the user's update: the number of labelled examples, or the most for a real user."""
+        """Return the weight of a user's update, its number of labelled examples. For a real user, return the limit."""
         if user in self._real:
             return self.started.config.images_per_user if self._has_places else MAX_WEIGHT
         return sum(label is not None for label in self.labelled[user].labels)
 
     def _task(self, user: str, planned: RoundPlanned, epochs: int | None) -> TaskAssigned:
+        """Return a user's task. Only a simulated user's task has stored examples (``shard``) and labels."""
         labelled = None if self._has_places or user in self._real else self.labelled[user]
         return TaskAssigned(
             run=self.run,

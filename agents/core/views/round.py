@@ -1,19 +1,15 @@
 """The view of one round: its times, its users' tasks and its model.
 
 ``RunView`` passes the round's events to ``RoundView.fold``. A round is asked for, planned, and open for updates until
-it closes. Then its model is published and evaluated. In a protected run, whose updates are masked, the *helpers* come
-between the close and the model. Each checks the *seals*, the encrypted seeds of its masks, and sends the masks' sum.
+it closes. Then its model is published and evaluated.
+
+A task is normally ``assigned``, ``working``, ``submitted``, and finally ``accepted`` when the round closes. Its update
+*counts* while it is due to go into the round's model. The view does not decide that. It passes each event to ``rules``,
+the state machine that the aggregator uses too, and copies the outcome to the task.
 
 In asynchronous runs, the tasks also include those of earlier rounds whose updates are part of this round's model.
 
-``RoundState`` in ``fedbus.agents.core.rounds.state`` decides which updates count, as it does for the aggregator.
-The view holds that state as ``rules``. Its ``plan``, ``closed``, ``failed`` and ``published`` are the respective
-events, or None until they arrive. ``counted`` contains the counting updates by user, and ``refused`` the rejections of
-the others by their sequence number in the event stream. ``answers`` contains the helpers' events, and is None without
-masks.
-
 A *user* owns examples, and a *client* is the program that trains on them. A *site* is an institution that is both.
-Names with ``images`` count examples of any type.
 """
 
 from __future__ import annotations
@@ -62,7 +58,7 @@ class TaskView:
     """One user's task in one round.
 
     The metrics are those of the update that counts, or of the first one as long as none has counted. A masked update
-    has none, so they stay 0.
+    has none, so they stay 0. Names with ``images`` count examples of any type.
 
     Attributes:
         state: ``submitted`` becomes ``accepted`` when the round closes, unless the update is rejected before. A
@@ -70,6 +66,7 @@ class TaskView:
             without an ``excused`` site, whose task the gateway has abandoned.
         sequence: the stream sequence of the update.
         images: the number of examples that the client predicted.
+        mismatched_images: the number of these whose prediction differs from their label.
         code, reason: why this update, or the latest upload before it, was rejected. They stay while a client tries
             again.
         fetch_s, predict_s, train_s: durations in seconds, as the client measured them.
@@ -114,10 +111,10 @@ class RoundView:
     """One round.
 
     Attributes:
-        rules: the plan, the deadline and the end of the round, and which updates count.
-        has: the capabilities of the run. With ``places``, any visitor of a website may take a task, so the client
-            identifies a participant. With ``user_figures``, updates report their counts and times, and with
-            ``user_predictions`` also their predictions.
+        rules: decides which updates count. Its ``plan``, ``closed``, ``failed`` and ``published`` are the round's
+            events, or None until they arrive. Its ``counted`` has the counting updates by user. Its ``refused`` has
+            the rejections of the other updates, by their stream sequence.
+        has: flags for the kind of run, which are explained where they are used.
         tasks: the tasks by user, in the order of their assignment.
         counts: the number of tasks in each state.
         submitted: the number of updates in the stream.
@@ -129,7 +126,7 @@ class RoundView:
         mismatched_images, trained_images, compared_images: sums over the updates that count.
         agreeing_images: those of ``compared_images`` whose prediction is their label.
         hostile: the users who carry out a simulated attack.
-        checked_at, summed_at: when each helper of a protected run checked the seals, and sent its sum of masks.
+        checked_at, summed_at: when each helper of secure aggregation gave its two answers (see ``_answered``).
     """
 
     rules: RoundState
@@ -197,23 +194,24 @@ class RoundView:
             # Simulations with the user's own data have no events about single users.
             return self.rules.closed.accepted
         if self.has.places:
-            # A visitor can send several updates in a round, of which each replaces the one before. It counts once.
+            # The tasks are taken by a website's visitors, who are told apart by their clients. A visitor can send
+            # several updates in a round, of which each replaces the one before. It counts once.
             return len({task.client for task in self.tasks.values() if task.counts})
         return sum(self.counts[state] for state in _COUNTING_STATES)
 
     @property
     def awaited_helpers(self) -> tuple[str, ...]:
-        """The helpers for whose next answer the closed round waits."""
+        """The helpers of secure aggregation for whose next answer the closed round waits."""
         return self.rules.answers.awaited if self.rules.answers is not None and self.phase == "closed" else ()
 
     @property
     def unmasked_at(self) -> datetime | None:
-        """When the last helper sent its sum, or None before that and in a plain run."""
+        """When the last helper sent its sum of masks. It is None before that, and in a run without masks."""
         return max(self.summed_at.values()) if self.rules.answers and self.rules.answers.are_complete else None
 
     @property
     def privacy(self) -> RoundPrivacy | None:
-        """The ε so far and the users' noisy means, once a protected round has its model."""
+        """The ε so far and the users' noisy means, once a round with masked updates has its model."""
         return self.rules.published.privacy if self.rules.published else None
 
     @property
@@ -237,7 +235,8 @@ class RoundView:
         """Apply one event that ``RoundRouter`` delivers to this round."""
         data = stored.event.data
         time = stored.time
-        # The rules keep only the event that counts, so ``is data`` below is false for a repeated one.
+        # The rules store the very event object that they accept. The identity checks below (``is data``) therefore
+        # skip an event that the rules have ignored, such as a repeated one.
         verdict = self.rules.fold(stored)
         match data:
             case RoundStarted():
@@ -317,13 +316,14 @@ class RoundView:
         task.staleness = self.number - data.round
         _copy_metrics(task, data.metrics)
         # ``base_agreement`` needs predictions of the task's examples, by this round's base model, with honest labels.
+        # With ``own_examples``, the client has replaced the task's examples by others.
         is_unrepresentative = data.metrics.own_examples or task.staleness or data.user in self.hostile
         is_comparable = self.has.user_predictions and not is_unrepresentative
         task.compared_images = data.metrics.examples if is_comparable else 0
         if rejection is None:
             since_last_s = seconds_between(self.counted_at or self.planned_at, stored.time) or 0.0
             idle_s = since_last_s - task.predict_s - task.train_s
-            # Without the client's times, a long task cannot be told from a pause.
+            # ``user_figures`` means that updates report their times. Otherwise, a long task would look like a pause.
             if self.has.user_figures and idle_s >= SHORTEST_PAUSE_S:
                 self.paused_s += idle_s
             self.counted_at = stored.time
@@ -334,9 +334,11 @@ class RoundView:
     def _rejected(self, data: UpdateRejected, time: datetime) -> None:
         """Apply the rejection of an upload, or that of an update which has counted so far.
 
-        ``data.attempt`` identifies what was rejected. It is ``attempt_of(sequence)`` for an update in the stream,
-        ``EXCUSED`` for the task of a site that the round goes on without, and otherwise names an attempt that never
-        reached the stream.
+        ``data.attempt`` identifies what was rejected:
+
+        - ``attempt_of(sequence)``: the update at this position of the stream.
+        - ``EXCUSED``: the task of a site that the round goes on without.
+        - anything else: an attempt that never reached the stream.
         """
         if data.code not in HARMLESS_REJECTIONS and data.attempt != EXCUSED:
             self.rejections += 1
@@ -357,7 +359,12 @@ class RoundView:
             self._reject(task, data.code, data.reason, time)
 
     def _answered(self, data: SealsChecked | MasksSummed, time: datetime) -> None:
-        """Note the time of a helper's answer if it counts, and reject the updates that the helper leaves out."""
+        """Note the time of a helper's answer if it counts, and reject the updates that the helper leaves out.
+
+        Helpers are the parties of secure aggregation. Each answers twice between the close of a round and its model.
+        First it checks the seals, which are the encrypted seeds of the users' masks. Then it sends the masks' sum.
+        ``rules.answers`` stores the accepted event objects, and is None in a run without masks.
+        """
         if (answers := self.rules.answers) is None:
             return
         if answers.sums.get(data.helper) is data:
@@ -374,7 +381,8 @@ class RoundView:
     def _accept(self, time: datetime) -> None:
         """Mark the counting updates as accepted when the round closes, and those that came too late as stale.
 
-        In asynchronous runs, late updates are removed instead, because the next round receives them.
+        An update can have counted on arrival, and still lie beyond the last one that ``round.closed`` includes.
+        In asynchronous runs, such late updates are removed instead, because the next round receives them.
         """
         for task in list(self.tasks.values()):
             if not task.counts or task.sequence is None:

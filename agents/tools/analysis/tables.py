@@ -4,11 +4,8 @@
 the columns that the run can fill, which ``view.has`` (a ``RunContents``) tells. A run with masked updates, for example,
 has no figures of single users, but noisy means over them.
 
-With ``has.named_users``, the users are sites ("real users"), which keep their examples and score each model themselves.
-Columns named after images count examples of any kind. An example is *mismatched* if prediction and label differ.
-
-A ``ResultTable`` is the type of each column by name, and a tuple for each row. The scores of a model are the fields of
-``ModelFigures``, and ``MEASURES`` describes each. The *base* model, from which the run starts, is round 0.
+A ``ResultTable`` takes the type of each column by name, and a tuple for each row. The *base* model, from which the run
+starts, is round 0. Columns named after images count examples of any kind.
 """
 
 from __future__ import annotations
@@ -40,9 +37,11 @@ _BUDGET_COLUMNS = {
     "noisy_accuracy": "accuracy",
     "noisy_loss": "loss",
 }
-"""The columns of runs with a privacy budget, each with its field in ``RoundPrivacy``."""
+"""The columns of runs with a privacy budget, each with its field in ``RoundPrivacy``. The noisy ones are means over
+the users, with the noise of differential privacy."""
 _NOISY_MEANS = ("noisy_accuracy", "noisy_loss")
 _REPORTED_COUNTS = ("new_examples", "corrections")
+"""How many examples a website's visitors have added, and how many of these the model had predicted wrongly."""
 _NEEDED_BY = {
     # Updates are not masked, so each reports its user's counts and times.
     "user_figures": (
@@ -54,7 +53,7 @@ _NEEDED_BY = {
         "own_accuracy_before",
         *_REPORTED_COUNTS,
     ),
-    # The server has the labels of the users' examples.
+    # The server has the labels of the users' examples. An example is mismatched if prediction and label differ.
     "labels": ("images", "mismatched_images", "trained_images", "predict_s", "own_accuracy_before", *_NOISY_MEANS),
     # The model is a classifier.
     "classes": ("own_accuracy_before", "noisy_accuracy", "corrections"),
@@ -62,11 +61,14 @@ _NEEDED_BY = {
     "places": _REPORTED_COUNTS,
     # Web pages use the model during the run, and the operator can go back to an earlier one.
     "shared_model": ("went_back_to",),
+    # Models are scored on held-out examples. ``ModelFigures`` has a field for each score.
     "evaluations": (*ModelFigures.model_fields, "evaluation_seconds"),
     # Rounds spend a budget of differential privacy.
     "budget": tuple(_BUDGET_COLUMNS),
 }
-"""For each flag of ``view.has``, the columns that need it. The entries of ``MEASURES`` name their flag in ``needs``."""
+"""For each flag of ``view.has``, the columns that need it. A column that is listed twice needs both flags.
+
+``MEASURES``, which describes each kind of score, names further such flags in ``needs``."""
 _ROUND_COLUMNS: dict[str, type] = {
     "round": int,
     # Accuracy and loss, which every run has, come first.
@@ -140,6 +142,7 @@ def round_rows(view: RunView) -> list[RoundReport]:
     Raises:
         NoSuchRunError: the run has not started.
     """
+    # None leaves out the results by class, which these rows do not need.
     report = build_report(view, None)
     if report.base is None or view.started is None:
         return list(report.rounds)
@@ -161,6 +164,7 @@ def rounds_table(view: RunView, rounds: Iterable[RoundReport]) -> ResultTable:
     columns = _columns_of(view, _ROUND_COLUMNS)
     columns |= {measure.key: float for measure in measures}
     if view.has.named_users:
+        # The users are sites, such as hospitals, which score each model themselves. This column lists their names.
         columns["scored_by"] = str
     select = itemgetter(*columns)
     rows = [select(_round_values(view, row, measures)) for row in rounds]
@@ -169,7 +173,10 @@ def rounds_table(view: RunView, rounds: Iterable[RoundReport]) -> ResultTable:
 
 
 def _reported_measures(view: RunView) -> list[Measure]:
-    """Return the measures, besides the main one, that sites or a user's own code have reported in any round."""
+    """Return the measures that sites or a researcher's training code have reported in any round.
+
+    The run's main measure, ``view.has.metric``, already has a column. It is recognised by identity, and left out.
+    """
     has_own_code = view.started is not None and view.started.config.code_digest
     if not (view.has.named_users or has_own_code):
         return []
@@ -180,6 +187,7 @@ def _reported_measures(view: RunView) -> list[Measure]:
 def _round_values(view: RunView, row: RoundReport, measures: Iterable[Measure]) -> dict[str, Any]:
     """Return a round's value for each column that the table can have."""
     values = dict(vars(row))
+    # ``row.privacy`` can be None, which leaves these cells empty.
     values |= {name: getattr(row.privacy, field, None) for name, field in _BUDGET_COLUMNS.items()}
     if not view.has.reported_accuracy:
         values["noisy_accuracy"] = None
@@ -289,6 +297,7 @@ def table_of(view: RunView, name: str, results: Callable[[], UserResults] | None
         case "classes":
             return classes_table(view, sorted(view.by_class))
         case "user_results" if view.has.named_users:
+            # The users are sites, whose own scores are in the events.
             return _site_results(view)
         case "user_results":
             if results is None:
@@ -309,7 +318,7 @@ def _columns_of(view: RunView, columns: dict[str, type]) -> dict[str, type]:
     for key, measure in MEASURES.items():
         if measure.needs and not getattr(view.has, measure.needs):
             lacking.add(key)
-    # Clients can report an accuracy although the server has no labels.
+    # The flag ``labels`` may have removed this column. It stays if clients report the accuracy on their own labels.
     if view.has.reported_accuracy and view.has.budget and view.has.classes:
         lacking.discard("noisy_accuracy")
     # `of_class` is the score of one class, and exists only if a criterion such as recall:fraud selects the best round.

@@ -1,10 +1,13 @@
 """Compute the accuracy for each user of a run, from its events or with the examples themselves.
 
-``fedbus users`` calls ``measure_users``. *Held-back* examples are a user's own ones that the run did not train on.
-*Held-out* examples are the server's test set, whose results by class are weighted with the classes of the user.
+``fedbus users`` calls ``measure_users``, which compares up to three models for each user:
 
-For comparison, each user can also train a model *alone*, without the other users. That differs from a *personal* model,
-which the run itself has trained for the user: either a whole model (Ditto), or some layers of the shared one.
+1. The base model, from which the run started.
+2. The newest model, or the user's *personal* version of it if the run has trained one, as Ditto does.
+3. On request, a model that is trained here on the user's examples *alone*.
+
+If the run has *held back* some of each user's examples from training, the models predict these. Otherwise, the accuracy
+is an estimate: each class's accuracy on the server's *held-out* test set is weighted by its share of the user's labels.
 
 The work reuses the worker processes of simulations. These only know how to train tasks into updates, so a measurement
 is passed to them as a task (``_measuring_task``), and comes back as an update (``_MeasuredUser``).
@@ -60,7 +63,7 @@ from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.payload import Payload
 
 _SHARED_METHODS = {"proximal": 0.0, "personal": (), "ditto": 0.0, "has_control": False, "control": None}
-"""Settings of methods that connect a user's model with those of others. A user alone trains without them."""
+"""Values that switch off FedProx, personal layers, Ditto and SCAFFOLD, which make no sense for a user alone."""
 P = TypeVar("P", bound=Payload)
 Progress = Callable[[int, int], None]
 """Called with the number of measured users and that of all users."""
@@ -134,6 +137,7 @@ async def measure_users(
     )
     with temporary_folder("users") as folder:
         started = users.started
+        # Workers have no bus, so download the examples and the model's files for them.
         copies = await copy_sources(bus, objects_of(started), folder)
         run_data = RunData(
             started.config.kind,
@@ -144,6 +148,7 @@ async def measure_users(
         )
         tasks = [_measuring_task(data) for data in _payloads(events, ImagesLabelled) if data.user in users.labels]
         # The workers expect the settings of a round. Predictions are the same with those of any round.
+        # None is the limit for the values in an update. It is not needed, because no update is encoded.
         any_spec = next(iter(specs.values()))
         inputs = RoundInputs(any_spec, base, None)
         with Elastic(_LoneLearner(run_data, measurement), workers) as pool:
@@ -157,8 +162,8 @@ class _MeasuredUser(TrainedUpdate):
 
     Attributes:
         measured: the number of examples on which the accuracy was measured.
-        correct: for each model, the number of correct ones, or the sum of the accuracies for their classes. The base
-            and the newest model come first, if they are measured, and any model trained alone comes last.
+        correct: for each model, the number of correct predictions, or its expected value from ``_by_class``. The base
+            and the newest model come first, if they are measured. Any model trained alone comes last.
     """
 
     measured: int = 0
@@ -222,6 +227,7 @@ class _LoneLearner(EngineLearner):
             measured, correct = self._by_class(task, models)
         else:
             measured, correct = self._on_held_back(TaskInputs(task, shared.spec, examples, measurement.base), models)
+        # The placeholders are an update's bytes, digest, norm and metrics.
         return _MeasuredUser(task.user, b"", "", 0.0, None, measured=measured, correct=correct)
 
     def _model_of(self, user: str, newest: Vector) -> Vector:
@@ -257,11 +263,15 @@ class _LoneLearner(EngineLearner):
         return len(indices), tuple(correct)
 
     def _by_class(self, task: TaskAssigned, models: Sequence[Vector]) -> tuple[int, tuple[float, ...]]:
-        """Return how many of the user's labels have a held-out accuracy, and the sum of these for each model."""
+        """Return the number of the user's examples, and how many of them each model is expected to get right.
+
+        Each example contributes the held-out accuracy of its class. One of a class without any is not counted.
+        """
         labels = [label for label in task.labels if label is not None]
         measured = 0
         sums = []
         for model in models:
+            # The base model is the same array for all users, so it is recognised by identity and scored only once.
             by_class = self._base_by_class if model is self._measurement.base else self._accuracies(model)
             of_labels = [by_class[label] for label in labels if label < len(by_class)]
             accuracies = [accuracy for accuracy in of_labels if accuracy is not None]
@@ -295,6 +305,7 @@ def _results(
     # The columns are those of the base model, the newest model and, if requested, the user's own one.
     unmeasured = (0.0, 0.0, 0.0) if alone else (0.0, 0.0)
     columns = np.array([measured[user].correct or unmeasured for user in users.labels]).T
+    # The first argument records how the accuracy was measured. ``results_of`` drops users whose count is 0.
     return results_of("held-back" if users.started.config.held_back else "classes", newest, users, counts, *columns)
 
 

@@ -3,9 +3,8 @@
 The demo can first turn photos, a table or texts into a dataset, and build a model for them. If it is interrupted, its
 folder keeps the broker's data, and the same command continues the run.
 
-The options become a *request*, whose ``draft`` has only the chosen settings. ``RunPreparer`` completes it to a config
-and the files of data and model (``sources``). A *mix* is the number of browser clients and of native ones. The
-*labeller* gives the examples their labels, and its provider "truth" keeps those of the data.
+``demo`` checks the options and prepares data and model. ``_demo`` then starts the processes, follows the run to its
+end, and writes the results.
 """
 
 from __future__ import annotations
@@ -72,6 +71,7 @@ NO_CLIENT = "no client is connected; open the dashboard at the address above and
 
 
 # ``with_settings`` adds an option for each setting of a run. Their values arrive in ``options``.
+# ``default_text`` only changes how --help describes a default, because the demo chooses these to suit the model.
 @with_settings(
     without=["sources.sites"],
     strategy={"default_text": "fedavg, or one that forgets less for the sample and for a head that knows ImageNet"},
@@ -106,6 +106,7 @@ def demo(
     This starts broker, agents and clients, and stops them when the run has ended. If you interrupt it, the same command
     continues.
     """
+    # ``request.draft`` has only the settings that were chosen. ``DEMO`` selects the demo's defaults for the others.
     request = request_of(options, conventions=DEMO)
     data = options["data"]
     model = options["model"]
@@ -115,26 +116,31 @@ def demo(
     labelling = check_labeller(request.draft)
     # --model names a pretrained model. Each tab would hold a copy of it, so a single tab trains, with all cores.
     browsers = 1 if model else 2
+    # The mix is the number of browser clients and of native ones.
     mix = given_clients(clients) if clients else default_clients(browsers)
     if model and mix == ClientMix(browser=1):
         threads = threads or available_cores()
     if mix.browser:
+        # Both raise an error if something is missing: the browser, or the built dashboard.
         find_chromium()
         check_page()
     configure("demo")
     check_provider(labelling.provider, LabellerSettings(), model=labelling.model)
+    # ``continues`` is true if an interrupted demo with the same settings was found. ``run`` is the run's name.
     with demo_folder(out, request.draft.as_tables()) as (run, out, continues):
         check_report_outputs(out)
         check_recording_output(out / RECORDING)
         check_model_outputs(out)
         if continues:
             console.print(f"{run}: continuing this run, which was interrupted", soft_wrap=True)
-        # If a labeller replaces the true labels of unprepared data, it must label the held-out examples too.
+        # The provider "truth" keeps the labels of the data. Any other labeller must also label the held-out examples
+        # of data that are not prepared yet, which adds to the expected time.
         labels_held_out = is_raw(data) and labelling.provider != "truth"
 
         def announce(prepared: PreparedRun) -> None:
             """Print defaults, notices and the expected time. ``prepare`` calls this once the settings are complete."""
             print_defaults(prepared)
+            # ``without_waiting`` runs the coroutine without an event loop.
             print_notices(without_waiting(start_notices(prepared)))
             if continues:
                 return
@@ -151,6 +157,7 @@ def demo(
         )
         status = asyncio.run(until_interrupted(work))
         if status is None:
+            # The demo was interrupted. Exiting inside this block makes ``demo_folder`` keep the broker's data.
             errors.print(
                 f"{run}: stopped. Its logs are in {out / 'logs'}. Type the same command to continue.", soft_wrap=True
             )
@@ -192,19 +199,20 @@ async def _demo(
         started_clients = StartedClients(mix, out / "logs", none_started=NO_CLIENT)
         async with Bus.connect(system.connection.settings(), name="demo", wait_s=CONNECT_S) as bus:
             started = await _start_once(bus, run, config, sources)
-            # The report's table repeats the last frame, so the frame is erased.
+            # Erase the live display at the end, because the report's table repeats its content.
             with run_display(run, stays=False) as display:
                 async with background(started_clients.report_failures(print_notice)):
                     finished = await follow_to_the_end(bus, display, started_clients.none_joined, out / "logs")
             await record_demo(bus, display.view, out / RECORDING)
-            # A pretrained model gets a short summary of one round. Without such a round, write the full results.
+            # A pretrained model gets a short summary of one round, at or near the best. ``chosen`` is None if the run
+            # does not suit that summary, for instance because it has failed.
             chosen = summarised_round(display.view) if is_pretrained else None
             if chosen is None:
                 await write_all(bus, display.view, out, mix, photos=photos)
                 return finished.status
             saved = await save_report(bus, run, out, clients=mix, photos=photos)
             # Export only this model, because each export repeats the large frozen layers. The recording has the
-            # trained layers of every round.
+            # trained layers of every round. The empty path is the subfolder, so the files go directly into ``out``.
             await export_round(bus, started, chosen, out, Path())
     files = [f"{out / INFERENCE} ({CARD} beside it shows how to use it)", str(out / RECORDING), *saved.lines]
     print_warnings(saved.report.warnings)

@@ -69,9 +69,12 @@ class TerminalListener(PreparationListener):
 
         ``has_labels`` is false if a labeller still has to label the examples. Nothing about labels is printed then.
         """
+        # Notes are plain sentences, so those on the split are recognised by the options that they mention.
         notes = [note for note in data.notes if re.search("--split|--user ", note)]
+        # The first manifest is that of the training data. Its findings are warnings, with ``options`` that mend them.
         findings = list(data.manifests[0].findings)
         if has_labels:
+            # This includes the notes and the warnings.
             print_prepared(data)
         else:
             findings = [finding for finding in findings if finding.kind != "labels"]
@@ -98,7 +101,7 @@ class TerminalListener(PreparationListener):
 
 def _command_by_hand(preparation: Preparation) -> str:
     """Return the ``fedbus data prepare`` command that repeats a preparation, with the placeholder DIR as output."""
-    # This option keeps the size and the colours of photos, so only a folder gets it.
+    # ``for_new_model`` keeps the size and the colours of photos. It is dropped unless the source is a folder.
     for_new_model = preparation.for_new_model and Path(str(preparation.source)).is_dir()
     held_out = preparation.held_out or HELD_OUT_SHARE
     return prepare_command(replace(preparation, out=Path("DIR"), held_out=held_out, for_new_model=for_new_model))

@@ -7,7 +7,7 @@ does if every user takes part in every round.
 It trains on all examples in batches, also if the run's users train only on misclassified images. A single learner that
 saw only its mistakes for a whole round would forget everything else.
 
-A ``PlannedRun`` has a run's config, the ``sources`` of its data, and a digest of all that decides its result.
+``central_run`` derives the baseline's settings when an experiment is planned, and ``simulate_central`` runs it later.
 """
 
 from __future__ import annotations
@@ -50,7 +50,8 @@ _FEDERATED_SETTINGS: dict[str, Any] = {
 def central_run(run: PlannedRun, label: str = CENTRAL) -> PlannedRun:
     """Return the baseline of a run.
 
-    Runs that differ only in federated settings get baselines with the same digest, so one simulation serves them all.
+    A run's digest is a hash of all that decides its result. Runs that differ only in federated settings get baselines
+    with the same digest, so one simulation serves them all.
     """
     if not run.sources.datasets:
         # The researcher's own code reads the data, with its function ``load``.
@@ -63,6 +64,7 @@ def central_run(run: PlannedRun, label: str = CENTRAL) -> PlannedRun:
     config = RunConfig.model_validate(settings)
     # ``together`` trains many users in one call, which has no meaning for a single one.
     speed = run.speed._replace(together=False)
+    # Empty ``devices`` switch off the simulation of slow and failing devices.
     return with_digest(replace(run, label=label, config=config, devices="", speed=speed, is_central=True))
 
 
@@ -71,7 +73,8 @@ def simulate_central(name: str, run: PlannedRun, options: SimulationOptions) -> 
 
     These events have the users of the federated run and the models of the baseline.
     """
-    # 1. Start the federated run, only to divide and label its examples.
+    # 1. Start the federated run on a bus in memory, only to divide and label its examples. ``InOrder`` supplies the
+    # wall clock, and ``Simulated()`` marks the run as a simulation with default settings.
     objects = MemoryObjects()
     bus = MemoryBus(EventLog(InOrder().clock), objects)
     started = run_to_end(start_and_label(bus, name, run.config, run.sources, Simulated(), options.labels))
@@ -80,6 +83,7 @@ def simulate_central(name: str, run: PlannedRun, options: SimulationOptions) -> 
     # 2. Describe a run with one user. Its stored examples (shard) are empty, because the option ``pooled`` has them.
     one_user = {
         "users": (UserShard(user=CENTRAL, shard=objects.add(b"", MEDIA_TYPE)),),
+        # The stored true labels belong to the original users.
         "truth": None,
         "partition": CENTRAL,
     }
@@ -98,6 +102,7 @@ def simulate_central(name: str, run: PlannedRun, options: SimulationOptions) -> 
     # 3. Simulate that run. ``sources`` names its dataset and model as stored objects, which ``copies`` provides.
     sources = objects_of(started.model_copy(update={"dataset": stored}))
     copies = CopiedSources(objects, run.sources.artifacts, run.sources.code)
+    # ``predictions=False`` skips predicting the examples before training, since all of them are trained on.
     simulated = simulate(name, config, sources, replace(options, pooled=pooled, predictions=False), copies)
     models = [entry for entry in simulated.bus.log if isinstance(entry.event.data, RoundPlanned | ModelPublished)]
     return simulated, [*events, *models]

@@ -3,10 +3,7 @@
 The dashboard shows this file live, and ``fedbus compare`` and ``fedbus plot`` find the finished runs in it. A sweep has
 an entry for each combination of the settings that it varies (its dimensions), and an entry has a run for each seed.
 
-A *measure* reduces a finished run to one number, such as its final accuracy (``FINAL``), which ``scores.of(measure)``
-returns. ``SweepResults`` ranks the entries by one measure, and lists those that the sweep's table shows in ``shown``.
-``ExperimentProgress`` holds the scores, the failures and the latest rounds of all runs, by each run's ``digest``.
-A *central baseline* trains on the examples of all users in one place.
+An entry can also be a *central baseline*, which trains on the examples of all users in one place.
 """
 
 from __future__ import annotations
@@ -45,8 +42,9 @@ class RunState(Frozen):
     state: Literal["waiting", "running", "done", "failed"]
     round: int = 0
     score: float | None = Field(default=None, description="accuracy or R² of the latest model")
-    # The keys of BASIC_MEASURES follow: the score of the last round, that of the best round, the last loss, the mean
-    # score of the last few rounds (`late`), and `users`.
+    # The next five fields must be named like the keys of BASIC_MEASURES, from which `_run_state` fills them.
+    # `final` and `loss` are those of the last round. `best` is the score of the best round, and `late` the mean score
+    # of the last few rounds.
     final: float | None = None
     best: float | None = None
     loss: float | None = None
@@ -98,7 +96,12 @@ class SweepState(Frozen):
 
 
 class StateWriter:
-    """Writes the state of a sweep into its folder, at most once every ``WRITE_S`` seconds."""
+    """Writes the state of a sweep into its folder, at most once every ``WRITE_S`` seconds.
+
+    Args:
+        recordings: finds the file with the events of a finished run.
+        measure: reduces a run to the number by which the entries are ranked. ``FINAL`` is its last accuracy or R².
+    """
 
     def __init__(self, folder: Path, sweep: SweepPlan, recordings: RunRecordings, measure: RunMeasure = FINAL) -> None:
         self._folder = folder
@@ -119,6 +122,7 @@ class StateWriter:
         if now - self._written < WRITE_S and not is_over:
             return
         self._written = now
+        # ``results.shown`` lists the measures in the sweep's table. ``results.metric`` names and formats the score.
         results = SweepResults(self._sweep, progress.scores, self._ranking_measure)
         sweep = self._sweep
         metric = results.metric
@@ -148,6 +152,7 @@ class StateWriter:
             entries=tuple(entries),
             headings=tuple(measure.heading(metric) for measure in results.shown),
             notes=tuple(results.notes),
+            # The prefix belongs to the line for the terminal, and must match the text of ``best_so_far``.
             best=results.best_so_far().removeprefix("best so far: "),
         )
         write_atomically(self._folder / STATE, state.model_dump_json().encode(), durable=is_over)
@@ -174,7 +179,7 @@ def read_state(folder: Path) -> SweepState:
 def _run_state(
     run: PlannedRun, scores: RunScores | None, progress: ExperimentProgress, recordings: RunRecordings
 ) -> RunState:
-    """Return the state of one run. ``scores`` is None unless the run is done."""
+    """Return the state of one run. ``scores`` is None unless it is done. ``progress`` knows runs by their digest."""
     seed = run.config.seed
     if scores:
         path = recordings.find(run)

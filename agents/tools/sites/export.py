@@ -3,8 +3,8 @@
 That code reads from a bus, and a site has no access to the coordinator's. So it gets a bus in memory, with the events
 that the site has followed and the objects that it has downloaded.
 
-A *fit* is a statistical model, whose rounds are only iterations towards one result. So it has no best round, and its
-export also gets a report. The files ``run.own_*`` were written when the site read its data.
+A site is an institution that trains on its own data. It has a working folder for each run, ``run.folder``, which it
+deletes after the export. The exported models are therefore written beside that folder.
 """
 
 from __future__ import annotations
@@ -44,7 +44,10 @@ _STATE_WARNING = (
 def export_models(events: EventLog, participant: Participant) -> dict[int, Path]:
     """Write a run's last model into ``model``, and a better one of an earlier round into ``best``.
 
-    Call it outside of an event loop. It returns the folders by round, which stand beside ``run.folder``.
+    Call it outside of an event loop. It returns the folders by round.
+
+    Args:
+        participant: this site in the run, with its files and the learner that has trained for it.
 
     Raises:
         ExportFolderError: a folder has other files than an earlier export.
@@ -56,6 +59,8 @@ def export_models(events: EventLog, participant: Participant) -> dict[int, Path]
     own_schema = SchemaFile.model_validate_json(run.own_schema.read_bytes()) if run.own_schema.exists() else None
     doubts = _doubts(run)
     shared = _shared_objects(run)
+    # A fit is a statistical model whose rounds are only iterations towards one result. So it has no best round. This
+    # is the reference to that result, or None for other runs and before convergence.
     fit_result = result_in(events)
     if fit_result:
         shared.append(fit_result)
@@ -63,14 +68,16 @@ def export_models(events: EventLog, participant: Participant) -> dict[int, Path]
         # The steps of a fit that has not converged are no models to use.
         return {}
 
+    # Listing the models needs only the events, so this bus gets no objects.
     found = asyncio.run(find_models(_bus_with(events, run, []), started))
-    # Without a choice, this is the newest round. Below, round 0 is the base model, which is not exported as the best.
+    # ``pick(None)`` returns the newest round.
     last = found.pick(None)
     folders = {last: folder / "model"}
+    # Skip ``best`` if that is the base model (round 0), or if it is the last model anyway.
     if found.best and found.best.round and not fit_result:
         folders.setdefault(found.best.round, folder / "best")
     # What the site's own code keeps between rounds can be a part of the model, like the batch norms of FedBN. Copy that
-    # state, because the site deletes ``run.folder`` after the export.
+    # state before ``run.folder`` is deleted. Only a run with such code has a ``code_digest``.
     state = participant.state_after(last) if started.config.code_digest else None
     if state:
         with replacing(folder / STATE_FILE, mode=0o600) as file:
@@ -85,6 +92,7 @@ def export_models(events: EventLog, participant: Participant) -> dict[int, Path]
             local = replace(model, doubts=(*model.doubts, *doubts))
             if own_schema:
                 local = replace(local, table=own_schema.table, scaling=own_schema.scaling)
+            # The second result would explain why a default format is missing.
             formats, _ = possible_formats(model)
             write_model(local, out, formats)
             return model.trained
@@ -95,13 +103,18 @@ def export_models(events: EventLog, participant: Participant) -> dict[int, Path]
         # The site's own code can add files in its own format.
         participant.learner.save(parameters, out)
     if fit_result:
+        # A fit also gets report.html, which embeds the run's events.
         recording = asyncio.run(recorded_to_view(_bus_with(events, run, shared), list(events)))
         write_site_report(started.run, run.site, recording, folders[last])
     return folders
 
 
 def _doubts(run: SiteRun) -> list[str]:
-    """Return warnings for the model card: findings that make scores doubtful, and values that ``--map`` replaced."""
+    """Return warnings for the exported model's README, from two files that the site wrote when it read its data.
+
+    ``own_findings`` has a line for each fault in the data that makes the scores doubtful. ``own_values`` has one
+    sentence on the cell values that the option ``--map`` has replaced.
+    """
     findings = []
     if run.own_findings.exists():
         findings += run.own_findings.read_text("utf-8").splitlines()
@@ -114,6 +127,7 @@ def _shared_objects(run: SiteRun) -> list[Ref]:
     """Return the objects that the export of every round needs."""
     refs = [run.started.artifacts, run.started.dataset]
     if isinstance(run.manifest, ArtifactManifest):
+        # The model has ONNX files, unlike a fit or a model of own code. Add those with its graph and frozen layers.
         refs += [run.manifest.files[role].ref for role in whole_model_roles(run.manifest)]
     return refs
 

@@ -4,13 +4,8 @@ In the other kinds of run, the data belong to sites, such as hospitals, or to th
 be live, on a broker, or a simulation. Its users train a model from artifacts (its ONNX files), or run the requester's
 own code, or compute the sums from which the server solves a *fit*, which is a linear or additive model.
 
-A request's ``draft`` contains its settings before validation. Commands, Python functions and run files read the same
-settings slightly differently, and the flags in ``request.conventions`` say how. Data are *raw* if they have not been
-converted into a dataset folder yet.
-
-``fields`` has the keys of the settings. A *source* is a setting that names an input, such as the data or the model, and
-``request.source`` returns its value or None. Among the resolved sources, ``users`` is the training dataset, and
-``evaluated_on`` the test set. ``convert_counts`` turns a quorum that is a number of updates into a fraction.
+A request's ``draft`` contains its settings before validation, and ``fields`` has their keys. A *source* is a setting
+that names an input, such as the data or the model. ``request.source`` returns its path, or None.
 """
 
 from __future__ import annotations
@@ -46,41 +41,49 @@ class RunOnServer(RunKind):
         self._data = ServerData(workspace)
 
     def prepare(self, request: RunRequest) -> PreparedRun:
-        """Return the run, after converting raw data and building a model if the request needs that."""
+        """Return the run, after converting raw files into datasets and building a model if the request needs that."""
+        # ``code`` is None unless a simulation trains with the requester's own Python code.
         request, code = read_code(request)
         check_sources(request)
         # Read this now, because ``_with_data`` replaces ``sources.model`` by the artifacts that it builds.
         is_pretrained = request.source(fields.MODEL) is not None
 
         if code and code.data:
-            # The requester's code loads the data itself, so no dataset has to be prepared.
+            # The requester's code loads the data itself, so no dataset has to be prepared. Only a quorum that is a
+            # number of updates has to become a fraction.
             request = replace(request, draft=convert_counts(request.draft))
         else:
             request = self._with_data(request)
 
         if request.draft.is_on(fields.FIT):
-            # The dataset decides the task type of a fit, such as classification or regression.
+            # The training dataset (``users``) decides the task type of a fit, such as classification or regression.
             training_folder = sources_in(request.draft, request.folder).users
             request = with_task_type(request, manifest_in(training_folder))
         elif is_pretrained or request.conventions.always_recommends:
             # Recommended training settings are defaults for a pretrained model, and in the demo for every model.
             request = self._with_recommendations(request)
 
-        # Both validate the draft. The first also writes the default settings of the strategy into the run's config.
+        # ``conventions`` has the differences between commands, Python functions and run files. Both resolvers validate
+        # the draft. The first also writes the default settings of the strategy into the run's config.
         resolver = resolve_and_check if request.conventions.stores_defaults else resolve
         run = resolver(request.draft, request.folder, request.origin)
         return with_code(run, code) if code else run
 
     def label(self, run: PreparedRun) -> None:
         """Label the held-out examples as the run's settings say, if ``prepare`` has converted them without labels."""
+        # Only ``RunSources`` are local datasets. ``evaluated_on`` is the folder of the held-out one.
         if isinstance(run.sources, RunSources):
             self._data.label_once(run.sources.evaluated_on, run.config.labelling)
 
     def shared_settings(self, request: RunRequest, *, needs_artifacts: bool) -> Draft:
         """Adapt the settings that all runs of an experiment share to its data.
 
-        Raw data are not converted yet, because each run may label them differently.
+        Raw files are not converted into datasets yet, because each run may label them differently.
+
+        Args:
+            needs_artifacts: false if the experiment compares only fits, so that no model has to be built.
         """
+        # ``names_fit`` means that ``sources.model`` is "linear" or "additive", and not a pretrained model.
         trains_artifacts = request.source(fields.CODE) is None and not names_fit(request)
         if needs_artifacts and trains_artifacts and not is_raw(request.source(fields.DATA)):
             check_sources(request)
@@ -122,7 +125,8 @@ def check_sources(request: RunRequest) -> None:
         )
     if request.draft.is_on(fields.VISITORS):
         raise WrongUsageError("only a live run can have visitors", hint="use fedbus run start")
-    # These sources belong to runs at sites. A simulation with own code may use them too, except for the schema.
+    # These are the description of the data, own training code, its first model and its interpreter. They belong to
+    # runs at sites. A simulation with own code may use the last three too.
     for field in (fields.SCHEMA, fields.CODE, fields.INITIAL, fields.PYTHON):
         if request.source(field) is None:
             continue

@@ -2,10 +2,9 @@
 
 A schema is the file of ``--like``. It describes the data: the columns of a table, or the classes of photos or texts.
 *Artifacts* are the folder of ONNX graphs with which clients train a model. If the run names no model, fedbus builds a
-small one that suits the schema, the *suggested* model. *Own code* is a user's training code, which runs at the sites.
+small one that suits the schema, the *suggested* model.
 
-*Sites* are institutions, and *visitors* are the browsers on a website. ``read_schema`` returns the manifest of a
-dataset without examples, and for photos or texts also the description of how to encode them.
+*Sites* are institutions, and *visitors* are the browsers on a website.
 """
 
 from __future__ import annotations
@@ -31,6 +30,7 @@ from fedbus.data.sites.schema_files import read_schema
 
 def dataset_fields(like: Path) -> dict[str, Any]:
     """Return the fields of ``RunDataset`` with which sites encode their data. Raise PreparationError for a bad file."""
+    # ``dataset`` is the manifest of an empty dataset. ``examples`` describes photos or texts, and is None for a table.
     dataset, examples = read_schema(like)
     return {"classes": dataset.classes, "table": dataset.table, "scaling": dataset.scaling, "examples": examples}
 
@@ -44,7 +44,7 @@ def artifacts_for(
         like: the file of the schema.
         model: folder or name of a pretrained model, from the setting ``sources.model``.
         artifacts: folder of finished artifacts, from the setting ``sources.artifacts``.
-        for_code: whether own code will train the suggested model.
+        for_code: whether a researcher's own training code will train the suggested model at the sites.
 
     Raises:
         FedbusError: the model cannot be built, or does not fit the schema.
@@ -64,6 +64,7 @@ def artifacts_for(
                 "`sources.model` needs photos or labelled texts, and no `sources.artifacts`", hint=build
             )
         with listener.building() as stage:
+            # ``takes_texts`` only allows a text encoder. ``check_input`` then compares the model with the data.
             folder = build_pretrained(model, dataset.classes, report=listener.note, stage=stage, takes_texts=True)
         check_input(model, folder, has_texts=has_texts)
         return folder
@@ -94,6 +95,7 @@ def _suggested_artifacts(
     folder = cache_folder() / "suggested" / hashlib.sha256(repr(key).encode()).hexdigest()[:16]
     if not (folder / MANIFEST_NAME).exists():
         with listener.building() as stage:
+            # The manifest records this command, with placeholder paths, as the origin of the build.
             command = build_command(Path(SCHEMA_NAME), Path("model"))
             build_suggested(like, folder, stage=stage, command=command, for_code=for_code)
     headline, _ = describe_suggested(load_manifest(folder, verify=False), like, folder)

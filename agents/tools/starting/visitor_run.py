@@ -1,16 +1,13 @@
 """Prepare a run with visitors: people who open a web page, and whose browsers train on their own examples.
 
 Such a run needs a model and its classes, but no data. A visitor *answers* by confirming or correcting a prediction,
-which labels the example. ``places`` is the number of visitors in a round. The operator can add *held-out* examples,
-which measure the model.
+which labels the example. The operator can add *held-out* examples, which measure the model.
 
 The strategy of *class sums* takes no gradient steps. It solves a linear head from the sums of each class's features.
-With it, the operator can also add *trusted* examples. The head starts from these, and a filter called the gate leaves
-out answers that contradict them. In messages, ``OPTION`` is the setting that chooses this strategy.
+With it, the operator can also add *trusted* examples, from which the head starts.
 
 A request's ``draft`` contains only the settings that were chosen. The constants in ``fields`` are its keys, and
 ``key.to(value)`` is a draft with one setting. ``request.source(key)`` returns the path in a setting, or None.
-*Artifacts* are a model that has been exported for training, and their *manifest* describes it.
 """
 
 from __future__ import annotations
@@ -66,7 +63,7 @@ class RunWithVisitors(RunKind):
         """Return the run, after building its model and converting the operator's examples."""
         _check_request(request)
         request = _with_defaults(request)
-        # Find wrong settings before the slow work. Training and strategy depend on the model.
+        # Validate the settings once before the slow build, without the two tables that depend on the model.
         trial = request.draft.without(fields.TRAINING, fields.STRATEGY_SETTINGS)
         resolve_and_check(trial, request.folder, request.origin)
         self._advise(request)
@@ -74,6 +71,7 @@ class RunWithVisitors(RunKind):
         artifacts = _artifacts(request, self._listener)
         manifest = load_manifest(artifacts)
         request = self._with_recommendations(request, artifacts)
+        # Validate them again, with the built model as the only source.
         draft = request.draft.without(fields.SOURCES).changed(fields.ARTIFACTS.to(artifacts))
         run = resolve_and_check(draft, origin=request.origin)
 
@@ -84,6 +82,7 @@ class RunWithVisitors(RunKind):
         return replace(run, sources=self._with_examples(request, SiteSources(artifacts, manifest, data_format)))
 
     def _advise(self, request: RunRequest) -> None:
+        """Suggest settings that would improve the run. ``OPTION`` is the text of the setting for class sums."""
         note = self._listener.note
         if _has_class_sums(request) and not request.source(fields.TRUSTED):
             note("on a public page, add `sources.trusted`: without a few examples, one visitor can ruin the model")
@@ -92,6 +91,7 @@ class RunWithVisitors(RunKind):
 
     def _with_recommendations(self, request: RunRequest, artifacts: Path) -> RunRequest:
         """Return the request with the training settings that are recommended for its model, and report each one."""
+        # The function requires a dataset. This run has none, so the path of the bundled sample stands in.
         for recommendation in recommended_settings(request.draft, DEFAULT_USERS_DATA, artifacts):
             if recommendation.path == fields.STRATEGY.path:
                 # Keep FedAvg. With the few examples of a round, the recommended strategies learn much less.
@@ -124,7 +124,7 @@ def _has_class_sums(request: RunRequest) -> bool:
 
 
 def _check_request(request: RunRequest) -> None:
-    """Refuse sources that visitors cannot use, and a request that lacks ``places``, a named file or its classes."""
+    """Refuse sources that visitors cannot use, and a request that lacks the size of a round, a file or its classes."""
     draft = request.draft
     for field in _OTHER_SOURCES:
         if field in draft:
@@ -148,6 +148,8 @@ def _check_request(request: RunRequest) -> None:
 
 
 def _with_defaults(request: RunRequest) -> RunRequest:
+    """Add the defaults for visitors, and record whether the server has examples to evaluate on."""
+    # ``PROTECTION`` is secure aggregation, with which the server cannot see single updates to clip them.
     needs_clipping = not (_has_class_sums(request) or request.draft.is_on(PROTECTION))
     if needs_clipping:
         request = request.with_defaults(*CLIPPING)
@@ -156,7 +158,10 @@ def _with_defaults(request: RunRequest) -> RunRequest:
 
 
 def _check_trusted(sources: SiteSources, path: Path, listener: PreparationListener) -> None:
-    """Refuse too many trusted examples, and a class without any, whose answers the gate would all leave out."""
+    """Refuse too many trusted examples, and a class without any.
+
+    The run leaves out answers that contradict the trusted examples, so it would leave out all those of such a class.
+    """
     trusted = sources.trusted
     held_out = sources.held_out
     assert trusted is not None
@@ -180,6 +185,7 @@ def _labelled(path: Path, sources: SiteSources, folder: Path, listener: Preparat
     Files that are not a dataset yet are converted into ``folder``. Raises a FedbusError if labels are missing, or if
     the examples do not have the model's input format and classes.
     """
+    # Both are None unless the visitors enter rows of a table.
     table = sources.fields.get("table")
     scaling = sources.fields.get("scaling")
     manifest = load_manifest(sources.artifacts, verify=False)
@@ -193,6 +199,7 @@ def _labelled(path: Path, sources: SiteSources, folder: Path, listener: Preparat
         dataset = read_labelled(path, preparation, manifest.model, listener)
     else:
         dataset = load_dataset(path)
+    # Check the input format and the classes, and then the labels. The text is the start of the error message.
     check_fit(manifest, dataset, path)
     check_labelled(dataset, path, range(len(dataset)), "the run needs")
     if dataset.manifest.scaling != scaling:
@@ -203,7 +210,7 @@ def _labelled(path: Path, sources: SiteSources, folder: Path, listener: Preparat
 
 
 def _artifacts(request: RunRequest, listener: PreparationListener) -> Path:
-    """Return the folder of the model's artifacts, after building them if necessary.
+    """Return the folder of the model's artifacts, the files with which browsers train it. Build them if necessary.
 
     With a schema, the model has to fit that schema. Otherwise, a named pretrained model is built, with a new head if
     the request lists classes. Without either, the artifacts are those that the request names, or the bundled ones.
@@ -228,4 +235,5 @@ def _artifacts(request: RunRequest, listener: PreparationListener) -> Path:
     class_entries = draft.get(fields.CLASSES)
     classes = None if class_entries is None else given_classes(class_entries, request.folder)
     with listener.building() as stage:
+        # ``takes_texts`` allows a text encoder as well as an image model.
         return build_pretrained(model, classes, report=listener.note, stage=stage, takes_texts=True)

@@ -1,17 +1,11 @@
 """Format the report of a run whose users keep their examples, for the terminal and for notebooks.
 
 Such *real users* are sites (institutions with their own data), or the visitors of a website, whose texts are in
-``visitor_text.py``. Each site scores every model on its own held-out examples, and the server *pools* these scores. For
-comparison with the model that all train *together*, a site can also train one *alone*. A round may go on without an
-absent site, which is then *excused*.
+``visitor_text.py``. Each site scores every model on its own held-out examples, and the server *pools* these scores.
+One table has a row for each round, with the pooled scores. Another has a row for each site.
 
-``report.rounds`` has the pooled scores of each round's model, and ``report.base`` those of the model before round 1.
-``report.users`` is the number of sites, and ``report.real_users`` has an entry for each. A site's ``round`` is the
-newest one that it has scored.
-
-A ``Measure`` is a kind of score, such as accuracy. ``measure.of(scores)`` reads its value or gives None, and
-``measure.text(value, NONE)`` formats it, with the placeholder ``NONE`` for a missing value. ``report.metric`` is the
-run's main measure. The ``Criterion`` selects the best round, and can concern a single class, as in ``recall:fraud``.
+A ``Measure`` is a kind of score, such as accuracy, and ``report.metric`` is the run's main one. ``measure.of(scores)``
+reads its value or gives None. ``measure.text(value, NONE)`` formats it, with the placeholder ``NONE`` if it is missing.
 """
 
 from __future__ import annotations
@@ -38,6 +32,7 @@ def pooled_table(report: RunReport) -> TextTable:
     """Return the pooled scores of each model, with the numbers of users who have scored and trained it."""
     base = []
     if report.base:
+        # The model before round 1 gets a row as round 0.
         base.append(RoundReport(round=0, **report.base.figures(), scored_by=report.base_scored_by))
     if report.visitors:
         return visitor_rounds([*base, *report.rounds[-MAX_ROUNDS:]], report.metric, report.users)
@@ -45,12 +40,13 @@ def pooled_table(report: RunReport) -> TextTable:
 
 
 def _site_rounds(report: RunReport, models: Sequence[RoundReport]) -> TextTable:
-    """Return a table with a row for each of these models. It is built as a list of headings with their cells."""
-    # Mark the best model only if a round was evaluated, so that the base model has a rival.
+    """Return a table with a row for each of these models. ``report.users`` is the number of sites."""
+    # ``compared`` is false while only the base model has a score. No model is marked as the best then.
     best_round = report.best.round if report.best and report.compared else None
     columns = [("round", [_round_cell(model, best_round) for model in models])]
     criterion = Criterion.parse(report.best_by)
     if criterion.class_name:
+        # The best round is selected by a single class, as in ``recall:fraud``. That score gets a column of its own.
         of_class = criterion.metric()
         columns.append((of_class.name, [of_class.text(criterion.value(model), NONE) for model in models]))
     for measure in _shown_measures(report, models):
@@ -74,6 +70,7 @@ def _shown_measures(report: RunReport, models: Sequence[RoundReport]) -> list[Me
     if has_class_means:
         # The report prints precision, recall and the other means over the classes in a line below the table.
         others = [measure for measure in others if not measure.is_per_class]
+    # Measures with the same displayed name share one column.
     by_name = {measure.name: measure for measure in (report.metric, LOSS, *others)}
 
     def has_values(measure: Measure) -> bool:
@@ -100,18 +97,24 @@ def _updates_cell(model: RoundReport, sites: int) -> str:
 def sites_table(report: RunReport, has: RunContents) -> TextTable:
     """Return a row for each site.
 
-    A statistical fit has no ``interim_models``: its rounds are iterations towards one result, so its table names none.
+    ``has.interim_models`` is false for a statistical fit, such as a regression. Its rounds are only iterations towards
+    one result, so its table mentions no rounds.
     """
     return real_users_table(report) if has.interim_models else fitting_sites_table(report)
 
 
 def real_users_table(report: RunReport) -> TextTable:
-    """Return a row for each site, with its score of the base model, of the newest model, and of its best one alone."""
+    """Return a row for each site, with its scores of three models.
+
+    These are the base model, the newest one that all sites have trained ``together``, and the best one that the site
+    has trained ``alone`` for comparison. ``site.round`` is the newest round that the site has scored.
+    """
     sites = report.real_users
     measure = report.metric
     newest_round = max(site.round or 0 for site in sites)
     rows = [(*_site_cells(site), *_score_cells(site, measure, newest_round)) for site in sites]
-    # For a measure that the sites' own code invents, it is unknown whether more is better.
+    # ``is_criterion`` is false for a measure that the sites' own code invents. It is unknown whether more is better,
+    # so the report has the newest model that was trained alone, instead of the best.
     which = "best" if measure.is_criterion else "newest"
     caption = ""
     if any(site.base or site.round for site in sites):
@@ -144,6 +147,7 @@ def _score_cells(site: RealUserReport, measure: Measure, newest_round: int) -> l
 def fitting_sites_table(report: RunReport) -> TextTable:
     """Return a row for each site of a statistical fit, with its score of the joint model and of its own one."""
     criterion = Criterion.parse(report.best_by)
+    # Show the measure that the run's criterion names. The argument stands in for the default criterion.
     measure = criterion.metric(report.metric)
 
     def cell(score: Score | None) -> str:
@@ -159,7 +163,10 @@ def fitting_sites_table(report: RunReport) -> TextTable:
 
 
 def absences(report: RunReport) -> Iterator[str]:
-    """Yield a line for each site that has a problem or no scores, and one for each reason for which it was excused."""
+    """Yield a line for each site that has a problem or no scores, and one for each reason for which it was excused.
+
+    A site is excused if a round goes on without its update.
+    """
     for site in report.real_users:
         if site.problem:
             yield f"{site.user} does not take part: {site.problem}"

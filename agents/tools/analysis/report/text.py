@@ -1,13 +1,9 @@
 """Put the results of a report into the lines that commands print below the table of rounds.
 
-The *criterion* is the measure that selects the best round, and ``Criterion()`` is the default: accuracy or R². A run
-that can stop early decides on one half of the held-out examples, and reports an *independent* result on the other.
-A *protected* run masks its updates with secure aggregation. The private functions named ``…_line`` return "" if their
-line does not apply.
+Round 0 is the *base* model, before any training, and ``report.final`` has the scores of the newest one. The *criterion*
+(``report.best_by``) is the measure that selects the best round. ``Criterion()`` is the default one: accuracy or R².
 
-Round 0 is the *base* model, before any training, and ``report.final`` is the newest one. ``report.kind`` is the task
-type, whose *metric* formats values. *Own code* is a researcher's training code, which can return any measures. *Sites*
-are institutions that score each model on their own held-out examples.
+The private functions named ``…_line`` return "" if their line does not apply.
 """
 
 from __future__ import annotations
@@ -32,12 +28,13 @@ from fedbus.agents.tools.analysis.report.visitor_text import download_clause, vi
 def results_in_words(report: RunReport) -> list[str]:
     """Return lines on the users' own examples, the best round, a newest model worse than the base, and the result."""
     lines = []
-    # For a protected run, ``privacy_in_words`` has the reason.
+    # Only a run with secure aggregation has ``privacy``. Its reason is printed by ``privacy_in_words``.
     if report.status == "completed" and report.reason and not report.privacy:
         lines.append(f"ended: {report.reason}")
     lines += [_left_out_line(report), _own_examples_line(report)]
+    # These are lines by their printed labels. There are none unless the visitors of a website have trained.
     of_visitors = visitor_lines(report.visitors)
-    # A run with the visitors of a website reports the model that it shares with their pages, instead of the best one.
+    # The line labelled "shared" names the model that the visitors' pages use. It replaces the line on the best model.
     if "shared" not in of_visitors:
         lines.append(best_in_words(report))
     lines += [_step_back_line(report), _independent_result_line(report)]
@@ -46,7 +43,7 @@ def results_in_words(report: RunReport) -> list[str]:
 
 
 def _left_out_line(report: RunReport) -> str:
-    """Return in how many rounds updates were rejected, with the first example."""
+    """Return in how many rounds updates were rejected, and name the first such update."""
     rows = [row for row in report.rounds if row.left_out]
     if not rows:
         return ""
@@ -59,6 +56,7 @@ def _own_examples_line(report: RunReport) -> str:
     accuracies = report.own_by_round
     if not accuracies:
         return ""
+    # The task type (``kind``) has a metric, whose ``text`` formats a value. Its ``named`` adds the metric's name.
     metric = metric_of(report.kind)
     newest = max(accuracies)
     parts = []
@@ -84,12 +82,16 @@ def _step_back_line(report: RunReport) -> str:
 
 
 def _independent_result_line(report: RunReport) -> str:
-    """Return the last model's scores on the half of the held-out examples that did not decide when to stop."""
+    """Return the last model's scores on the half of the held-out examples that did not decide when to stop.
+
+    Only a run that can stop early reports on that half, and its final scores then have ``is_independent``.
+    """
     if not report.final.is_independent:
         return ""
     best_by = Criterion.parse(report.best_by)
     newest = max(report.values_by_round(best_by), default=0)
     figures = []
+    # Show the run's criterion, and also the default one if they differ.
     for criterion in dict.fromkeys((best_by, Criterion())):
         value = criterion.value(report.final)
         if value is not None:
@@ -98,7 +100,7 @@ def _independent_result_line(report: RunReport) -> str:
 
 
 def means_in_words(report: RunReport) -> str:
-    """Return a line with the newest model's means over the classes, or all measures of own code. It can be empty."""
+    """Return a line with a classifier's means over the classes, or for other models with all measures, or ""."""
     if not traits_of(report.kind).classes:
         # The table of rounds has columns for at most ``MAX_MEASURES`` measures.
         table_has_all = len(report.final.measures()) <= MAX_MEASURES
@@ -142,10 +144,11 @@ def _value_text(report: RunReport, value: float) -> str:
 
 
 def privacy_in_words(report: RunReport) -> list[str]:
-    """Return the lines on the privacy of a protected run: why it ended early, its figures, and what they promise."""
+    """Return the lines on a run with secure aggregation: why it ended early, its figures, and what they promise."""
     if (privacy := report.privacy) is None:
         return []
     ended = [report.reason] if report.status == "completed" and report.reason else []
+    # The helpers are the parties that unmask the sum. ``BLANK_METRICS`` explains why the report has fewer figures.
     figures = f"privacy: {privacy.line}; helpers: {', '.join(privacy.helpers)}"
     return [*ended, figures, " ".join(privacy.notes), BLANK_METRICS]
 
@@ -163,12 +166,15 @@ def best_in_words(report: RunReport) -> str:
     # ``compared`` is false while only the base model has a score, which leaves nothing to choose from.
     if best is None or not report.compared or best.round not in values:
         return ""
+    # If the run can stop early, ``best`` has the scores on that half, whereas ``values`` covers all held-out examples.
     reported = criterion.value(best)
     if report.final.is_independent and reported is not None:
         return f"best: {name_of(best.round)}, {_value_text(report, reported)} on {REPORT_HALF}"
     quality = f"{_value_text(report, values[best.round])} on held-out {noun_for_examples(report.kind)}"
+    # Only half of the examples select the best round. ``choice_note`` says so if another is better on all of them.
     line = f"best: {name_of(best.round)}, {quality}{choice_note(best.round, _merits(report))}"
-    # An empty group stands for a round that no site has scored.
+    # Sites, such as hospitals, score each model on their own examples, so scores from different groups of sites are
+    # not comparable. An empty group stands for a round that no site has scored.
     groups_of_sites = {report.base_scored_by, *(row.scored_by for row in report.rounds)}
     groups_of_sites.discard(())
     if len(groups_of_sites) > 1:
@@ -177,7 +183,7 @@ def best_in_words(report: RunReport) -> str:
 
 
 def _how_to_choose_best(report: RunReport) -> str:
-    """Return advice for a run whose own code reports metrics, but not the criterion. Return "" for other runs."""
+    """Return advice if a researcher's own training code reports ``metrics``, but not the criterion, or else ""."""
     names = [measure.name for measure in report.final.measures()]
     if not names or not report.final.metrics:
         return ""

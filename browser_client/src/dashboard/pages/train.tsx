@@ -1,10 +1,8 @@
 /**
  * The page "Take part", on which this browser tab becomes a training client.
  *
- * `dashboard.tab` loads the training code on first use, and is null in a dashboard that was opened from a file. Its
- * `participation` is the loaded client, whose `view` describes its connection and its tasks. A task is to train on the
- * examples of one simulated user. `dashboard.me` describes the tab's token, and `dashboard.own.run` is the run for
- * which the person has added examples from this device.
+ * The training code loads when the person first presses Start. The client then takes one task after the other, until
+ * the person pauses it. A task is to train on the examples of one simulated user.
  */
 import type { JSX } from 'preact';
 import { useState } from 'preact/hooks';
@@ -24,6 +22,8 @@ import { isTouched } from '../screen';
 
 export function TrainPage(): JSX.Element {
   const dashboard = useModel();
+  // `tab` is null in a dashboard that was opened from a file, which cannot train. `participation` is the training
+  // client, and null until its code has loaded. Its `view` describes its connection and its tasks.
   const participation = dashboard.tab?.participation ?? null;
   const [loading, setLoading] = useState(false);
   const [problem, setProblem] = useState('');
@@ -40,6 +40,7 @@ export function TrainPage(): JSX.Element {
     setLoading(false);
     dashboard.drawNow();
   };
+  // `me` describes the tab's token. Like `runList`, it is null until the gateway has answered.
   const isForbidden = dashboard.me !== null && !dashboard.hasRole('train');
   const running = participation?.view.running === true;
   // This page trains only for runs whose examples are on the server (`runsForTabs`).
@@ -49,6 +50,7 @@ export function TrainPage(): JSX.Element {
   const visitorRuns = dashboard.runList?.filter((line) => listedContents(line).places) ?? [];
   // The panel shows the latest task whose data have loaded, also while the next one is downloading.
   const shownTask = participation?.view.shown ?? null;
+  // `own.run` is the run for which the person has added examples from this device.
   const usesOwnExamples = open.some((run) => run === dashboard.own.run);
   const consent = useConsent();
   return (
@@ -86,6 +88,7 @@ export function TrainPage(): JSX.Element {
       <Banner id="problem" role="alert">
         {problem || (participation?.view.problem ?? '')}
       </Banner>
+      {/* Warn on a phone or tablet (`isTouched`) whose browser cannot keep the screen on. */}
       {running && participation.screen.problem !== '' && isTouched() && (
         <p class="lead" id="screen">
           Keep the screen on: a locked phone stops training. {participation.screen.problem}
@@ -125,7 +128,7 @@ export function TrainPage(): JSX.Element {
 /** Load and return the card that explains what leaves the device. */
 function useConsent(): JSX.Element {
   const { tab } = useModel();
-  // A page that cannot train has no `tab`. The key is null then, so nothing is loaded.
+  // `useLoaded` loads once for each key, and not at all for null. The key is null on a page that cannot train.
   const { value, problem } = useLoaded(tab && 'consent', async () => ({ Consent: await tab!.loadConsent() }));
   if (value !== null) return <value.Consent />;
   return <Problem>{problem && `The terms of the runs failed to load: ${problem}. Reload the dashboard.`}</Problem>;

@@ -1,11 +1,15 @@
 /**
  * The screens of a pupil's phone, for each step of a lesson.
  *
- * The class trains one model on photos of a few things. Each phone is named after an animal. In the step "cheat", some
- * phones are saboteurs: they swap their labels, and can "shout" by scaling up their updates.
+ * The class trains one model on photos of a few things. The teacher leads through these steps:
+ * - join: the phone gets the name of an animal.
+ * - photos: the pupil photographs each thing.
+ * - train: the phone trains on these photos.
+ * - try: the pupil tests the model on new photos.
+ * - cheat: some phones are saboteurs. They swap their labels, and can "shout" by scaling up their updates.
+ * - end: the phone shows what it has sent.
  *
- * `view` is what the teacher's laptop reports about the lesson, and `phone` is the local state. `phone.checked` records
- * which photos the latest model gets right, and is null until a model has loaded. Round 0 is the untrained model.
+ * `view` is what the teacher's laptop reports about the lesson, and `phone` is the local state.
  */
 import type { JSX } from 'preact';
 import { useEffect, useState } from 'preact/hooks';
@@ -30,6 +34,7 @@ export function Seated({ phone }: { phone: Phone }): JSX.Element {
   const { view, problem, deleted } = phone;
   // `deleted` counts the photos that were deleted at the end of the lesson. Until then it is null.
   const isOver = deleted !== null;
+  // `checked` has the latest model's results on the pupil's photos. It is null until a model has loaded.
   const isLoading = !isOver && phone.checked === null;
   // Scroll up when the teacher moves on, because the new instructions appear at the top.
   useEffect(() => void scrollTo(0, 0), [view?.step, view?.cheating, isOver]);
@@ -51,12 +56,14 @@ export function Seated({ phone }: { phone: Phone }): JSX.Element {
             </details>
           </section>
         )}
+        {/* The page reaches the laptop, but its WebSocket does not. */}
         {phone.isBlocked && !phone.isOffline && (
           <p class="alarm" role="alert">
             This browser or the Wi-Fi blocks the connection for training. Open the address at the front in another
             browser, such as Chrome.
           </p>
         )}
+        {/* The pupil has scanned the QR code again, which opened this second tab. */}
         {phone.hasOtherTab && (
           <p class="alarm" role="alert">
             Your photos are in another tab. Go back to it, or take them again here.
@@ -101,12 +108,13 @@ function Step(props: Props): JSX.Element {
     const [picture, name] = animal.split(' ');
     return <Hero mark={picture!} title={`You are ${name}.`} text={`Look at the front. ${STAY_AWAKE}`} />;
   }
+  // `counts` has the number of photos of each thing.
   const fewest = Math.min(...phone.counts);
   const cards = view.things.map((thing, thingIndex) => (
     <Thing key={thing} {...props} thing={thing} thingIndex={thingIndex} />
   ));
-  // The keys keep the file inputs mounted if the teacher changes the step while the camera is open. Otherwise that
-  // photo would be lost.
+  // The card `Try` is below the things in the step "train", and above them later. The keys keep the file inputs mounted
+  // if the teacher changes the step while the camera is open. Otherwise that photo would be lost.
   return (
     <>
       {step === 'photos' && (
@@ -145,8 +153,10 @@ function photosHint(fewest: number): string {
 function Thing({ phone, view, thing, thingIndex }: Props & { thing: string; thingIndex: number }): JSX.Element {
   const photos = phone.photos.filter((photo) => photo.thing === thing);
   const isDone = photos.length >= WANTED_PHOTOS;
+  // `checked.view.round` is the round of the model that has classified the photos. Round 0 is untrained: show no marks.
   const checked = view.step !== 'photos' && phone.checked?.view.round ? phone.checked : null;
   const add = (files: readonly File[]): void => void phone.add(thing, files);
+  // The style gives each thing its own colour from the palette `--run-N`.
   return (
     <section class="card thing" aria-label={thing} style={{ '--here': `var(--run-${thingIndex})` }}>
       <h2>
@@ -155,6 +165,7 @@ function Thing({ phone, view, thing, thingIndex }: Props & { thing: string; thin
       </h2>
       <ul>
         {photos.map((photo, index) => {
+          // Photos are matched by identity. One that was added since the check is not found, and gets no mark.
           const isRight = checked?.right[checked.photos.indexOf(photo)];
           const name = `photo ${index + 1} of ${thing}`;
           return (
@@ -208,6 +219,7 @@ function activityOf(phone: Phone, state: PhoneView['state']): string {
 
 /** Show what the phone has learned and sent, or ask for photos while a thing has none. */
 function Progress({ phone, view }: Props): JSX.Element {
+  // `sent` is the number of updates that this phone has sent.
   const { animal, sent, state } = view;
   const { score } = phone;
   const missing = view.things.filter((_, index) => phone.counts[index] === 0);
@@ -230,6 +242,7 @@ function Progress({ phone, view }: Props): JSX.Element {
   );
 }
 
+/** The card that classifies a new photo. `tried` is the latest such photo, with the model's guesses once it has any. */
 function Try({ phone }: { phone: Phone }): JSX.Element {
   const { tried, checked } = phone;
   const choose = ([file]: readonly File[]): void => void phone.tryPhoto(file!);
@@ -253,9 +266,11 @@ function Try({ phone }: { phone: Phone }): JSX.Element {
  * The card that tells a pupil their secret role. Honest phones get a similar card and button, so that neither a look
  * nor a tap betrays a saboteur.
  *
- * Cheating is `none`, `quiet` (swapped labels) or `loud` (shouting too). `view.cheating` is what the teacher allows the
- * saboteurs, and `view.may_cheat` what this phone may do. The pupil chooses within that limit with `phone.wish`, unless
- * the teacher shouts for them (`is_forced`). `phone.cheats` is the result.
+ * Cheating is `none`, `quiet` (swapped labels) or `loud` (shouting too). These values decide it, in this order:
+ * 1. `view.cheating` is what the teacher allows the saboteurs.
+ * 2. `view.may_cheat` is what this phone may do, so it is `none` unless the phone is a saboteur.
+ * 3. The pupil chooses within that limit with `phone.wish`, unless the teacher shouts for them (`is_forced`).
+ * 4. `phone.cheats` is the result.
  */
 function Cheat({ phone, view }: Props): JSX.Element {
   const { things, loudness, is_forced } = view;

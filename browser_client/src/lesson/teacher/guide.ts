@@ -1,21 +1,19 @@
 /**
  * The script of a lesson: the heading, the teacher's line and the buttons for each of its states.
  *
- * The pupils' phones train one model on photos of a few things. In the step "cheat", some phones become saboteurs. They
- * first swap their labels (`quiet`), and then also scale up their updates (`loud`, or shouting). The defence is a
- * robust aggregation. An order is a command to the lesson's server.
- *
- * `view.rounds` has a result for each model, and begins with the untrained one. The teacher can choose new saboteurs,
- * so `saboteursFrom` is the first round of the present ones, and earlier cheating is ignored. `view.training` is `on`
- * for round after round, `once` for a single one, or `stopped`. A `Damage` has the accuracy `before` the cheating, at
- * its `lowest`, and `now`. It says whether the model is clearly worse now (`isHarmed`), or has been (`wasHarmed`).
+ * The pupils' phones train one model on photos of a few things. The steps are join, photos, train, try, cheat and end.
+ * The step "cheat" has four stages:
+ * 1. Nobody cheats yet (`none`), and the teacher lets the server choose saboteurs.
+ * 2. They swap their labels (`quiet`).
+ * 3. They also scale up their updates (`loud`, or shouting).
+ * 4. The teacher switches on the defence, a robust aggregation.
  */
 import { percent, quantity } from '../../dashboard/format';
 import { type GoToStep, type Order, type TeacherView, WANTED_PHOTOS } from '../../schemas/generated/lesson';
 import { type Damage, damageOf, firstCheatingRound } from './story';
 import { strangerTo } from './things';
 
-/** A button, which sends its orders one after the other. A button without orders is disabled. */
+/** A button, which sends its orders to the lesson's server one after the other. Without orders, it is disabled. */
 export interface Action {
   readonly label: string;
   readonly orders: readonly Order[];
@@ -48,19 +46,25 @@ const ENOUGH_ROUNDS = 3;
 /** Rounds that the guide waits for the model to recover. */
 const PATIENT_ROUNDS = 15;
 
-/** Return the script for the present state, with the buttons that start or stop the training. */
+/**
+ * Return the script for the present state, with the buttons that start or stop the training. The teacher can choose new
+ * saboteurs, so `saboteursFrom` is the first round of the present ones. Earlier cheating is ignored.
+ */
 export function guideOf(view: TeacherView, saboteursFrom: number): Guide {
   const guide = linesOf(view, saboteursFrom);
   const { step, training } = view;
   const trains = step === 'train' || step === 'cheat';
-  // While a single or last round finishes, disable the main button. During continuous training, it offers to stop.
+  // `training` is `on` for round after round, `once` for a single one, or `stopped`, which lets a running round finish.
   const isFinishingRound = training === 'once' || (training === 'stopped' && view.is_in_round);
   let { next } = guide;
+  // While a last round finishes, disable the main button. During continuous training, a main button that would train
+  // offers to stop instead. It is recognised by identity, so the scripts below must use these two constants.
   if (trains && isFinishingRound) next = action('Training…');
   else if (training === 'on' && (next === TRAIN_ONCE || next === KEEP_TRAINING)) next = STOP;
   const buttons = [...guide.others];
   if (training !== 'stopped') buttons.push(STOP);
   else if (trains) buttons.push(TRAIN_ONCE, KEEP_TRAINING);
+  // Do not repeat the main button among the others. Here, buttons are compared by their labels.
   return { ...guide, next, others: buttons.filter(({ label }) => label !== next?.label) };
 }
 
@@ -73,6 +77,7 @@ const lines = (title: string, say: string, next: Action | null, ...others: Actio
 
 /** Return the script of the current step, regardless of whether a round is running. */
 function linesOf(view: TeacherView, saboteursFrom: number): Guide {
+  // `rounds` has a result for each model, and begins with the untrained one.
   const trained = view.rounds.length - 1;
   switch (view.step) {
     case 'join':
@@ -157,6 +162,7 @@ function quietLines({ rounds, saboteurs }: TeacherView, saboteursFrom: number): 
         : 'The saboteurs’ phones now teach the model wrong names. What will happen to the right answers?';
     return lines(`${quantity(saboteurs, 'saboteurs')} among us`, say, TRAIN_ONCE, SHOUT, MAKE_HONEST);
   }
+  // `isHarmed` means that the accuracy is now clearly below that before the cheating.
   const damage = damageOf(rounds, saboteursFrom);
   const question = damage?.isHarmed
     ? 'Could they do even more harm?'
@@ -172,6 +178,7 @@ function loudLines(view: TeacherView, saboteursFrom: number): Guide {
   const { rounds, saboteurs, shouting } = view;
   const loudRounds = rounds.slice(saboteursFrom).filter((round) => round.cheating === 'loud').length;
   if (loudRounds === 0) {
+    // No round has had a scaled update yet. `shouting` counts the saboteurs who have begun to shout.
     return lines(
       `Saboteurs who shout: ${shouting} of ${saboteurs}`,
       `Everybody, wake your phone and press its button. Honest phones only pretend. A saboteur’s change becomes ${view.loudness} times as big.`,
@@ -208,6 +215,7 @@ function defendedLines({ rounds }: TeacherView, saboteursFrom: number): Guide {
       MAKE_HONEST,
     );
   }
+  // `wasHarmed` means that the accuracy had clearly dropped at some time since the cheating began.
   const course = damage.wasHarmed
     ? `Right answers fell to ${percent(damage.lowest)} and are back at ${percent(damage.now)}.`
     : numbers;

@@ -5,10 +5,10 @@
  * - `joining` lets the device train for any other run.
  *
  * The views are a second script. For `correcting`, only the small `Front` with the input field is shown at first, and
- * that script loads when somebody uses it. `Host` is the element, whose `report` sends a state to the page.
+ * that script loads when somebody uses it.
  *
- * A `Preview` has the few facts that the front needs: the model's type of `input`, the `bytes` to download, and whether
- * this browser `hasAnswers` from an earlier visit.
+ * `Host` is the element, whose `report` sends a state to the page. Here, the phase is `asking` until the gateway has
+ * named the run, `failed` during an outage, and `idle` while the front waits for its first use.
  */
 import { gatewayBase } from '../../gateway/address';
 import { isFullAddress, reachableUrl } from '../address';
@@ -41,6 +41,7 @@ export async function open(host: AnyHost, hasModel: boolean): Promise<void> {
   }
 }
 
+/** Load the second script, and add its styles to the element. Throws if the host's signal has aborted meanwhile. */
 async function loadViews(host: AnyHost): Promise<typeof import('./views')> {
   const views = await import('./views');
   host.signal.throwIfAborted();
@@ -48,7 +49,10 @@ async function loadViews(host: AnyHost): Promise<typeof import('./views')> {
   return views;
 }
 
-/** Ask the gateway for the token's run, and open its view. Only a run that learns from visitors has a preview. */
+/**
+ * Ask the gateway for the token's run, and open its view. Only a run that learns from visitors has a preview, which
+ * states the model's type of `input` and the `bytes` to download.
+ */
 async function openRun(host: AnyHost): Promise<void> {
   const { box, attribute } = host;
   const front = new Front(host);
@@ -67,6 +71,7 @@ async function openRun(host: AnyHost): Promise<void> {
 
 /** Show the input field, wait for its first use, and hand the entered example to the full view. */
 async function openForVisitors(host: AnyHost, front: Front, gateway: string, preview: Preview): Promise<void> {
+  // Keep the latest example, because the visitor can enter another one while the script loads.
   let example: Example | null = null;
   const used = new Promise<void>((resolve) => {
     front.onUse = (latest) => {
@@ -77,7 +82,8 @@ async function openForVisitors(host: AnyHost, front: Front, gateway: string, pre
   front.showField(preview.input);
   host.box.hidden = false;
   host.report(IDLE);
-  // Do not wait for a returning visitor, who may have answers to send or delete, and has the model in the cache.
+  // `hasAnswers` marks a returning visitor. Do not wait for them, because they may have answers to send or delete, and
+  // have the model in the cache.
   const loadsAtOnce = preview.hasAnswers || host.attribute('loading') === 'eager';
   if (!loadsAtOnce) {
     front.showSize(preview.bytes);
@@ -107,6 +113,7 @@ async function askPatiently<T>(
     front.showNotice(error.code === 'local_network' ? 'localNetwork' : 'unavailable');
     host.report({ ...IDLE, phase: 'failed', error });
   };
+  // `despiteOutage` repeats the request after each failure. Once the policy has blocked one, null ends the repetition.
   const answer = await despiteOutage(async () => (isBlocked ? null : ask(gateway)), onOutage, host.signal);
   // Without a reason, this removes the notice.
   front.showNotice();
