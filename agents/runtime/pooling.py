@@ -4,9 +4,8 @@ Each site scores the model on its own held-out examples and sends sums, such as 
 the scores of all examples together. A site that trains with its own code sends only means, such as its loss.
 
 Events call a site a *user*. Its *answer* is a ``user.evaluated`` event, with either its sums or the ``problem`` that
-prevented them. ``PooledSums.scores`` returns the full results by class, or None if there are only means, and
-``PooledSums.score`` works in both cases. The *criterion* is the measure that selects the run's best round.
-The *base* model is the one before round 1. A pool's ``training`` has the metrics that own code returned while training.
+prevented them. Each evaluation has the scores of two models: the *base* model from before round 1, and the round's own
+model, which is called *updated*.
 """
 
 from __future__ import annotations
@@ -30,8 +29,11 @@ from fedbus.bus.schemas.values import MAX_SHORT_TEXT
 def score_of_sums(config: RunConfig, classes: tuple[str, ...], sums: UserSums) -> Score:
     """Return the score that follows from the sums of one user."""
     pool = PooledSums(scored_classes(config.kind, classes), [sums])
+    # ``scores()`` has the full results by class, or is None if there are only means. ``score()`` works in both cases.
     if scores := pool.scores():
+        # If the run selects its best round by one class, as in ``recall:fraud``, this adds the value of that class.
         score, _halves = scores.for_criterion(config.criterion, classes)
+        # Also add any metrics that own code has returned while training.
         return with_training(score, pool.training)
     return pool.score()
 
@@ -64,6 +66,7 @@ async def pooled_evaluation(
         return _failure(answers[0], "no scores of the base model", of_base)
 
     users = tuple(sorted(event.user for event in answers if event.sums))
+    # The details compare both models by class. If either has only means, the whole evaluation uses means.
     base_by_class = base.scores()
     updated_by_class = updated.scores() if base_by_class else None
     if base_by_class and updated_by_class:
@@ -100,10 +103,10 @@ def _failure(answer: UserEvaluated, lack: str, events: Sequence[UserEvaluated]) 
 
 
 def _has_only_later_scores(of_base: Sequence[UserEvaluated]) -> bool:
-    """Return whether a site's lack of a base score is no reason to fail. The rounds then have an empty base score.
+    """Return whether a site lacks its base score for a reason that does not fail the evaluation.
 
-    The site's code may fail on an untrained model or have no ``evaluate``, or the site may score only the last model to
-    save its privacy budget.
+    The site's code may fail on an untrained model or have no ``evaluate``. Or the site may score only the last model,
+    to save its privacy budget. The evaluation then has an empty base score.
     """
     return any(event.problem in ("code_failed", "no_evaluate", "last_only") for event in of_base)
 
@@ -111,7 +114,11 @@ def _has_only_later_scores(of_base: Sequence[UserEvaluated]) -> bool:
 def evaluation_of_means(
     started: RunStarted, number: int, model: str, base: PooledSums, updated: PooledSums, users: tuple[str, ...] = ()
 ) -> ModelEvaluated:
-    """Return the evaluation of a round from the means that own code has reported, at these sites or in a simulation."""
+    """Return the evaluation of round ``number`` from the means that own code has reported.
+
+    ``model`` is the model's digest. ``users`` are the sites that have scored it. A simulation passes none, and its
+    event is marked ``by_code`` instead.
+    """
     base_score = base.score()
     score = updated.score()
     return ModelEvaluated(
@@ -128,12 +135,13 @@ def evaluation_of_means(
 
 
 def _criterion_for(config: RunConfig, base: Score, score: Score) -> Criterion:
-    """Return the run's criterion, or the closest one that its own code reports."""
+    """Return the measure that selects the best round: that of the settings, or the closest that own code reports."""
     criterion = config.criterion
     # An explicit choice such as ``min:rmse`` or ``recall:fraud`` is never replaced.
     if criterion.direction or criterion.class_name:
         return criterion
-    # An accuracy in percent exceeds the range of its field, so it is stored in ``metrics``. ``max:accuracy`` finds it.
+    # A score's field for the accuracy takes only 0 to 1. If own code reports percent, the value goes into the free-form
+    # ``metrics`` instead. A criterion with a direction, such as ``max:accuracy``, looks there too.
     if criterion.is_at_most_one and (criterion.measure in base.metrics or criterion.measure in score.metrics):
         return Criterion(criterion.measure, direction="max")
     # Some code, such as that of a language model, reports only a loss, which then decides. That is not possible with a
@@ -145,5 +153,8 @@ def _criterion_for(config: RunConfig, base: Score, score: Score) -> Criterion:
 
 
 def scored_classes(kind: str, classes: Sequence[str]) -> int:
-    """Return the size of the confusion matrix. The levels of a numeric label are grouped into a few ranges for it."""
+    """Return the size of the confusion matrix for the task type ``kind``.
+
+    The "classes" of a numeric label (a quantity) are many values on a grid, so they are grouped into a few ranges.
+    """
     return min(MAX_RANGES, len(classes)) if traits_of(kind).quantity else len(classes)

@@ -1,19 +1,12 @@
 """Read what a privacy audit needs from a bus or a recording, and keep real people's examples out of it.
 
 The audit tries to rebuild a user's images from three *sources*: the user's upload, the sum of the round, and that sum
-with noise. Held-out images serve as *strangers*, which show how similar a picture can be by chance.
+with noise. This module collects them as ``Evidence``, and ``audit_of`` does the attack.
 
 The audit attacks only simulated users, whose images are on the bus anyway. A sum can also contain updates from private
 images: those of *edge sites*, which store their users' examples locally, and *own examples*, which a client trains in
-place of its task's. In a plain run, the audit leaves those updates out of its sums.
-
-In a *protected* run, updates are masked, and *helpers* unmask only the whole sum. Masked updates do not reveal whether
-a client used own examples. So the audit shows pictures from that sum only if fedbus's native engines trained all its
-updates, because these take no own examples.
-
-A *plain* run has no masks. The attack itself is ``audit_of``. This module collects its ``Evidence``, in which each
-``Source`` has a title, a text on its origin, and the values to attack, or None if there are none. Sums are added in
-fixed point, so dividing them by ``2**FRACTION_BITS`` gives the values of an update.
+place of its task's. In a *plain* run, the audit adds up the updates itself, and leaves those out. In a *protected* run,
+updates are masked, and *helpers* unmask only the whole sum. The audit may then have to withhold its pictures.
 """
 
 from __future__ import annotations
@@ -198,6 +191,7 @@ async def _published_round(bus: EventBus, started: RunStarted, user: str | None,
                 )
             data = stored.event.data
             if isinstance(data, ModelPublished) and number in (None, data.round):
+                # ``rules`` is the round's state, whose ``counted`` has the updates in the model by user.
                 state = view.rounds[data.round].rules
                 if user is None or user in state.counted:
                     return state
@@ -235,7 +229,10 @@ class _Reader:
     simulated: Sequence[UpdateSubmitted]
 
     async def evidence(self, held_out: Ref, noise: float) -> Evidence:
-        """Return the user's images, those of strangers, and the values to attack."""
+        """Return the user's images, the values to attack, and held-out images as *strangers*.
+
+        The strangers show how similar a rebuilt picture can be by chance.
+        """
         started = self.started
         update = self.update
         stored = await self.bus.find(filter_of(TaskAssigned, run=update.run, round=str(update.round), user=update.user))
@@ -243,6 +240,7 @@ class _Reader:
         task = stored.event.data
         assert isinstance(task, TaskAssigned)
         spec = await read_document(self.bus, task.spec, TaskSpec)
+        # The shard is the object with the user's examples.
         images = await self._images(on_server(task.shard))
         most_images = max(2, min(MAX_SCORED_IMAGES, MAX_SCORED_VALUES // images[0].size))
         labels = {index: label for index, label in enumerate(task.labels) if label is not None}
@@ -251,6 +249,7 @@ class _Reader:
             raise AuditRefusedError(f"{update.user} has no labelled images", hint="choose another user")
         upload = await asyncio.to_thread(self._decoded, update, await self._object(update.update))
         is_protected = started.config.protection is not None
+        # A source has a title, a text on where its values come from, and the values, if there are any.
         if is_protected:
             single = Source("From the masked upload", "recorded", upload)
             total, noisy, protection, notes = await self._recorded_sums()
@@ -264,6 +263,7 @@ class _Reader:
         # Without a batch size, a step is one image with its augmented copies.
         per_step = spec.batch_size or 1 + spec.augmentations
         steps = math.ceil(update.metrics.trained_images / per_step)
+        # The attack infers labels from raised biases. ``summed_rates`` bounds how far label smoothing can raise one.
         summed_rates = spec.learning_rate * steps
         batches = f"batches of {spec.batch_size}" if spec.batch_size else f"{spec.augmentations} augmented copies"
         training = (
@@ -292,6 +292,7 @@ class _Reader:
         if (skipped := self._skipped_sums()) is not None:
             total_placeholder, noisy_placeholder = skipped
             return _Sums(total_placeholder, noisy_placeholder, protection="off", notes=[])
+        # The sum is in fixed point, with ``FRACTION_BITS`` binary places.
         total = np.zeros(self.manifest.trainable_count, np.int64)
 
         def add(update: UpdateSubmitted, data: bytes) -> None:
@@ -340,6 +341,8 @@ class _Reader:
             await asyncio.to_thread(masked.add, await self._object(update.update))
         masks = [await self._object(answer.sum) for answer in state.answers.sums.values()]
         total = await asyncio.to_thread(masked.unmask, masks) / 2.0**FRACTION_BITS
+        # A masked update does not say whether its client used own examples. Only the native clients of fedbus are
+        # known not to take any.
         is_withheld = len(self.simulated) < len(updates) or not all(map(_is_from_native_engine, updates))
         if is_withheld:
             notes.append("Pictures from the sum are withheld, because it may contain updates from own examples.")
@@ -380,6 +383,7 @@ class _Reader:
         if update.encoding == MASKED:
             values[:] = np.frombuffer(data, "<i8", len(values)) / 2.0**FRACTION_BITS
             return values
+        # Without a norm to clip to, this only decodes the update.
         for coordinates, part in clipped_parts(data, update.encoding, len(values)):
             values[coordinates] = part
         return values
@@ -402,4 +406,5 @@ class _Reader:
 
 
 def _is_from_native_engine(update: UpdateSubmitted) -> bool:
+    """Return whether a Python client of fedbus trained the update, judging by the engine's name that it reports."""
     return update.client_kind == "native" and update.engine.startswith("onnxruntime")

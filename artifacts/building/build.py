@@ -7,12 +7,7 @@
 - `ort-training` uses the training API of onnxruntime's training build.
 
 Each engine opens some of the files, which the manifest lists by their role, such as `predict` or `weights`. The prefix,
-or backbone, is the frozen layers before the first trained one. `options.reduced` is the smaller type in which the
-backbone is stored, "float16" or "int8", if any.
-
-The model appears in four forms. `base` is what the caller passed, `model` is its trainable copy, and `spec` describes
-its inputs and classes. `parts` has the copy's traced graphs: the frozen `prefix`, which computes `features` from the
-`example`, and the `trained` rest.
+or backbone, is the frozen layers before the first trained one.
 """
 
 from __future__ import annotations
@@ -148,7 +143,8 @@ def _build(base: Buildable, options: BuildOptions, directory: Path, command: str
     mode = parse_mode(options.mode)
     check_options(options)
     check_module(base.module)
-    # The true number of parameters is known only below, because LoRA adds some.
+    # `declared` and `spec` both describe the model's inputs and classes. The inputs are needed first, to try the model.
+    # Only `spec` has the true number of parameters, because LoRA adds some to the copy.
     placeholder_count = 1
     declared = base.describe(placeholder_count)
     inputs = _random_examples(declared, options.seed, _PARITY_EXAMPLES)
@@ -162,6 +158,7 @@ def _build(base: Buildable, options: BuildOptions, directory: Path, command: str
         # Make the model return logits, even if it ends with a softmax or a sigmoid.
         model.read_form(example, len(spec.classes))
     check_outputs(model, example, spec)
+    # For a quantity, this refuses label smoothing, and drops the engine for float16, which would be too inexact.
     options = options_for(spec, options)
     if quantity is not None:
         # Engines expect one output for each class. The "classes" of a quantity are fixed values, its levels, so make
@@ -172,6 +169,7 @@ def _build(base: Buildable, options: BuildOptions, directory: Path, command: str
         # 2. Write the files for onnxruntime's training build. They come first, because that build decides in which
         # order the trained parameters are stored. The files of the other engines use the same order.
         trained = {name: value.detach().numpy() for name, value in model.plain_parameters() if value.requires_grad}
+        # These files exist only for vision transformers. `backbone` describes the frozen layers in them.
         backbone = None
         if wants_training_files(base.module, options, base.loss):
             stage("deriving the gradient for onnxruntime's training build")
@@ -180,6 +178,7 @@ def _build(base: Buildable, options: BuildOptions, directory: Path, command: str
 
         # 3. Write the files of the other engines.
         stage("exporting the model's graph")
+        # Trace the model into two graphs: the frozen `prefix`, which computes `features`, and the `trained` rest.
         parts = split_model(model, list(trained), example)
         if parts.statistics:
             # Batch norms that have never seen an example learn their running statistics during the run. These are
@@ -204,6 +203,7 @@ def _build(base: Buildable, options: BuildOptions, directory: Path, command: str
             kind=base.kind,
             mode=options.mode,
             model=spec.model_copy(update={"licence": options.licence or spec.licence}),
+            # These are the names of the graph's inputs and outputs, even if the examples are not images.
             inputs=(PIXELS, LABELS),
             outputs=(LOSS, LOGITS),
             label_smoothing=options.label_smoothing,
@@ -225,6 +225,7 @@ def _build(base: Buildable, options: BuildOptions, directory: Path, command: str
         manifest = _with_verification(draft, verification)
         if STEP_HALF in manifest.engines and not verification.float16_works:
             manifest = _remove_float16(manifest, folder)
+        # `reduced` is "float16" or "int8" if the backbone is stored in such a smaller type.
         if step and options.reduced:
             stage(f"comparing {options.reduced} with float32")
             examples = _random_examples(spec, options.seed, _COMPARED_EXAMPLES)
@@ -303,10 +304,12 @@ def _random_examples(spec: ModelFacts, seed: int, count: int) -> NDArray[np.floa
     generator = np.random.default_rng(seed)
     shape = (count, *spec.input_shape)
     if isinstance(spec, TextClassifierSpec):
+        # Texts to classify differ in length, so each ends with a random amount of padding.
         ids = generator.integers(0, spec.vocabulary, shape)
         lengths = generator.integers(1, spec.tokens + 1, (count, 1))
         return np.where(np.arange(spec.tokens) < lengths, ids, spec.padding).astype(np.float32)
     if isinstance(spec, TextSpec):
+        # The classes of a language model are the tokens of its vocabulary.
         return generator.integers(0, len(spec.classes), shape).astype(np.float32)
     return generator.standard_normal(shape, dtype=np.float32)
 
@@ -323,6 +326,7 @@ def _remove_float16(manifest: ArtifactManifest, folder: Path) -> ArtifactManifes
 def _engine_roles(files: Mapping[str, Any]) -> dict[str, tuple[str, ...]]:
     """Return the keys in `files` of the files that each engine opens. Engines with a missing file are left out."""
     step = tuple(role for role in ("prefix", "predict", "step", "weights") if role in files)
+    # `prefix_model` is the backbone for `ort-training`, whereas `prefix` is the one for `step`.
     training = training_roles(split="prefix_model" in files)
     engines = {}
     if files.keys() >= set(training):

@@ -1,16 +1,15 @@
 """Let an operator have a failed event, a dead letter, handled again.
 
-The event stays in the event stream and is never written again. The retry request is a message in the dead-letter queue
-(DLQ), on ``dlq.retry.<consumer>.<sequence>``. A durable consumer on the DLQ delivers it to the workers of
-``<consumer>``. They read the event from the stream, handle it like any other, publish ``dlq.handled.…``, and then
-acknowledge the request.
+The event stays in the event stream and is never written again. The dead-letter queue (DLQ) is a second stream. It has
+up to three kinds of message (``DlqSubject``) for a consumer and the event's sequence, in this order:
 
-Each step is a single write. If a worker dies between two of them, the request is delivered again. The dead letter
-itself never changes. It leaves the list of open dead letters once the event was handled.
+1. ``given_up`` is the dead letter, which says why the consumer has failed.
+2. ``retry`` is the operator's request. A worker receives it, reads the event from its stream, and handles it as usual.
+3. ``handled`` records the success, and takes the letter off the list. After a failure, a new ``given_up`` follows
+   instead, and the operator can ask again.
 
-A client without permission could forge a DLQ message, by naming its subject as the reply subject of a request to the
-broker. So such replies are ignored. ``newest_on_dlq`` returns the sequence of a subject's last message, which the next
-write must state as ``replaces``, and whether a genuine message is there.
+Each step is a single write, and the worker acknowledges the request last. If it dies before that, the request is
+delivered again.
 """
 
 from __future__ import annotations
@@ -95,11 +94,13 @@ class RetryConsumer(PullConsumer):
     async def _deliver(self, message: Msg) -> EventDelivery | None:
         """Return the event that a request names, or ``None`` after ending a request that needs no worker."""
         if parse_dlq_subject(message.subject) is None or is_broker_reply(message):
-            # Not a retry request: only the operator may publish one.
+            # Only the operator may publish requests. Another client could forge one, by naming this subject as the
+            # reply subject of a request to the broker. So the broker's replies never count as genuine.
             await self._terminate(message)
             return None
         sequence = _subject_of(message).sequence
         attempt = metadata_of(message).delivered
+        # This returns the DLQ sequence of the subject's last message (0 without one), and whether that is genuine.
         _, is_handled = await newest_on_dlq(self.connection, DlqSubject("handled", self.name, sequence))
         if is_handled:
             # Only the acknowledgement was lost.
@@ -127,7 +128,11 @@ class RetryConsumer(PullConsumer):
         await super().acknowledge(message)
 
     async def send_to_dlq(self, message: Msg, reason: str, *, malformed: bool = False) -> None:
-        """Write a new dead letter for the event with the reason of this failure, and then end the request."""
+        """Write a new dead letter for the event with the reason of this failure, and then end the request.
+
+        The write must follow the letter that the request names, so a redelivered request adds no second one.
+        ``malformed`` belongs to the base class's signature, and has no effect here.
+        """
         sequence = _subject_of(message).sequence
         original = await self.connection.message_at(EVENT_STREAM, sequence)
         subject = original.subject if original and original.subject else ""
@@ -188,7 +193,10 @@ async def settle(connection: BrokerConnection, dead_letter: DeadLetter, reason: 
 
 
 async def _record_handled(connection: BrokerConnection, consumer: str, sequence: int, note: bytes) -> None:
-    """Write the record that takes a dead letter off the list, unless it exists. ``note`` is the record's body."""
+    """Write the record that takes a dead letter off the list, unless it exists.
+
+    ``note`` is the record's body. It is empty after a successful retry, and has the operator's reason after ``settle``.
+    """
     handled = DlqSubject("handled", consumer, sequence)
     newest, is_recorded = await newest_on_dlq(connection, handled)
     if not is_recorded:
@@ -223,6 +231,7 @@ async def _accepting_consumers(connection: BrokerConnection, dead_letter: DeadLe
     accepting = {info.name for info in await list_consumers(connection, DLQ_STREAM)}
     if dead_letter.consumer:
         return [dead_letter.consumer] if dead_letter.consumer in accepting else []
+    # The letter of a malformed event names no consumer, so take all whose filters match the event's subject.
     candidates = [info for info in await list_consumers(connection, EVENT_STREAM) if info.name in accepting]
     return sorted(info.name for info in candidates if _receives(info, subject))
 

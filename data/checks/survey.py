@@ -4,11 +4,6 @@ Most checks choose pairs of examples, such as neighbours in time, and ask how al
 compares their labels, and `Survey.distances` their inputs. This needs no model, and works for classes and quantities
 alike. A quantity is a numeric label, such as a price. Pairs are arrays [n, 2] of the examples' indices. The *source* is
 the file or folder that the examples were read from, and a *gap* is a missing cell in it.
-
-A part of `Examples` has the model's inputs in `values`, and their names in `columns`. If it was made from a table,
-`origin.rows` has each example's row, `origin.contents.table` the raw table, and `origin.contents[name]` a parsed column
-(`Content`). That has a `kind`, and either `numbers` for all rows or, for words, `Cells`. The `values` of `Cells` are
-the distinct words, `filled` counts the rows with one, and `spread` turns one number per word into one per row.
 """
 
 from __future__ import annotations
@@ -126,7 +121,7 @@ class Column:
     """A column of the source, or one position of an array.
 
     Attributes:
-        content: the whole column as it was read, with the kind of its cells.
+        content: the parsed column for all rows of the table. Its `kind` is "number", "date", "yes-no" or "words".
         values: each example's numeric value, or the index of its word, with infinity for a gap.
         left_out: why the model does not get this column, or an empty text for an input.
     """
@@ -170,7 +165,7 @@ class Column:
 
     @property
     def is_in_array(self) -> bool:
-        """Whether it is one position of an array, which no option can name."""
+        """Whether it is one position of an array. Options such as `--without` can name only whole columns."""
         return self.content.numbers.ndim > 1
 
     @property
@@ -203,13 +198,15 @@ class Survey:
     """The training examples followed by the held-out ones, indexed as one sequence.
 
     Attributes:
-        parts: the training examples, and then the held-out ones if there are any.
-        origin: the table that the training examples were read from, if any. It may list texts or images.
+        parts: the training examples, and then the held-out ones if there are any. Each part has the model's inputs
+            in `values`, and their names in `columns`.
+        origin: the table that the training examples were read from, if any. Its `rows` has each example's row.
+            `contents.table` is the raw table, and `contents[name]` a parsed column.
         schema: the encoding of that table's columns, if these are the model's inputs.
         entries: the source, label and user of each example.
         is_held_out: whether each example is held out.
-        new_split: the option that merges the parts and splits them anew. Advice on another way to split needs it. It is
-            empty if the user has passed a fraction to `--held-out` already.
+        new_split: arguments that a check must add when it advises another way to split, because that works only with
+            a fraction for `--held-out`. It is empty if the user has passed such a fraction already.
         has_amounts: whether labels that were taken for classes seem to be amounts, such as ages. They are then checked
             as a quantity.
         labels: the quantity of each example, or the index of its class in `classes`.
@@ -235,6 +232,7 @@ class Survey:
         classes_are_guessed = label_type == "classes" and not options.predict
         self.has_amounts = classes_are_guessed and are_amounts(self.classes, np.bincount(class_ids))
         self.is_quantity = label_type == "quantity" or self.has_amounts
+        # Labels are stored as texts. For a quantity, `classes` therefore has its distinct numbers, as texts.
         self.labels: NDArray[Any] = np.array(self.classes, float)[class_ids] if self.is_quantity else class_ids
         self.label = self.origin.label if self.origin and self.origin.label else "the label"
 
@@ -332,13 +330,14 @@ class Survey:
         for origin in origins:
             table = origin.contents.table
             if table.source == first.source and not table.files:
-                # The part comes from the same single file as the first one. It may still have its own table, as at a
-                # site, which splits its file first. So use the row numbers of the file.
+                # The part comes from the same single file as the first one. But the file may have been split into two
+                # tables, whose `rows` both begin at 0. So use the row numbers of the file.
                 rows_by_part.append(table.row_numbers[origin.rows])
             elif table is first:
-                # The table was stacked from several files, whose own row numbers repeat.
+                # The parts share one table object. It was stacked from several `files`, whose row numbers repeat.
                 rows_by_part.append(origin.rows)
             else:
+                # The held-out examples have a separate source.
                 rows_by_part.append(origin.rows + _SECOND_SOURCE)
         return np.concatenate(rows_by_part)
 
@@ -371,6 +370,8 @@ class Survey:
         table = origin.contents.table
         event = self.schema.event if self.schema else None
         with_role = (origin.label, origin.subject, self.options.user or table.user, event)
+        # Without a schema, as for texts and images, no such column is an input. A schema gives the exact reasons, and
+        # its inputs get the empty reason.
         reasons = {name: "no input" for name in table.columns if name not in with_role}
         if self.schema:
             reasons |= {column.name: column.reason for column in self.schema.left_out if column.name in reasons}
@@ -415,7 +416,8 @@ class Survey:
             origin = part.origin
             if origin is None or place.column not in origin.contents.table.columns:
                 return np.empty(0)
-            # If this part comes from the same table as the one before, `numbers` is still valid.
+            # Parts from one table share the same `contents` object. `numbers`, which has a value for each row of the
+            # table, is then still valid from the previous part.
             if origin.contents is not contents:
                 contents = origin.contents
                 content = contents[place.column]
@@ -432,6 +434,7 @@ class Survey:
 
 def _word_indices(cells: Cells, earlier_words: Sequence[Any]) -> Numbers:
     """Return the index of each row's word. A word that an earlier table has too keeps its index from there."""
+    # `cells.values` are the distinct words. `spread` turns one number for each word into one for each row.
     if not earlier_words:
         return cells.spread(np.arange(len(cells.values), dtype=float))
     indices, _ = numbered([*earlier_words, *cells.values])
@@ -446,6 +449,7 @@ def _is_worth_reading(table: Table, name: str) -> bool:
     if not words_of(name).endswith("id"):
         return True
     cells = table.cells(name)
+    # An id recurs if there are fewer distinct ones than filled rows. Only a column of text has these counts (`Cells`).
     return not isinstance(cells, Cells) or len(cells.values) != cells.filled
 
 

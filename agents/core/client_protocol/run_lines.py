@@ -1,10 +1,4 @@
-"""Describe a run in one line of ``GET /runs``. The dashboard lists these lines, and clients choose a run from them.
-
-A run trains simulated users, *sites* (invited institutions) or the *visitors* of a website. In a *protected* run,
-updates are masked, and each *helper* (a party that removes the masks from a sum) signs a *statement* of its promises.
-A model predicts classes, or estimates a *quantity*, which is a number. A *criterion* is a measure that can select the
-best round, and ``Criterion()`` is the default one, the accuracy.
-"""
+"""Describe a run in one line of ``GET /runs``. The dashboard lists these lines, and clients choose a run from them."""
 
 from __future__ import annotations
 
@@ -55,10 +49,16 @@ class RunFacts:
 
 @dataclass
 class RunLine:
-    """A run in the response to ``GET /runs``. If the run estimates a quantity, each accuracy is R².
+    """A run in the response to ``GET /runs``. The response omits each field that has its default.
 
-    ``models`` is the newest round with an evaluated model, or the number of models after the end or with visitors.
-    ``best_json`` describes the fields ``best_…``. The response omits a field that has its default.
+    If the model predicts a number instead of a class, each accuracy is R².
+
+    Attributes:
+        rounds: the number of rounds in the run's settings.
+        models: how many of them are done. In an open run, a round usually counts only once its model is evaluated.
+        kind: the task type, such as ``image-classification``.
+        accuracy, base_accuracy: those of the newest evaluated model, and of the model before round 1.
+        best_is_independent: whether ``best_accuracy`` was measured on other examples than those that chose the round.
     """
 
     run: str
@@ -74,24 +74,25 @@ class RunLine:
     best_accuracy: float | None
     best_is_independent: bool | None
     best_by: str = DEFAULT_CRITERION
-    """The criterion that has selected ``best_round``."""
+    """The criterion, which is the measure that has selected ``best_round``."""
     further: str = ""
-    """A criterion that says more about the newest model than its accuracy, if there is one."""
+    """A measure to show beside the accuracy, such as the mean recall if the accuracy hides failing classes."""
     further_value: float | None = None
     is_protected: bool = False
+    """Whether clients mask their updates. Other parties, the helpers, then unmask only each round's sum."""
     helpers: dict[str, SignedStatement | None] | None = None
-    """Only for an open protected run: the statement of each helper, or null until it has joined."""
+    """Only for an open protected run: the signed promises of each helper, or null until it has joined."""
     artifacts: Ref | None = None
     """Only for an open run: the manifest of its artifacts, which describes the examples that its model takes."""
     classes: tuple[str, ...] = ()
     """The first names of the ``class_count`` classes. Every token that lists the run can read them in its manifest."""
     class_count: int = 0
     is_at_sites: bool = False
-    """Whether only invited sites train the run. Other clients ignore it."""
+    """Whether only sites, which are invited institutions, train the run. Other clients ignore it."""
     is_fit: bool = False
     """Whether the model is solved from the sums of a table, like a linear regression."""
     has_visitors: bool = False
-    """Whether only visitors train the run, each on own examples."""
+    """Whether only the visitors of a website train the run, each on their own examples."""
     has_class_sums: bool = False
     """Whether clients send the sum of each class's feature vectors instead of training. Each example counts once."""
 
@@ -110,8 +111,7 @@ def line_as_json(
         opened: what the gateway keeps only while the run is open, or None after its end.
     """
     best: dict[str, Any] = best_json(run.best)
-    # ``run.best`` is the best round so far, with the measure that chose it. ``further`` is a second measure to show
-    # beside the accuracy, or None if the accuracy is enough.
+    # Until a round is evaluated, assume the default criterion, which is the accuracy.
     criterion = run.best.criterion if run.best else Criterion()
     score = run.score
     further = further_criterion(criterion, run.kind, score.accuracy, score.recall) if score else None

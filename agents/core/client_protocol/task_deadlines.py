@@ -8,15 +8,9 @@ These deadlines follow from the run's task durations, the round's deadline and e
 the client postpones them, up to a limit. So a long task that advances is not repeated. A client still cannot keep a
 task forever by reporting progress.
 
-A ``TaskKey`` is a task's run, round and user. A ``Lease`` stores these times:
-
-- ``backup_at``: it becomes shareable.
-- ``due_at``: its task times out.
-- ``away_at``: its client has been disconnected for ``RETURN_S``. ``overdue_at`` is the earlier of this and ``due_at``.
-- ``expires_at``: it ends. Like ``away_at``, this is None while the client is connected.
-- ``granted_at``: this process granted it. None if another gateway process did.
-- ``since``: this process granted it, or its client first came here with it.
-- ``active_at``: its client last reported progress, if ever.
+The gateway's pool of tasks calls ``start`` for a new lease, and then ``advance``, ``disconnect`` and ``reconnect`` as
+its client acts. To handle the deadlines that have passed, it calls ``pass_backups``, ``pass_timeouts`` and ``expired``,
+and finally ``reschedule``. A ``TaskKey`` is a task's run, round and user.
 """
 
 from __future__ import annotations
@@ -128,9 +122,10 @@ class TaskDeadlines:
         return TIMEOUT_FACTOR * durations[int(QUANTILE * (len(durations) - 1))]
 
     def silence_s(self, key: TaskKey) -> float:
-        """Return the seconds after a client's latest progress at which its tasks time out.
+        """Return how many seconds a client may be silent after a report of progress, before its task times out.
 
-        That can exceed the task's timeout, because it takes minutes to open a large model or to predict many examples.
+        Unlike the first timeout, this can be as long as the whole round. The reason is that one step, such as opening
+        a large model, can take minutes.
         """
         deadline_s = self._runs.deadline_s(key)
         learned_s = self._learned_timeout_s(key)
@@ -156,9 +151,11 @@ class TaskDeadlines:
     def backup_s(self, key: TaskKey, halvings: int = 0, *, advances: bool = False) -> float:
         """Return the seconds until an idle client may back the task up.
 
-        They are halved ``halvings`` times, but not below ``MIN_BACKUP_S``. That is once for a device of at most half
-        the usual speed, and twice for a quarter. They never exceed the task's first timeout, unless the task
-        ``advances``: its client makes progress with it.
+        Args:
+            halvings: how often to halve the wait, so that a slow device is backed up sooner. It is 1 for at most half
+                the usual speed, and 2 for a quarter.
+            advances: whether the client makes progress with this task. Only then may the wait exceed the task's first
+                timeout. While no duration is known, the wait is then based on the length of the round.
         """
         run, _, _ = key
         durations = self._durations.get(run)
@@ -174,7 +171,7 @@ class TaskDeadlines:
     # Changes of a lease
 
     def start(self, lease: Lease, now: float) -> None:
-        """Set the deadlines of a new lease."""
+        """Set when a new lease times out (``due_at``), and when it becomes shareable (``backup_at``)."""
         lease.since = now
         lease.due_at = now + self.timeout_s(lease.key)
         lease.backup_at = now + self.backup_s(lease.key, lease.halvings)
@@ -192,7 +189,7 @@ class TaskDeadlines:
                 self._schedule(lease)
 
     def disconnect(self, lease: Lease, now: float) -> None:
-        """Set the deadlines for the return of a disconnected client."""
+        """Set when the lease ends (``expires_at``) and becomes overdue (``away_at``) unless its client returns."""
         lease.expires_at = now + self._lease_s
         lease.away_at = now + RETURN_S
         self._schedule(lease)
@@ -200,6 +197,7 @@ class TaskDeadlines:
     def reconnect(self, lease: Lease, now: float) -> None:
         """Continue the lease of a client that has returned; it is only shareable afterwards if the task timed out."""
         lease.expires_at = lease.away_at = None
+        # A lease that another gateway process has granted has no ``since`` until its client first connects here.
         lease.since = now if lease.since is None else lease.since
         # A reconnection never postpones the timeout. If only the absence made the lease overdue, that is undone.
         lease.due_at = min(lease.due_at, now + self.timeout_s(lease.key))
@@ -210,6 +208,7 @@ class TaskDeadlines:
 
     def _schedule(self, lease: Lease) -> None:
         """Bring ``next_at`` forward to the lease's earliest deadline."""
+        # ``overdue_at`` is the earlier of ``due_at`` and ``away_at``.
         self.next_at = min(self.next_at, lease.overdue_at, lease.backup_at, lease.expires_at or inf)
 
     # Deadlines that have passed
@@ -259,19 +258,17 @@ class TaskDeadlines:
         return (lease for lease in self._leases if not lease.committing)
 
     def _extend(self, lease: Lease) -> None:
-        """Move the deadlines if tasks of the run take longer by now than when the lease was granted.
-
-        With many tasks at the same time, or on a slow gateway, every task takes long. Backups would make it worse.
-
-        The deadlines also move if the client has made progress lately. A backup waits only for a task that the client
-        has begun.
-        """
+        """Postpone the deadlines if the run's tasks have become slower, or if the client has reported progress."""
+        # Count again from the grant, with the latest durations. Under load every task is slow, and backups would add to
+        # the load. The time of the grant is unknown if another gateway process has granted the lease.
         if lease.granted_at is not None:
             lease.backup_at = max(lease.backup_at, lease.granted_at + self.backup_s(lease.key, lease.halvings))
             lease.due_at = max(lease.due_at, lease.granted_at + self.timeout_s(lease.key))
+        # After progress with any of its tasks (``active_at``), the client keeps the lease until it falls silent.
         if lease.since is not None and lease.active_at is not None:
             silent_at = lease.active_at + self.silence_s(lease.key)
             lease.due_at = max(lease.due_at, min(silent_at, lease.since + self.longest_s(lease.key)))
+            # The backup is postponed only for a task that the client has begun, and not for one in its queue.
             has_begun = lease.phase >= 0  # The phase is -1 until the client reports progress with this task.
             if has_begun:
                 latest_at = lease.since + self.backup_s(lease.key, lease.halvings, advances=True)

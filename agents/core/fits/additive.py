@@ -4,13 +4,13 @@ Each input gets a *term*, which is a group of columns in the design matrix. A nu
 flag for its *gaps* (missing values). A categorical input gets an effect for each category, or *level*. The ``Study``
 lists the inputs and the label, and the ``Description`` contains their pooled counts.
 
-The base class ``TableFit`` takes one Newton step in each round, from the gradients and Hessians that the sites send. It
-calls the private methods here. A site *refuses* a step whose sums would rest on so few rows that they reveal them.
+The base class ``TableFit`` calls the private methods here. After round 1, it chooses the ``_terms``. After each later
+round, it has the sites' summed gradient and Hessian, and does one of two things:
 
-A ``TableModel`` is the state between two rounds. It contains the coefficients (``vector``), the weight of each
-roughness penalty (``smoothing``), and the numbers of ``steps`` and of ``refusals`` so far. An ``Origin`` contains the
-coefficients from which the last step began. Each of the study's ``outputs`` is a linear predictor with an intercept and
-all terms.
+- If the last step has raised the penalised deviance, or a site has *refused* it, it calls ``_stepped_back``. A site
+  refuses to send sums that would rest on so few rows that they reveal them.
+- Otherwise it calls ``_smoothed``, and takes a Newton step with the ``_penalty``. The fit ends there if it
+  ``_has_converged`` or ``_settles``.
 """
 
 from __future__ import annotations
@@ -39,7 +39,8 @@ _FEWEST_KNOTS = 2
 _SMOOTHING_STEPS = 5
 """So many steps also tune the weights of the penalties. Later steps keep them, so that their objective is fixed."""
 _SMOOTHING_UPDATES = 20
-"""Updates of the smoothing in all these steps together. They need no round, but each inverts the Hessian."""
+"""How often the weights are updated in all these steps together. The server does that without asking the sites, but has
+to invert the Hessian each time."""
 _LAST_STEP = MAX_STEPS - 1
 """The step after which the fit ends anyway. One more is left in case that this one overshoots."""
 _SMALL_GAIN = 0.05
@@ -70,6 +71,7 @@ class AdditiveFit(TableFit):
         One level of each categorical input is not counted, because the catch-all category "other" may have no rows.
         """
         widths = [max(_FEWEST_KNOTS, len(variable.levels) - 1) for variable in study.inputs]
+        # Each output is a linear predictor with an intercept and all terms. k classes need k - 1 outputs.
         return study.outputs * (1 + sum(widths))
 
     def title(self, study: Study) -> str:
@@ -97,7 +99,10 @@ class AdditiveFit(TableFit):
         return terms
 
     def _smoothed(self, model: TableModel, sums: Derivatives, rows: int) -> TableModel:
-        """Return the model with the weights of its penalties for the next step, by the Fellner-Schall method."""
+        """Return the model with new weights of its roughness penalties, by the Fellner-Schall method.
+
+        These weights are ``model.smoothing``, which is empty at first. ``model.vector`` has the coefficients.
+        """
         if model.steps > _SMOOTHING_STEPS:
             return model
         # Least squares is solved in a single step, which therefore gets all updates of the weights.
@@ -116,10 +121,10 @@ class AdditiveFit(TableFit):
         return Penalties(model).matrix(model.smoothing)
 
     def _stepped_back(self, model: TableModel, origin: Origin) -> TableModel:
-        """Return the model to try after a step from ``origin`` has overshot, or was refused.
+        """Return the model to try after the step from the coefficients ``origin`` has overshot, or was refused.
 
-        The step is usually halved. But if the next step ends the fit (see ``_settles``), it must not fail. It then
-        starts from the origin itself, for which all sites have already agreed to send their sums.
+        The step is usually halved. But after a refusal, or at the limit of steps, ``_settles`` ends the fit in the next
+        round. That round must give usable sums, so it repeats the origin, for which every site has sent sums before.
         """
         if model.refusals or model.steps + 1 >= _LAST_STEP:
             return model.with_vector(np.array(origin.coefficients))
@@ -151,6 +156,7 @@ def _terms_with(most_knots: int, description: Description) -> Iterator[Term]:
             levels = tally.present_levels + ([gap_level] if has_gaps else [])
             term = Levels(input=index, levels=tuple(levels), reference=levels[0])
         else:
+            # The knots lie at quantiles of the pooled histogram. ``median`` is the index of the knot that fills gaps.
             knots, median = knots_of(grid_of(variable), tally.counts, most_knots)
             term = Curve(input=index, knots=knots, median=median, has_flag=has_gaps)
         # A term with a single column is the same in all rows, and would only repeat the intercept.

@@ -3,12 +3,8 @@
 An *effect* is one line of the table of results, such as the log odds ratio of a category against its reference. The
 model has standardised coefficients, so each effect is a weighted sum of them.
 
-Each input has one *term* in the model: a ``Slope`` with one coefficient, ``Levels`` with one for each listed category,
-or a piecewise linear ``Curve`` with its height at each knot. A *flag* is an input that is always 0 or 1.
-
-The model's *study* describes its inputs and its label. Their ``levels`` are categories or classes, and a number is
-standardised as ``(value - centre) / spread``. The *basis* lays out the ``width`` columns of the design matrix: any
-intercept, and then a *span* of columns for each term. The coefficients repeat this layout for each output.
+The model's *study* describes its inputs and its label. The ``levels`` of such a variable are its categories or classes.
+A numeric variable has none, and is standardised as ``(value - centre) / spread``.
 """
 
 from __future__ import annotations
@@ -120,6 +116,7 @@ def effects_from(model: TableModel, estimates: Estimates, flags: Collection[int]
     # Each class has an output, except the first, with which the others are compared. A numeric label has one output.
     for output, outcome in enumerate(label.levels[1:] or [label.name]):
         for contrast in contrasts:
+            # Each output has one coefficient for each of the ``width`` columns, and the outputs follow each other.
             columns = np.array(list(contrast.weights)) + output * model.basis.width
             weights = np.array(list(contrast.weights.values()))
             estimate = dot(weights, coefficients[columns])
@@ -143,7 +140,12 @@ def effects_from(model: TableModel, estimates: Estimates, flags: Collection[int]
 
 
 def _contrasts(basis: Basis, study: Study, flags: Collection[int]) -> Iterator[_Contrast]:
-    """Yield a contrast for each line of the results. ``term.input`` is the index of the term's input in the study."""
+    """Yield a contrast for each line of the results.
+
+    The basis lays out the design matrix: any intercept, and then one *term* for each input, with its span of columns.
+    A ``Slope`` has one column, and ``Levels`` has one for each listed category. A ``Curve`` is piecewise linear, and
+    its coefficients are its heights at the knots.
+    """
     if basis.has_intercept:
         yield _intercept(basis)
     for term, span in basis.spans():
@@ -158,11 +160,12 @@ def _contrasts(basis: Basis, study: Study, flags: Collection[int]) -> Iterator[_
 
 
 def _intercept(basis: Basis) -> _Contrast:
-    """Return the predictor of a row that has 0 for each slope, and the reference of each other term."""
+    """Return the linear predictor of a row that has 0 for each slope's input, and the reference of each other term."""
     weights = {0: 1.0}
     for term, span in basis.spans():
         match term:
             case Slope():
+                # This is the input's value 0 after standardisation.
                 weights[span.start] = -term.centre / term.spread
             case Levels() if term.reference in term.levels:
                 weights[span.start + term.levels.index(term.reference)] = 1.0
@@ -172,7 +175,7 @@ def _intercept(basis: Basis) -> _Contrast:
 
 
 def _of_slope(term: Slope, column: int, variable: Variable, *, is_flag: bool) -> _Contrast:
-    """Return the effect of one more unit of a number, or for a flag that of 1 against 0."""
+    """Return the effect of one more unit of a number, or that of 1 against 0 if it has only these values (a flag)."""
     weights = {column: 1 / term.spread}
     if is_flag:
         return _Contrast(weights, "level", variable, variable.text(1), variable.text(0))
@@ -191,6 +194,7 @@ def _of_levels(term: Levels, first: int, variable: Variable) -> Iterator[_Contra
 
 
 def _is_flag(term: Curve) -> bool:
+    """Return whether the input is only 0 or 1. This is unrelated to ``Curve.has_flag``, which marks missing values."""
     return term.knots == (0, 1)
 
 
@@ -205,6 +209,7 @@ def _of_curve(term: Curve, first: int, variable: Variable) -> Iterator[_Contrast
     reference = variable.text(term.knots[base])
 
     def above_reference(knot: int) -> dict[int, float]:
+        """Return the weights for a knot's height minus that of the reference, which is 0 for the reference itself."""
         return {first + base: 0.0} if knot == base else {first + knot: 1.0, first + base: -1.0}
 
     if _is_flag(term):

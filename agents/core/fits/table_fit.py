@@ -5,13 +5,9 @@ moments of each column. From it, the server chooses the *terms*, which are the c
 input, and together form the ``Basis``. In each later round, the owners also send the gradient and the Hessian at the
 current coefficients. A site *refuses* a step whose sums would rest on so few rows that they reveal them.
 
-The aggregator calls ``solve`` after each round. All state is in the ``TableModel``, including its ``origin``: the
-coefficients before the last step, to which the fit can go back. If the rows change, the fit begins a new *attempt*.
-
-A ``Study`` lists the input variables and the label, whose ``levels`` are its classes. ``Derivatives`` are the deviance,
-the gradient and the Hessian. A model's ``vector`` is its coefficients as an array. ``Solved`` holds the bytes of the
-next model, and either the length of the owners' next update or the final result. ``failures`` words each
-FitFailedError.
+``start`` makes a model without terms. In each round, every owner calls ``sums``, and the aggregator passes their total
+to ``solve``. That returns a ``Solved`` with the next model, and in the last round also with the result. All state
+between rounds is in this ``TableModel``. If the rows change, the fit starts over, which counts as a new *attempt*.
 """
 
 from __future__ import annotations
@@ -107,7 +103,7 @@ class TableFit(Fit[Owner]):
         return np.asarray(~np.isnan(needed).any(axis=0))
 
     def owner_of(self, rows: Rows) -> Owner:
-        """Return an owner of these rows that applies no privacy rules, and so never refuses a step."""
+        """Return the object that computes the sums over these rows. It has no privacy rules, and so never refuses."""
         is_usable = self.are_usable(rows)
         return Owner(rows[is_usable], rows[~is_usable], has_grids=self.has_curves)
 
@@ -119,7 +115,7 @@ class TableFit(Fit[Owner]):
     # The aggregator
 
     def start(self, study: Study) -> Solved:
-        """Return the base model. Raise FitFailedError if the study is too large."""
+        """Return the base model for a study, which lists inputs and label. Raise FitFailedError if it is too large."""
         failures.check_size(study, self.fewest_coefficients(study))
         return self._solved(TableModel(fit=self.name, study=study))
 
@@ -135,9 +131,10 @@ class TableFit(Fit[Owner]):
         parent = read_model(model).model_copy(update={"absent": tuple(absent)})
         description = Description.unpacked(total, parent.study, has_grids=self.has_curves)
         if description.digest != parent.rows_digest:
-            # This is also the path of round 1, because the base model has no digest.
+            # Either the rows have changed and the fit begins again, or this is round 1, whose model has no digest.
             first_model = self._begun(parent, description)
             return self._solved(first_model)._replace(begins_again=parent.attempt > 0)
+        # The deviance, the gradient and the Hessian follow the description, at the end of the total.
         size = len(parent.coefficients)
         sums = Derivatives.unpacked(total[-packed_length(size) :], size)
         try:
@@ -162,6 +159,7 @@ class TableFit(Fit[Owner]):
         basis = Basis(has_intercept=family_of(study).has_intercept, terms=tuple(self._terms(description)))
         if not basis.terms:
             raise FitFailedError("no input differs between the rows; add other columns")
+        # Each class but the first has an output, with its own row of coefficients. A numeric label has one output.
         coefficients = np.zeros((study.outputs, basis.width))
         failures.check_size(study, coefficients.size)
         if study.label.levels:
@@ -178,7 +176,11 @@ class TableFit(Fit[Owner]):
         )
 
     def _stepped(self, parent: TableModel, description: Description, sums: Derivatives) -> Solved:
-        """Return the model after a Newton step. Go back instead if the last one has overshot, or was refused."""
+        """Return the model after a Newton step. Go back instead if the last one has overshot, or was refused.
+
+        ``sums`` were computed at the coefficients ``parent.vector``. ``parent.origin`` has the coefficients and the
+        deviance from before the last step.
+        """
         model = parent.model_copy(update={"steps": parent.steps + 1})
         if description.totals.refusing:
             # At least one site has refused, so the sums are incomplete. The first model has no origin to go back to.
@@ -191,7 +193,8 @@ class TableFit(Fit[Owner]):
 
         model = self._smoothed(model, sums, description.totals.rows)
         step = newton_step(sums, model.vector, self._penalty(model))
-        # If the fit uses held-out rows, a site needs the pooled sums to take its own out again before it scores.
+        # A fit for estimates also uses the held-out rows, so scores on them would be too good. The model therefore
+        # carries the pooled sums. A site subtracts its held-out rows from these, and scores the model that results.
         shared = sums.packed().tolist() if self.is_for_estimates else []
         origin = Origin(coefficients=model.coefficients, deviance=sums.deviance, derivatives=tuple(shared))
         model = model.model_copy(update={"origin": origin})
@@ -200,12 +203,14 @@ class TableFit(Fit[Owner]):
             return self._finished(model.with_vector(model.vector + step.change), description, step)
         moved = model.with_vector(model.vector + step.damped(self._allowance(step)))
         if self._settles(model):
+            # ``early_end`` is no error, but a note for the report that the fit has not converged.
             return self._finished(moved, description, step, failures.early_end(model))
         return self._continued(model, moved)
 
     def _continued(self, model: TableModel, moved: TableModel) -> Solved:
         """Ask for the sums at the ``moved`` model, or raise FitFailedError if the attempt has no steps left."""
         if model.steps >= MAX_STEPS:
+            # The error names the column whose coefficients still move most.
             raise failures.diverging(model, failures.strongest_column(model, moved.vector - model.vector))
         return self._solved(moved)
 

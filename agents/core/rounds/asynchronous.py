@@ -3,11 +3,12 @@
 The task of such an update can be from an earlier round. Its *staleness* is the number of rounds since then.
 ``RoundRouter`` delivers these updates to the round that is open.
 
-``RoundState.fold`` calls the hooks from ``_concerns`` to ``_mark_late``. The base class keeps the valid updates in
-``counted`` by user, the rejected ones in ``refused`` by stream sequence, and the users who can no longer contribute in
-``excluded``. ``plan.users`` counts the round's new tasks, and ``plan.tasks`` adds the open ones of earlier rounds.
-The attribute ``tasks`` has those that the dispatcher has assigned so far. A *sequence* is an event's position in the
-stream. The inherited ``_close``, ``_fail`` and ``_extended`` only build the event that ``decide`` returns.
+The aggregator passes each event to ``fold``, and publishes what ``decide`` returns. A round goes through these steps:
+
+1. ``round.planned`` opens it. The dispatcher then assigns its new tasks, each with an event of its own.
+2. Valid updates go into ``counted``, by user. One leaves it again if the aggregator rejects its bytes.
+3. ``decide`` returns ``round.closed``, with the *sequence* (position in the stream) of the last update that counts.
+4. That event comes back through ``fold``. Only now is the round closed, so more updates may have arrived meanwhile.
 """
 
 from __future__ import annotations
@@ -47,7 +48,7 @@ class AsynchronousRound(RoundState):
     surplus: dict[str, PendingUpdate] = field(default_factory=dict)
 
     def fold(self, stored: Stored) -> PendingUpdate | Rejection | None:
-        """Apply one event: see ``RoundState.fold``. Events of earlier rounds must come from ``RoundRouter``."""
+        """Apply one event, and return the verdict if it is an update. The base class calls the hooks below for it."""
         if isinstance(stored.event.data, RoundPlanned) and self.plan is None:
             self.planned_at = stored.time
         return super().fold(stored)
@@ -85,14 +86,14 @@ class AsynchronousRound(RoundState):
         return None, ""
 
     def _has(self, user: str) -> bool:
-        """Return whether the user already has an update in this round, or is excluded from it."""
+        """Return whether the user already has an update in this round, or can no longer contribute (``excluded``)."""
         return user in self.counted or user in self.surplus or user in self.excluded
 
     def _fold_rejection(self, rejected: UpdateRejected) -> None:
         """Apply a published rejection. If the quorum lacks an update then, the oldest surplus one counts instead."""
         if self.round - rejected.round > self.max_staleness:
-            # The user may have a new task by now, so the rejection of the expired one must not exclude the user. It is
-            # only recorded, so that it is not published twice.
+            # The user may have a new task by now, so the rejection of the expired one must not exclude the user. Only
+            # note which update was rejected (``attempt``), so that this rejection is not published twice.
             self.published_attempts.add(rejected.attempt)
             return
         super()._fold_rejection(rejected)
@@ -101,14 +102,15 @@ class AsynchronousRound(RoundState):
             self.counted[user] = self.surplus.pop(user)
 
     def _mark_late(self, through: int) -> None:
-        """Leave the updates after the closing sequence ``through`` to the next round. The last round rejects them."""
+        """Apply the close: leave the updates after the sequence ``through`` to the next round, if there is one."""
         self.counted |= self.surplus
         self.surplus = {}
         if self.is_last:
             super()._mark_late(through)
             return
         self.counted = {user: pending for user, pending in self.counted.items() if pending.sequence <= through}
-        # Forget the rejections of later updates that are too old. The next round receives and rejects them itself.
+        # ``refused`` has the round's rejections. Drop those of updates that came after the close and are too stale,
+        # because the next round receives these updates too, and rejects them itself.
         self.refused = {
             sequence: rejection
             for sequence, rejection in self.refused.items()
@@ -128,7 +130,10 @@ class AsynchronousRound(RoundState):
         Such a round can still fail after it has closed, if its masks cannot be removed.
         """
         if not self.open or self.plan is None or self.deadline is None:
+            # This is None, unless the round has closed and its masks cannot be removed.
             return self._failure_of_helpers(now)
+        # ``plan.users`` counts the round's new tasks, of which ``self.tasks`` are assigned so far. ``plan.tasks`` also
+        # counts those that are still open from earlier rounds. ``_close`` and ``_fail`` only build an event.
         possible_updates = self.plan.tasks
         counted = len(self.counted)
         fewest = self._fewest
@@ -155,7 +160,7 @@ class AsynchronousRound(RoundState):
 
     @property
     def _may_continue(self) -> bool:
-        """Whether the clients' progress alone extends the deadline. It does only while the round cannot close."""
+        """Whether ``_extended`` may move the deadline for the clients' progress: only while too few updates count."""
         return self.has_progress and len(self.counted) < self._fewest
 
     @property

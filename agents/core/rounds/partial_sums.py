@@ -4,12 +4,12 @@ Sums are exact integers, so the model has the same bits however the updates are 
 message is lost, the round only takes longer, because another aggregator then does the missing work. This module does no
 I/O and reads no clock.
 
-Partial sums are announced in live messages, which the broker does not store. A sum has twice the size of the model, and
-an object that a stored event refers to would be kept forever.
+The aggregators that split a round are its *members*. While the round is open, each checks and adds its share of the
+updates, and *reports* how far it has come. After the close, the first live member merges the sums that the others have
+stored, and makes the model.
 
-Such a *report* (``PartialSumReady``) says that its sender has added the updates with ``sequence % of == share``, up to
-the sequence ``through``. A *sequence* is an event's position in the stream. ``sum`` is set once that sum is stored.
-``RoundAggregation.wanted`` returns the round's updates that are not yet in this aggregator's own sum.
+Reports are live messages, which the broker does not store. A sum has twice the size of the model, and an object that a
+stored event refers to would be kept forever.
 """
 
 from __future__ import annotations
@@ -54,6 +54,7 @@ def select_aggregators(aggregation: RoundAggregation, alive: Collection[str], *,
     size = plan.users * encoded_size(aggregation.encoding, parameters)
     # The largest number of aggregators of which each still adds ``MIN_SUMS`` times the size of its partial sum.
     most = size // max(1, MIN_SUMS * _SUM_BYTES * parameters)
+    # ``can_merge`` holds only for a plain mean of unmasked updates, and not for a median, for example.
     if size < min_bytes or min(len(alive), most) < 2 or not aggregation.sum.can_merge:
         return ()
     return tuple(sorted(alive)[:most])
@@ -70,7 +71,7 @@ class Merge:
 NextStep = Merge | Literal["decide", "add", "store_sum", "wait"]
 """What an aggregator does next in a round that several aggregators split.
 
-``decide``: call ``RoundAggregation.decide``, as a single aggregator does.
+``decide``: no update is missing, so call ``RoundAggregation.decide``, which may close the round or make its model.
 ``add``: add the updates that ``SplitRound.wanted`` returns now.
 ``store_sum``: store the sum of the updates that this aggregator has added.
 ``wait``: call ``SplitRound.next_step`` again later.
@@ -80,9 +81,11 @@ NextStep = Merge | Literal["decide", "add", "store_sum", "wait"]
 class SplitRound:
     """One aggregator's view of a round that several aggregators split.
 
-    The update with stream sequence ``n`` belongs to the aggregator at index ``n % len(members)``.
+    An update's *sequence* is its position in the stream. It belongs to the member at ``sequence % len(members)``.
 
     Args:
+        aggregation: this aggregator's work on the round. ``state.counted`` has the updates that count so far, ``sum``
+            those that it has added or merged, and ``wanted()`` returns the rest.
         members: the aggregators that split the round, as returned by ``select_aggregators``.
         own_id: the id of this aggregator, which need not be a member.
         now: the current time.
@@ -131,6 +134,9 @@ class SplitRound:
     def report(self, through: int | None = None) -> PartialSumReady | None:
         """Return this aggregator's progress report for the others, or None if it is not a member.
 
+        It says that the updates with ``sequence % of == share`` are added, up to ``through``. Its ``sum`` is None until
+        the partial sum is stored.
+
         Args:
             through: the stream sequence of the last added update, while this aggregator still has updates to add.
                 Without it, the report covers every event of the round that was read.
@@ -173,11 +179,13 @@ class SplitRound:
         turn = sum(member in alive for member in self._members[: self._index])
         if is_closed and turn and self._has_own_part_only() and self._own_sum is None:
             return "store_sum"
+        # Once it is this aggregator's turn, it merges one stored sum in each call.
         if is_closed and now >= self._last_progress + turn * PROGRESS_TIMEOUT:
             for report in self._reports.values():
                 if (merge := self._mergeable(report)) is not None:
                     self._has_merged = True
                     return merge
+        # There is nothing to merge yet. Either wait, or add the missing updates here.
         awaits_dead_member = any(self._members[self._member_for(pending)] not in alive for pending in awaited)
         # A member that is alive gets one timeout to finish its own part. Nobody waits for a dead one.
         timeouts = turn if awaits_dead_member else turn + 1

@@ -3,22 +3,12 @@
 Terminal displays, reports, tables and exports all read a ``RunView``. Use ``RunView.of(events)`` for stored events, or
 pass each new event to ``fold``.
 
-The held-out examples have two *halves*: one selects the best round, and the other reports its score without that bias.
-A *merit* is a score with the sign that makes more better.
+In a run, the server first labels the examples of simulated users. *Real users* are sites that keep their examples, so
+they only join. Each round is then requested, planned (its phase is now ``open``) and closed, and its model is published
+and evaluated. A ``RoundView`` follows these steps for one round.
 
-The base class ``RunPhase`` follows the run's status in ``_follow``, and supplies ``finished``, ``users`` and ``has``.
-The fields of ``has`` say what kind of run it is:
-
-- ``labels``: the server stores the users' examples and labels them. In contrast, *real users* (sites) keep theirs.
-- ``places``: the anonymous *visitors* of a website take the tasks.
-- ``helpers``: the parties that unmask each round's sum in a *protected* run.
-- ``user_figures``: updates are not masked, so they report their numbers of examples.
-- ``coefficients``: the model is a regression that is fitted from sums over rows.
-- ``classes`` and ``user_predictions``: the model is a classifier, and updates report its prediction for each example.
-
-Each round has a ``RoundView``, with its ``tasks`` by user. Its ``rules`` are the state from which the aggregator
-decides, such as the ``published`` model. A ``RoundRouter`` delivers each event to its round, which for a late update of
-an asynchronous run is a later one. A *sequence* is an event's position in the stream.
+The base class ``RunPhase`` follows the run's status in ``_follow``. It supplies ``finished`` (the run's last event),
+``users`` (their number) and ``has``, whose flags say what this kind of run provides.
 
 This module reads no clock. ``browser_client/src/runs/run_view.ts`` implements the same view for the dashboard, and
 ``tests/vectors/run_views.json`` has the expected results for both.
@@ -111,18 +101,20 @@ class RunView(RunPhase):
     cancelled run can end before its last model is evaluated.
 
     Attributes:
-        sequence: the stream sequence of the last applied event.
+        sequence: the position of the last applied event in the broker's stream.
         last_at: time of the last applied event, at most that of ``run.finished``.
         labelled: when each user's examples were labelled, in that order.
         base: the score of the base model, from the first evaluation of the run.
-        base_halves: its scores on each half of the held-out examples.
+        base_halves: its scores on each half of the held-out examples. One half selects the best round. The other, the
+            report half, measures that round without the bias of the selection.
         base_evaluation: the event ``model.evaluated`` of round 0, which evaluates only the base model.
         rounds: the rounds by number, in the order of their first event.
         clients: the clients by name, in the order in which they were first seen.
         latest: round and user of the latest updates, newest first.
         real_users: the users who keep their examples, such as sites, by name.
         visitors: the figures that a website's visitors report, and the model that they get. None in other runs.
-        helper_keys: the public key of each helper that has joined a protected run.
+        helper_keys: the public key of each helper that has joined. In a *protected* run, updates are masked, and these
+            parties unmask each round's sum.
         cost: the bytes and seconds of the rounds.
         by_class: the results by class of the rounds whose details were given to ``note_details``.
     """
@@ -146,6 +138,7 @@ class RunView(RunPhase):
     visitors: VisitorsView | None = None
     _router: RoundRouter | None = field(default=None, repr=False)
     _hostile: frozenset[str] = frozenset()
+    """The users who forge their updates in a simulated attack."""
 
     @classmethod
     def of(cls, events: Iterable[Stored]) -> RunView:
@@ -174,7 +167,7 @@ class RunView(RunPhase):
 
     @property
     def unlabelled_users(self) -> int:
-        """The number of users that still need labels."""
+        """The number of users that still need labels. It is 0 if the users keep their examples."""
         return self.users - len(self.labelled) if self.has.labels else 0
 
     @property
@@ -192,6 +185,7 @@ class RunView(RunPhase):
 
     def _owed_by(self, user: RealUserView) -> str:
         """Name the user's missing update, or else its oldest missing scores. Return "" if nothing is missing."""
+        # A site scores every model, beginning with the base model (round 0). ``name_of`` names a round's model.
         owed = "" if 0 in user.evaluations else f"its scores of {name_of(0)}"
         for number, round_ in sorted(self.rounds.items()):
             if round_.phase == "open":
@@ -223,8 +217,8 @@ class RunView(RunPhase):
     def is_kept(self, number: int) -> bool:
         """Return whether a round's model counts as a result.
 
-        With visitors, the models after the one that their pages use do not. They are not evaluated yet, were clearly
-        worse, or were undone by the operator.
+        That is always so, except in a run with the visitors of a website. Their pages use the model of
+        ``shared_round``. Later models do not count, because they await their evaluation, were worse, or were undone.
         """
         return self.visitors is None or number <= self.visitors.shared_round
 
@@ -235,7 +229,7 @@ class RunView(RunPhase):
         if self.base is not None:
             rounds[0] = ScoredRound(0, self.base, self.base_halves, self.criterion)
         for number, evaluation in self.evaluations.items():
-            # The event of round 0 adds something only if it names the users who scored the base model.
+            # Round 0 was added above. Replace it only if sites have scored it, so that its entry names these sites.
             if number > 0 or evaluation.users:
                 _base, evaluated = rounds_in(evaluation)
                 rounds[number] = evaluated
@@ -253,7 +247,10 @@ class RunView(RunPhase):
 
     @property
     def merits(self) -> dict[int, float]:
-        """The merit of each model on all held-out examples, by round. Models scored on other examples are left out."""
+        """Each model's merit by round: its score on all held-out examples, with the sign that makes more better.
+
+        Models that a different set of sites has scored are not comparable, and are left out.
+        """
         return {entry.round: entry.criterion.merit(entry.score) for entry in comparable_rounds(self.scored.values())}
 
     @property
@@ -268,7 +265,10 @@ class RunView(RunPhase):
 
     @property
     def independent_result(self) -> ScoredRound | None:
-        """The last evaluated round, if the run has a stop rule. Its score on the report half is the run's result."""
+        """The last evaluated round, if the run may stop early because of its scores, and otherwise None.
+
+        Only the selection half decides when to stop, so this round's score on the report half is an unbiased result.
+        """
         if self.started is None or not self.started.config.has_stop_rule:
             return None
         newest = next(reversed(self.scored.values()), None)
@@ -281,6 +281,7 @@ class RunView(RunPhase):
         Clients measure a model before they train it, so its accuracy is known once the next round has closed. The last
         model of a run has none, and neither has any model of a protected run.
         """
+        # This needs a classifier, and updates that report its prediction for each example.
         if not (self.has.classes and self.has.user_predictions):
             return {}
         # ``base_agreement`` is the accuracy of the model that a round starts from, which is that of the round before.
@@ -301,6 +302,7 @@ class RunView(RunPhase):
             self.visitors.fold(data)
         match data:
             case RunStarted():
+                # A run has ``places`` if its tasks are open to any visitor of a website.
                 self.visitors = VisitorsView(data) if self.has.places else None
                 self.started = data
                 self._router = RoundRouter(data.config)
@@ -355,6 +357,7 @@ class RunView(RunPhase):
 
     def _has_model(self, number: int) -> bool:
         round_ = self.rounds.get(number)
+        # ``rules`` is the round's state machine, which keeps the event ``model.published``.
         return number == 0 or (round_ is not None and round_.rules.published is not None)
 
     def _client(self, name: str) -> ClientView:
@@ -385,7 +388,8 @@ class RunView(RunPhase):
                 self.base_evaluation = self.base_evaluation or data
                 return
         assert self._router is not None
-        # ``event`` is a stored event with its sequence, and ``event.event.data`` is its payload.
+        # The router usually delivers the event to its own round. In an asynchronous run, a late update goes to a later
+        # round, and may wait for its plan. That plan is then delivered together with the waiting updates.
         for number, event in self._router.deliveries(stored):
             self._round(number).fold(event)
             if isinstance(event.event.data, UpdateSubmitted):
@@ -394,7 +398,8 @@ class RunView(RunPhase):
             case UpdateSubmitted():
                 self._count_update(stored, data)
             case UpdateRejected() if user := self.real_users.get(data.user):
-                # This rejection means that the round goes on without the site, unless its update has already arrived.
+                # The gateway reports that it no longer waits for a site as a rejection with the mark ``EXCUSED``. That
+                # has no effect if the site's update has already arrived.
                 if data.attempt == EXCUSED and not self.rounds[data.round].tasks[data.user].counts:
                     user.excused[data.round] = data.reason
             case RoundClosed():
@@ -432,14 +437,15 @@ class RunView(RunPhase):
         client.train_s += data.metrics.train_s
         if user := self.real_users.get(data.user):
             if not user.examples:
-                # In a fitted regression, a site reports its number of rows when it joins, or not at all.
+                # The update has no true count if it is masked (no ``user_figures``), or if it consists of the sums for
+                # a statistical model (``coefficients``).
                 has_count = self.has.user_figures and not self.has.coefficients
                 user.examples = data.metrics.examples if has_count else None
             if self.rounds[data.round].tasks[data.user].counts:
                 user.excused.pop(data.round, None)
 
     def _show_update(self, number: int, sequence: int, data: UpdateSubmitted) -> None:
-        """Add an update to ``latest``, unless round ``number`` has rejected it for an earlier one."""
+        """Add an update to ``latest``, unless round ``number`` holds another update of this user, or none."""
         task = self.rounds[number].tasks.get(data.user)
         if task is None or task.sequence != sequence:
             return

@@ -1,10 +1,12 @@
 """Turn a round into the spans of an OpenTelemetry trace, for ``fedbus export --to otel``.
 
-The round is the root span. Its children are its own steps, such as planning, and its tasks, each with steps of its own.
-``steps.py`` computes the times. A span's id is a hash of the *subject* (the address on the bus) of an event.
-A span that no event ends needs a stable id too, so it hashes the subject of a related event with a suffix.
+The round is the root span. Its children are its own steps and its tasks, each of which has steps too. A step is named
+after the state in which it ends. Those of a round are planned, closed, unmasked (only with secure aggregation),
+published and evaluated. Those of a task run from assigned to counted. A masked update reports no times, so its task has
+the single step masked after the assignment. ``steps.py`` computes all times.
 
-The input is a ``RoundView``, which collects the round's events. Its ``rules`` hold the round's state machine.
+A span's id is a hash of the *subject* (the address on the bus) of the event that ends it. If there is no such event,
+the id is a hash of a related event's subject with a suffix, which only has to be unique and stable.
 """
 
 from __future__ import annotations
@@ -74,6 +76,8 @@ class _Trace:
         self._view = view
         self._began = began
         self._ended_s = seconds_between(began, view.ended_at) or 0.0
+        # All events of a round have the same ``trace``, so this event is made only to read it. ``view.rules`` is the
+        # round's state machine, which has the run's name and any failure.
         self._id = trace_id(RoundStarted(run=view.rules.run, round=view.number).trace)
         self._root = span_id(self._subject(RoundStarted))
         self._attributes: dict[str, str | float] = {"fedbus.run": view.rules.run, "fedbus.round": view.number}
@@ -86,6 +90,7 @@ class _Trace:
         steps_of_round = list(round_steps(view))
         tasks = [(task, list(task_steps(view, task))) for task in view.tasks.values()]
         begun_tasks = [(task, steps) for task, steps in tasks if steps]
+        # The root must cover its children, and the evaluation and late updates come after the round's close.
         ends = [self._ended_s, *(step.ended_s for step in steps_of_round)]
         ends += [steps[-1].ended_s for _, steps in begun_tasks]
         failure = view.rules.failed.reason if view.rules.failed else ""

@@ -3,13 +3,6 @@
 The *head* of a frame has the run's status, its progress and the charts of ``watch_charts.py``. The tables of
 ``watch_tables.py`` share the remaining lines. Everything comes from the run's *view*, the state that follows from its
 events. ``plain`` means that the terminal has no block characters.
-
-The flags of ``view.has`` decide which parts a run gets:
-
-- ``named_users``: the users are sites, such as hospitals, which get tables of their own.
-- ``places``: any visitor of a website can take a task, so there is no fixed list of users to draw.
-- ``pace``: rounds take a foreseeable time, so speeds and progress bars make sense.
-- ``user_counts``: the server learns how many examples each task has trained on.
 """
 
 from __future__ import annotations
@@ -79,8 +72,11 @@ STATES = {
     "excused": StateLook("excused", "o", "o", "dim"),
     "rejected": StateLook("rejected", "×", "x", "red"),
 }
-"""The states of a user. A stale update does not count, for example because its round had already ended. An excused user
-is a site without which the round goes on. A waiting user has no labels yet."""
+"""The states of a user, in the order of drawing.
+
+A user is waiting until the server has labelled its examples. In each round, it then goes from assigned through working
+and submitted to accepted or rejected. A stale update does not count, for example because its round had already ended.
+An excused user is a site without which the round goes on."""
 
 
 @dataclass(frozen=True)
@@ -102,8 +98,10 @@ class RunPicture:
         head = self._head(options.max_width, plain=is_plain(options))
         latest = latest_listing(self.latest)
         if self.view.has.named_users:
+            # The users are sites, such as hospitals, which get tables of their own.
             return frame(console, options, self.height, head, [*site_listings(self.view), latest])
         rounds = rounds_listing(self.view)
+        # The table about the clients' work goes below that of the rounds, or with the events into a right column.
         work = work_listing(self.view)
         if options.max_width < TWO_COLUMN_WIDTH:
             return frame(console, options, self.height, head, [rounds, work, latest])
@@ -128,8 +126,10 @@ class RunPicture:
             yield one_line((" ".join(notes), "dim"), wraps=True)
         if view.started is not None and view.finished is None:
             newest = view.newest_round
+            # A run has a ``pace`` if its rounds take a foreseeable time. An open round is collecting updates.
             if view.has.pace and newest is not None and newest.phase == "open":
                 yield self._progress(newest, width, plain=plain)
+            # With ``places``, any visitor of a website can take a task, so there is no fixed list of users to draw.
             if not view.has.places:
                 yield from _users(view, newest, width - LABEL_WIDTH, plain=plain, drawn=is_tall)
         if speed := self._pace():
@@ -137,12 +137,14 @@ class RunPicture:
         chart_width = max(1, min(SPARK_WIDTH, width - SPARK_TEXT))
         scores = list(score_rows(view, chart_width, plain=plain))
         yield from scores if is_tall else scores[:1]
+        # There are no such lines in a run without visitors.
         for label, line in visitor_lines(visitors_report(view)).items():
             yield labelled_row(label, line)
 
     def _headline(self) -> RenderableType:
         """Return the first line: the run's name, status, rounds, elapsed time and time left."""
         view = self.view
+        # Events do not show that no client is connected. That is recognised by the exact text of its line.
         status = NO_DEVICE_STATUS if NO_CLIENT in self.missing else view.status
         took = seconds_between(view.started_at, view.last_at if view.finished else self.now) or 0
         text = f"{_rounds_clause(view)}, {clock(took)}"
@@ -163,6 +165,7 @@ class RunPicture:
             reason = view.finished.reason
             # Append the error code of the round that ended the run, but not of failures that the run survived.
             for round_ in view.rounds.values():
+                # This is the round's event ``round.failed``, or None.
                 failure = round_.rules.failed
                 if failure and failure.code and not view.has.survives(failure.code):
                     reason += f" [{failure.code}]"
@@ -193,6 +196,7 @@ class RunPicture:
             text = number_of(sum(round_.submitted for round_ in with_updates), "updates")
             if rejected := sum(round_.rejections for round_ in view.rounds.values()):
                 text += f", {rejected} rejected"
+            # With ``user_counts``, the server learns how many examples each task has trained on.
             if view.has.user_counts:
                 text += f", {sum(round_.trained_images for round_ in with_updates)} {trained}"
             return text
@@ -209,6 +213,7 @@ def _rounds_clause(view: RunView) -> str:
     if view.started is None:
         return ""
     done = sum(round_.published_at is not None for round_ in view.rounds.values())
+    # A run that is endless, or that ends when it has converged, has no ``planned_rounds`` to show.
     if view.started.config.planned_rounds:
         rounds = f"{done} of {number_of(view.rounds_planned, 'rounds')}"
     else:
@@ -235,6 +240,7 @@ def _users(
     characters = {state: look.plain_character if plain else look.block_character for state, look in STATES.items()}
     rows: list[list[str | tuple[str, str]]] = []
     if drawn:
+        # Each user gets one character. If they do not fit, ``cells`` divides the width in proportion to the counts.
         rows.append([(characters[state] * size, STATES[state].style) for state, size in cells(counts, width).items()])
     legend = []
     for state, count in counts.items():

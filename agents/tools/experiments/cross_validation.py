@@ -3,12 +3,8 @@
 The users are divided into groups. Each fold is a whole run that trains without one group, and is evaluated on that
 group's examples. It gets its own copy of the datasets, standardised without the held-out users.
 
-An *owner* is the user to whom the dataset assigns an example. A *central baseline* trains on a fold's examples in one
-place. ``manifest.images`` lists the examples of any kind.
-
-``Examples`` has an array of ``values``, and for each row an entry with its label and its owner (``user``). ``at``
-selects rows. A ``scaling`` is the mean and deviation of each column, by which the values were standardised.
-``counts_of`` counts each owner's examples by class, and ``folds_of`` divides the owners into groups by these counts.
+An *owner* is the person or group to whom the dataset assigns an example, in the field ``user`` of the example's entry.
+The folds divide these owners. They are also the run's simulated users if its partition is ``BY_USER``.
 """
 
 from __future__ import annotations
@@ -48,7 +44,7 @@ _SAME_SCALING = 0.01
 
 
 class Fold(NamedTuple):
-    """A run, the users that it holds out, and its central baseline if that is wanted."""
+    """A run, the owners that it holds out, and if wanted a baseline that trains on the same examples in one place."""
 
     run: PlannedRun
     held_out: tuple[str, ...]
@@ -82,8 +78,8 @@ def plan_folds(
 ) -> list[Fold]:
     """Write the datasets of each fold below ``folder``, and return their runs.
 
-    The folds divide the users of the run's dataset, and those that were held out when it was prepared. Each user is
-    held out once. A run that uses all users, or all their examples, does so in each fold.
+    The folds divide all owners, including those who were held out when the dataset was prepared. Each is held out
+    once. If the settings use all users, or all examples of each, they are adjusted to do so in each fold too.
 
     Args:
         file: the settings of the run to validate, and the sources of its data and its model.
@@ -102,6 +98,7 @@ def plan_folds(
         raise PartitionError("cross-validation needs files with data and model", hint="replace [objects] by [sources]")
 
     def fold_of(number: int, group: set[Owner], fold_sources: RunSources, **changes: int) -> Fold:
+        """Return the fold that holds out this group. ``changes`` replace settings of the run."""
         run = checked_run(f"fold {number}", config.model_copy(update=changes), fold_sources, devices, speed or Speed())
         baseline = central_run(run, f"{CENTRAL}, {run.label}") if central else None
         return Fold(run, tuple(sorted(map(str, group))), baseline)
@@ -109,12 +106,12 @@ def plan_folds(
     planned = []
     code = sources.code
     if code and code.data:
-        # Only the requester's own training code can read these data. So each user counts as one unlabelled example,
-        # and nothing is copied. `unseen` names the users who evaluate instead of training.
-        # `code.data` has a path for each user's name.
+        # The run has its own training code, and `code.data` has a path for each user that only this code can read. So
+        # nothing is copied, and the users are divided as if each had one unlabelled example.
         equal_counts = counts_of(owners=list(code.data), labels=[None] * config.users)
         groups = folds_of(equal_counts, _count(folds, config.users), config.seed)
         for number, group in enumerate(groups, 1):
+            # The `unseen` users evaluate instead of training.
             fold_code = replace(code, unseen=tuple(sorted(map(str, group))))
             planned.append(fold_of(number, group, replace(sources, code=fold_code), users=config.users - len(group)))
         return planned
@@ -124,22 +121,25 @@ def plan_folds(
     owners = [entry.user or "" for entry in examples.entries]
     # Windows of running text and the numeric labels of a regression are no classes to balance across the folds.
     has_classes = not dataset.manifest.has_windows and quantity_of(dataset.manifest) is None
+    # Count each owner's examples by class, and divide the owners into groups with similar counts.
     counts = counts_of(owners, [entry.label if has_classes else None for entry in examples.entries])
     groups = folds_of(counts, _count(folds, len(counts)), config.seed)
     _check_classes(counts, groups)
     _check_disk(folder, len(groups), examples)
 
+    # `manifest.images` lists the examples of any kind.
     original_sizes = list(Counter(entry.user for entry in dataset.manifest.images).values())
     for number, group in enumerate(groups, 1):
         training = examples.at(row for row, owner in enumerate(owners) if owner not in group)
         held_out = examples.at(row for row, owner in enumerate(owners) if owner in group)
         parts = [training, held_out]
-        # Measure the scaling again, so that nothing of the held-out users leaks into the training. A statistical fit
-        # (a linear or additive model) keeps the old scaling: it undoes that, and needs it to find missing values.
+        # Measure the scaling again, so that nothing of the held-out users leaks into the training. A linear or additive
+        # model (`fit`) is exempt. It converts the values back anyway, and needs the old scaling to find missing ones.
         if needs_rescaling and not config.fit:
             parts = _standardised_anew(parts)
         fold_folder = folder / str(number)
         for name, part in zip((USERS, HELD_OUT), parts, strict=True):
+            # The rows that the preparation has `skipped` belong to no fold.
             header = dataset.manifest.model_copy(update={"scaling": part.scaling, "skipped": ()})
             write_dataset(fold_folder / name, header, part.entries, part.values)
         sizes = [counts[owner].total() for owner in counts.keys() - group]
@@ -174,7 +174,7 @@ def _size_settings(config: RunConfig, original_sizes: Sequence[int], sizes: Sequ
 
 def _prepared_parts(dataset: Dataset, sources: RunSources) -> list[Dataset]:
     """Return the users' dataset, and the held-out one that was prepared with it, if there is one."""
-    # A held-out dataset is either named, or lies beside a folder with the name USERS.
+    # A held-out dataset is either named, or lies beside a folder called USERS. `evaluated_on` is its path either way.
     can_have_held_out = sources.held_out or sources.users.name == USERS
     if not can_have_held_out or not (sources.evaluated_on / MANIFEST_NAME).is_file():
         return [dataset]
@@ -193,8 +193,8 @@ def _prepared_parts(dataset: Dataset, sources: RunSources) -> list[Dataset]:
 def _all_examples(dataset: Dataset, sources: RunSources) -> tuple[Examples, bool]:
     """Return the training and held-out examples together, and whether each fold has to standardise them anew.
 
-    A scaling that was measured on the training examples includes users whom a fold holds out, so it must be measured
-    again. A scaling that came from an earlier dataset is kept.
+    The *scaling* is the mean and deviation by which each column was standardised. If it was measured on the training
+    examples, it includes users whom a fold holds out, and must be measured again. One from an earlier dataset is kept.
     """
     manifest = dataset.manifest
     parts = _prepared_parts(dataset, sources)
@@ -215,7 +215,8 @@ def _all_examples(dataset: Dataset, sources: RunSources) -> tuple[Examples, bool
     )
     if scaling is None:
         return examples, False
-    # If the training part gives the same scaling again, the scaling was measured on it.
+    # To tell the two apart, undo the scaling of the training examples, which come first, and measure it again. If that
+    # reproduces their values, it was measured on them.
     (rescaled,) = standardise([_unscaled(examples.at(range(len(dataset))))])
     needs_rescaling = np.allclose(rescaled.values, dataset.examples, atol=_SAME_SCALING)
     return examples, needs_rescaling
@@ -231,7 +232,8 @@ def _unscaled(examples: Examples) -> Examples:
 def _standardised_anew(parts: Sequence[Examples]) -> list[Examples]:
     """Standardise a fold's training and held-out examples, in this order, by the statistics of the training examples.
 
-    Missing values (gaps) keep their encoding, because all folds share one model.
+    The model recognises a missing value (a gap) by its standardised number. All folds start from the same model, so
+    these numbers stay as they were.
     """
     table = parts[0].table
     gaps = encoded_gaps(table, parts[0].scaling) if table else {}

@@ -14,14 +14,6 @@ out of the run. A *pause* means that the approval has ended or the data have cha
 coordinator was restored from a backup, and has lost events. After a pause or a rewind, the caller starts over with a
 new ``FollowedRun``.
 
-The ``SiteContext`` holds what all runs of a site share:
-
-- ``setup``: the options of ``fedbus site join``, such as the data's path and the privacy budget.
-- ``policy``: the secure aggregation that the site demands of each run.
-- ``terms``: these two with the coordinator's address. They are the site's side of each request.
-- ``book``: the stored requests, with the operator's decisions. A ``Consent`` reads the decision on one of them.
-- ``data``: watches the site's files. Its ``usable`` is their present version, or None if that may not be used.
-
 An *answer* is any result that depends on the data and goes to the coordinator, such as an update or a score.
 """
 
@@ -84,7 +76,10 @@ log = logging.getLogger(__name__)
 
 
 class _Stage(enum.Enum):
-    """How far ``FollowedRun.follow`` has come."""
+    """How far ``FollowedRun.follow`` has come.
+
+    It is PREPARING until the site has JOINED in step 3. From either stage, it ends as LEFT or OUTDATED.
+    """
 
     PREPARING = enum.auto()
     JOINED = enum.auto()
@@ -97,8 +92,12 @@ class _Stage(enum.Enum):
 class FollowedRun:
     """A run of a site. After a problem, the site stays out of it until the site is started again.
 
+    Args:
+        site: what all runs of the site share. Its ``setup`` has the options of ``fedbus site join``, and its ``policy``
+            the secure aggregation that the site demands. Its ``book`` stores requests and the operator's decisions.
+
     Attributes:
-        feed: the run's events.
+        feed: the run's events so far. Its ``finished`` is None until the run has ended.
         problem: why the site does not take part.
     """
 
@@ -110,7 +109,7 @@ class FollowedRun:
         self._busy = asyncio.Lock()
         """Lets only one thread at a time work for this run."""
         self._decided = asyncio.Event()
-        """Is set once a task can be answered: the site has joined the run or left it, or is waiting."""
+        """Is set once ``train`` can accept or refuse a task: the site has joined the run, has left it, or waits."""
         self._waiting: Waiting | None = None
         """Why the site waits, as it has last told the coordinator: for an approval, or for usable data."""
         self._consent: Consent | None = None
@@ -143,6 +142,8 @@ class FollowedRun:
             self._consent.check()
         # fedbus reads the data once, so later changes do no harm. But the site's custom training code can read its
         # file again at any time, and would then use data that were never checked.
+        # ``data.usable`` is the files' present version, or None if that may not be used. It stays the same object until
+        # the files change, so versions are compared by identity.
         version = self._version
         if version and version.is_read_by_code and version is not self._site.data.usable:
             raise PausedError("the data have changed")
@@ -196,6 +197,7 @@ class FollowedRun:
     async def _report(self, problem: SiteProblemError) -> None:
         """Send the kind of a problem to the coordinator. Its message stays at the site, because it can quote data."""
         column = problem.column[:_MAX_COLUMN_NAME]
+        # A site reports on its participation with ``UserJoined``. With a ``problem``, that means it has not joined.
         refusal = UserJoined(run=self._run, user=self._site.name, problem=problem.problem, column=column)
         try:
             await self._site.gateway.send(refusal, self.check_consent)
@@ -243,6 +245,7 @@ class FollowedRun:
     async def _enter_request(self, run: SiteRun) -> Consent:
         """Record the request for the operator. Raise SiteProblemError if the site's privacy budget rules it out."""
         site = self._site
+        # ``terms`` are the site's side of the request: its setup, its policy and the coordinator's address.
         request = await self._in_thread("reading the study", partial(run_request, site.terms, run, self.feed.start_id))
         consent = Consent(site.book, site.book.enter(request))
         # A misfit is a sentence on cells of the site's table that do not fit the run's schema.
@@ -266,6 +269,7 @@ class FollowedRun:
             if waiting is None:
                 return site.data.usable
             if waiting != self._waiting:
+                # Report each new reason once: in the book as a run that is still open, in the log, and to the server.
                 self._waiting = waiting
                 self._decided.set()
                 site.book.note_progress(self._run, OPEN)
@@ -296,6 +300,7 @@ class FollowedRun:
         return self._participant
 
     async def _check_unchanged(self, version: DataVersion) -> None:
+        """Look at the files again, and raise PausedError unless they are still this very version."""
         await self._site.data.look()
         if self._site.data.usable is not version:
             raise PausedError("the data have changed")
@@ -323,6 +328,7 @@ class FollowedRun:
         for line in describe_study(participant.run):
             log.info("%s: %s", self._run, line)
         joined = participant.joined
+        # ``send`` calls ``check_consent`` before the message leaves, because the approval can end at any time.
         await self._site.gateway.send(joined, self.check_consent)
         self._stage = _Stage.JOINED
         self._waiting = None
@@ -388,7 +394,8 @@ class FollowedRun:
             # The site still lacks an approval or usable data. ``PROBLEMS`` has the sentence for each such code.
             # The client trains one task at a time, so a task that waited here would hold up the other runs.
             raise ProtectionRefusedError(PROBLEMS[self._waiting])
-        # After a rewind, a task can arrive before the feed has shown that the site's view of the run is outdated.
+        # Tasks and events come over separate connections. After a rewind, a task can arrive before the feed has noticed
+        # the rewind. So train only once the feed has the event that assigned this task.
         await self._wait_until(lambda: self.feed.has_task(task) or self.problem is not None, check)
         if self._participant is not None and self.takes_part:
             work = partial(self._trained_upload, self._participant, task, check)
@@ -428,7 +435,8 @@ class FollowedRun:
         await self._wait_until(lambda: self._has_left, check)
         if self._stage is _Stage.OUTDATED:
             return RunRewoundError()
-        # A rewind can reopen a run that the site has left, and its task can arrive before the list of runs does.
+        # A rewind can also reopen a run after ``follow`` has ended. Nobody reads the feed then, so ask the coordinator
+        # now. This raises RunRewoundError if it has lost events.
         await self.feed.check_history()
         if self.problem is None or self.feed.finished is not None:
             return TaskGivenUpError("the run is over")
@@ -465,6 +473,7 @@ class FollowedRun:
             log.info("%s: the model of round %d is in %s", self._run, number, folder)
 
     async def _log_own_scores(self, participant: Participant, model: Ref) -> None:
+        """Log the scores without noise, if the site has a privacy budget and has therefore sent only noisy ones."""
         scores = await self._in_thread("scoring", partial(participant.own_scores, model))
         for name, score in scores.items():
             log.info("%s: exact scores that stay here, %s: %s", self._run, name, _in_words(score))

@@ -5,11 +5,8 @@ encodes both as the run's schema demands. It checks them for mistakes such as a 
 at the site. Last, it *guards* them: it removes the values that fewer than ``--min-count`` rows share, because updates
 could reveal those rows.
 
-The *split* records the division for restarts and later runs, so that no model is scored on its training examples.
-
-A ``SiteSource`` has the content of the files. Its ``data`` are a table, a list of photos, a mapping of running texts,
-or prepared ``Examples``. Dividing it gives the *parts*: the training data, followed by the held-out data if there are
-any. ``note`` logs a sentence for the site's operator.
+The *split* records the side of each example for restarts and later runs, so that no model is scored on its training
+examples.
 """
 
 from __future__ import annotations
@@ -63,10 +60,12 @@ def read_examples(setup: SiteSetup, run: SiteRun) -> tuple[DecodedDataset, Decod
 
 def read_site_examples(setup: SiteSetup, run: SiteRun) -> SiteExamples:
     """Divide, encode, check and guard the site's data. Raise SiteProblemError if they do not fit the run."""
+    # ``source`` has the content of the files, and ``note`` logs a sentence for the site's operator.
     with opened_data(setup) as (source, note):
         recorded_split = read_split(run)
         division = source.divided(recorded_split)
         encoder = Encoder(setup, run, source, note)
+        # There is one part for each side: the training examples, and then the held-out ones if there are any.
         parts = [encoder.examples(part) for part in division.parts()]
         findings = checked_findings(parts, source, setup, run, note)
         split = division.split
@@ -110,7 +109,7 @@ def keep_findings(run: SiteRun, findings: Sequence[Finding], fingerprint: int, *
     doubtful = [finding for finding in findings if finding.doubtful]
     write_atomically(run.own_findings, "".join(f"{finding.evidence}\n" for finding in doubtful).encode())
     kinds = tuple(finding.kind for finding in doubtful)
-    # From this record, the site later derives the codes of doubts that it reports when it joins the run.
+    # The evidence stays at the site. When it joins the run, it reports only codes that follow from this record.
     Reading(fingerprint=fingerprint, findings=kinds, trains=trains).write(run)
 
 
@@ -130,14 +129,21 @@ def checked_findings(
     if isinstance(source.data, Examples):
         # These data come from ``fedbus data prepare``, which has checked them already.
         return source.findings
+    # Photos come as a list of files. Other sources are a table, or a mapping of running texts.
     are_files = isinstance(source.data, list)
+    # If the run's schema has chosen the columns, the advice must refer to that schema, and not to options.
     has_schema = run.dataset.table is not None
+    # The checks take the options of ``fedbus data prepare``. A site uses the defaults, and fills missing cells.
     found = check_examples(parts, SourceOptions(gaps="fill"), are_files=are_files, has_schema=has_schema, note=note)
     return tuple(_for_site(finding, setup, has_schema=has_schema) for finding in found)
 
 
 def _for_site(finding: Finding, setup: SiteSetup, *, has_schema: bool) -> Finding:
-    """Reword advice that names options of ``fedbus data prepare``, which ``fedbus site join`` does not have."""
+    """Return the finding with advice that a site can follow.
+
+    ``OTHER_OPTION`` searches the advice's text for an option that ``fedbus site join`` lacks. The operator is then told
+    to pass it to ``fedbus data prepare``, and to join with the result.
+    """
     if not OTHER_OPTION.search(finding.advice):
         return finding
     command = ["fedbus", "data", "prepare", str(setup.data)]

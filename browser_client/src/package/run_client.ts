@@ -1,16 +1,15 @@
 /**
  * The public class `Client`, with which a page takes part in a gateway's runs once its visitor has agreed.
  *
- * A session lasts from `start` to `stop`. It begins with a `Survey` of the runs that the token may see: `open` lists
- * those that the page can train, and `only` is the run that the token means, unless there are several or none. The
- * session then loads one of two classes, which does the work:
- * - A "run with visitors" has no training examples on the server. It learns from answers, the examples that the people
- *   at a website have labelled. The page gives them to `add`, and a `Visitor` stores and sends them.
- * - In any other run, a `Visit` trains the gateway's tasks, and also the "own" examples that the page gives to `use`.
+ * A session lasts from `start` to `stop`. It asks the gateway for the runs that the token may see (a `Survey`), and
+ * then loads one of two classes, which does the work:
+ * - `Visitor`, if the run `has_visitors`. Such a run has no training examples on the server. It learns from answers,
+ *   the examples that people at a website have labelled. The page gives them to `add`, which asks for consent.
+ * - `Visit`, in any other run. It trains the gateway's tasks, and also the "own" examples that the page gives to `use`.
+ *   Here `#begin` asks for consent.
  *
- * The person consents to an `Agreement`. Its `offer` is the text that they read, its `policy` the least privacy that
- * tasks must then have, and `own` says which run may use their examples. The agreement follows from the run's terms,
- * such as its noise. If updates are masked, these terms are signed by the helpers, the parties that unmask the sums.
+ * `state.phase` goes from `idle` through `asking` (for consent) and `connecting`, and then alternates between `waiting`
+ * and `training`. A session ends as `idle`, `paused`, `declined`, `finished` or `failed`.
  */
 import { sleep } from '../objects/requests';
 import { NAME } from '../schemas/generated/constants';
@@ -47,14 +46,18 @@ export class Client {
   #session: AbortController | null = null;
   /** Does the work in a run without visitors, after the consent. */
   #visit: Visit | null = null;
-  /** Does the work in a run with visitors. */
+  /** Does the work in a run with visitors. Unlike `#visit`, it outlives a session, because it keeps the answers. */
   #visitor: Visitor | null = null;
   /** Counts the calls of `pause` and `stop`. `add` starts the client only if there was none while it was at work. */
   #stops = 0;
+  /** The examples of the latest `use`. Each call makes a new object, so `#begin` notices a change by identity. */
   #own: Own | null = null;
   /** Resolves when all calls of `use` and `add` so far have ended. */
   #conversions: Promise<unknown> = Promise.resolve();
-  /** The latest agreement of the visitor. */
+  /**
+   * What the person has last agreed to. Its `offer` is the text that they have read, and its `policy` the least privacy
+   * that tasks must have. Its `own` says which run may use their examples.
+   */
   #agreed: Agreement | null = null;
 
   constructor(gateway: string | URL, options: ClientOptions) {
@@ -83,6 +86,7 @@ export class Client {
 
   /** Ask for consent, connect and train. This also works after `pause`, `stop` and a failure. */
   start(): void {
+    // A paused `Visit` keeps its session, and only has to continue.
     if (this.#session !== null) return this.#visit?.start();
     const settings = engineSettings(this.#options.device);
     this.#session = new AbortController();
@@ -252,13 +256,15 @@ export class Client {
       await inSession(this.#conversions);
       const own = this.#own;
       const survey = await inSession(gateway.survey());
+      // `only` is the run that the token means, unless there are several. `open` lists all that the page can train.
       if (survey.only?.has_visitors) {
         const visitor = await inSession(this.#visitorOf(survey));
         return visitor.start(signal);
       }
       if (survey.isOver) return this.#end('finished');
 
-      // 2. Work out the agreement. It is null until the run's helpers have signed its terms.
+      // 2. Work out the agreement from the run's privacy terms. If updates are masked, it is null until the helpers,
+      // the parties that unmask the sums, have signed these terms.
       const agreement = await inSession(gateway.agreement(survey.open, own));
       if (agreement === null) {
         this.#set({ phase: 'waiting' });
@@ -281,6 +287,7 @@ export class Client {
       const { Visit } = await inSession(script);
       // The visitor has not agreed to examples that were added in the meantime.
       if (own !== this.#own) continue;
+      // The count of accepted `updates` continues from earlier sessions.
       this.#visit = new Visit({ ...settings, makeWorker }, this.#options, gateway, survey, this.#state.updates, {
         onState: (state) => this.#show(state),
         onOver: () => this.#end('finished'),
@@ -293,7 +300,7 @@ export class Client {
   /** Copy what the `Visit` or the `Visitor` reports into `state`, and end the session if it has failed or finished. */
   #show({ error: problem = this.#state.error, ...state }: Partial<VisitState>): void {
     const reported = problem && new FedbusError(problem.code, problem.message, problem.hint);
-    // The same problem must remain the same object, or each report would count as a change.
+    // `#set` compares by identity. So keep the old error if the message is the same, or each report would be a change.
     const isSameProblem = reported?.message === this.#state.error?.message;
     const error = isSameProblem ? this.#state.error : reported;
     if (state.phase === 'failed') this.#fail(error);

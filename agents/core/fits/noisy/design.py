@@ -1,21 +1,19 @@
 """Derive the features, the first model and the prior of a differentially private regression from noisy histograms.
 
-Sites first send a histogram of each column, and then gradients and Hessians, all with noise. Each row may add at most
-the norm 1 to such a sum, which is its *bound*. A longer row is weighted down, and a shorter one adds less signal
-against the same noise. So the features are scaled until a typical row nearly fills the bound. The Hessian is measured
-twice: the *first* one at the first model, and the *second* one near the optimum.
+Sites send noisy sums over their rows. Each row may add at most the norm 1 to a sum, which is its *bound*. A longer
+row is weighted down, and a shorter one adds less signal against the same noise. So the inputs are encoded as
+*features*, and these are scaled until a typical row nearly fills the bound.
+
+``fit.py`` uses a ``Design`` in this order:
+
+1. The sites send a histogram of each column. The features and the ``first_predictor`` follow from these.
+2. They send the *first* Hessian, which is ``cleaned`` of noise, and then gradients for a series of steps.
+3. Near the optimum, they send the *second* Hessian (``second_hessian_scale``), and another series of gradients.
+4. The intervals use the ``cautious`` Hessian, and ``to_basis`` converts the coefficients for the report.
 
 The label is a class (it then has ``levels``) or a number, called a *quantity*. k classes are coded as the *corners* of
 a simplex with k - 1 dimensions and edges of length 1, so no residual is longer than 1. The model has one *output* for
-each dimension. The *slopes* are the derivatives of the residuals by the outputs: p(1 - p) for two classes.
-
-The ``Study`` lists the table's inputs and its label. The model is written in two coordinate systems:
-
-- The sites compute with the scaled *features*. They get these and the coefficients as a ``Predictor``.
-- The result is reported in the ``Basis``, which has the usual columns of a design matrix, one *term* for each input.
-
-An ``Encoding`` links the two for one input. Its ``values`` [features, knots + 1] are the unscaled features at each knot
-and for a missing value (a *gap*). They equal ``columns`` times the term's columns, plus ``offsets``.
+each dimension.
 
 ``product(a, b)`` and ``applied(a, vector)`` stand for ``@``, and ``dot`` sums the products of all elements. Unlike
 numpy's, they give the same bits on every processor, which the replay of a run needs.
@@ -53,7 +51,7 @@ _HESSIAN_ROOM = 0.7
 _EVEN_VARIANCE = 0.25
 """The variance of a yes or no at even odds, which is the largest."""
 _NOISE_CUT = 0.75
-"""An additive model shortens each eigenvalue of the unexpected part of a Hessian by this share of the noise's."""
+"""An additive model ignores differences from the expected Hessian up to this share of the noise's top eigenvalue."""
 _EXPECTED_FLOOR = 0.05
 """An additive model adds this share of the expected Hessian's diagonal, so that no effect rests on columns that nearly
 cancel. It is also the smallest factor by which the expected Hessian is scaled to the measured one."""
@@ -97,7 +95,7 @@ class Design(ABC):
 
     @abstractmethod
     def _encoding(self, index: int, variable: Variable, histogram: Histogram) -> Encoding | None:
-        """Return the features of an input, if it gets any."""
+        """Return the unscaled features of input ``index``, or None if its histogram shows only one value."""
 
     @abstractmethod
     def _usual_effect(self) -> float:
@@ -115,10 +113,11 @@ class Design(ABC):
         """Return the Hessian for the intervals: that of ``cleaned``, less the information that may not be there."""
 
     def first_predictor(self) -> Predictor:
-        """Return the model that predicts the same for all rows.
+        """Return the first model for the sites, which predicts the same for all rows.
 
-        Its ``constant`` is the feature that the intercept multiplies. A quantity is measured from ``centre`` in units
-        of ``reach``. Sites multiply their Hessian by ``hessian_scale``, so that a typical row nearly fills its bound.
+        Its ``constant`` is the feature that the intercept multiplies. Sites subtract ``centre`` from a quantity, and
+        divide it by the predictor's ``reach``. That is ``self.reach`` converted to the label's own unit, so a residual
+        is cut off at 1. They multiply their Hessian by ``hessian_scale``, so that a typical row nearly fills its bound.
         """
         coefficients = np.zeros((self.study.outputs, len(self._moments)))
         centre = 0.0
@@ -140,6 +139,7 @@ class Design(ABC):
         )
 
     def _features(self, encoding: Encoding) -> Features:
+        """Return an input's scaled features [features, knots + 1]: at each knot, and last for a missing value."""
         values = (encoding.values * self._scale).tolist()
         return Features(input=encoding.term.input, knots=encoding.knots, values=values)
 
@@ -150,7 +150,10 @@ class Design(ABC):
         return shares_of(raised.tolist())
 
     def _first_slopes(self) -> Floats:
-        """Return the slopes of the residuals [outputs, outputs] at the first model."""
+        """Return the *slopes* [outputs, outputs] at the first model: the derivatives of the prediction by the outputs.
+
+        They weight a row in the Hessian. The slope is p (1 - p) for two classes, and 1 for a quantity.
+        """
         if not self.study.label.levels:
             return np.ones((1, 1))
         shares = self._class_shares()
@@ -183,10 +186,15 @@ class Design(ABC):
         return deviations.ravel() * (unit / self._scale)
 
     def to_basis(self, predictor: Predictor) -> Floats:
-        """Return the matrix that turns the predictor's coefficients into those of ``basis``, in the label's unit."""
+        """Return the matrix that turns the predictor's coefficients into those of ``basis``, in the label's unit.
+
+        For each input, the unscaled features are ``encoding.columns @ x + encoding.offsets``, where x are the input's
+        columns in the basis. So the transpose of ``columns`` converts their coefficients.
+        """
         of_one_output = _along_diagonal([encoding.columns.T for encoding in self._encodings])
-        # Each feature is a combination of the basis's columns plus an offset. The offsets go into the intercept.
+        # The offsets are the same in all rows, so they go into the intercept.
         of_one_output[0, 1:] = np.concatenate([encoding.offsets for encoding in self._encodings])
+        # For a quantity, undo the division by the reach.
         between_outputs = np.array([[predictor.reach]])
         if classes := len(self.study.label.levels):
             corners = corners_of(classes)

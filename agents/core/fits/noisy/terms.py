@@ -3,12 +3,9 @@
 This is for a regression with differential privacy, in which each row may add at most the norm 1 to a sum: its *bound*.
 A ``Histogram`` has a noisy count for each knot of an input, and a last one for *gaps*, which are missing values.
 A *knot* is a category, or a point on the axis of a number. Between such points, features are interpolated linearly.
-A variable's ``levels`` are its categories, and a number has none. ``applied`` and ``product`` multiply a matrix with a
-vector and with a matrix.
 
-The sites compute their sums with the *features*. A *term* (``Slope``, ``Levels`` or ``Curve``) describes the same input
-as a fit without noise does, so both kinds of fit share their reports. A *flag* is a feature with only two values, and
-the *height* of a feature is the factor that scales it.
+Sites compute their sums with the *features*. Reports need a *term* instead, which has the input's usual columns in a
+design matrix: one for a ``Slope``, one for each category of ``Levels``, or one for each knot of a ``Curve``.
 
 A large feature takes much of a row's bound, which leaves the other features less signal against the same noise.
 Features are therefore centred, and those that probably matter little are scaled down. With this scaling, one prior
@@ -30,7 +27,8 @@ from fedbus.agents.core.fits.noisy_state import Histogram
 from fedbus.agents.core.fits.study import Variable
 
 _FLAG_HEIGHT = math.sqrt(2)
-"""The difference between a flag's two values. It equals the distance between two categories in a one-hot encoding."""
+"""A *flag* is a feature with only two values, and its height is the difference between them. This height equals the
+distance between two categories in a one-hot encoding."""
 _SLOPE_HEIGHT = math.sqrt(0.5)
 """The rise of a slope's feature in one standard deviation. Its variance is then 1/2, as for a curve's first cosine."""
 _TREND_HEIGHT = 0.4
@@ -69,6 +67,7 @@ def additive_encoding(index: int, variable: Variable, histogram: Histogram) -> E
         return None
     if not variable.levels:
         return _curve(index, histogram)
+    # The variable has ``levels``, which are categories. Each one that occurs gets a feature, and so do gaps.
     values = np.eye(len(histogram.counts))[present]
     if len(present) == 2:
         # Two categories need only one feature, a flag. It lies half of its height below or above 0.
@@ -90,7 +89,7 @@ def _curve(index: int, histogram: Histogram) -> Encoding:
         # Cosines flatten towards the ends, where a straight effect is largest.
         mean, deviation = moments_of(histogram)
         waves = np.vstack([waves, (np.array(histogram.knots) - mean) * (_TREND_HEIGHT / deviation)])
-    # Centre each feature over the rows that have a value, and append its entry for gaps.
+    # Centre each feature over the rows that have a value (``applied`` is ``@``). Then append a 0 as its entry for gaps.
     waves -= applied(waves, shares_of(histogram.counts[:-1]))[:, None]
     values = np.pad(waves, ((0, 0), (0, 1)))
     median = int(np.abs(ranks - 0.5).argmin())
@@ -127,8 +126,8 @@ def linear_encoding(index: int, variable: Variable, histogram: Histogram) -> Enc
     counts = histogram.counts[:-1]
     levels = list(range(len(counts)))
     if variable.levels and counts[-1] < _RAREST_SHARE * math.fsum(counts):
-        # The last category is the catch-all "other", which usually has no rows. It gets no feature, so its rows count
-        # as the most frequent category.
+        # Without the gaps, the last count is that of the catch-all category "other". It is so rare that it gets no
+        # feature, and its rows count as the most frequent category.
         levels.pop()
     if len(levels) < 2:
         return None
@@ -143,6 +142,7 @@ def linear_encoding(index: int, variable: Variable, histogram: Histogram) -> Enc
     # The report compares with the reference category, whose features must therefore be 0 before the centring.
     values -= values[:, [reference]]
     if variable.is_yes_no:
+        # A yes/no input is reported as a slope over the unstandardised values 0 and 1.
         return _centred(Slope(input=index, centre=0.0, spread=1.0), histogram, values, values[:, others])
     term = Levels(input=index, levels=tuple(others), reference=reference)
     return _centred(term, histogram, values, values[:, others])
@@ -164,7 +164,11 @@ def _slope(index: int, histogram: Histogram) -> Encoding | None:
 
 
 def _centred(term: Term, histogram: Histogram, values: Floats, columns: Floats) -> Encoding:
-    """Return the encoding whose features are ``values`` minus their means over the rows of the histogram."""
+    """Return the encoding whose features are ``values`` minus their means over the rows of the histogram.
+
+    ``columns`` has the uncentred features that each column of the term contributes. For a category, these are simply
+    its ``values``. ``applied`` and ``product`` both stand for ``@``.
+    """
     shares = shares_of(histogram.counts)
     means = applied(values, shares)
     centred = values - means[:, None]

@@ -2,19 +2,10 @@
  * The page of one round, with what it has achieved and where its time went.
  *
  * The updates of a round come from simulated users, from sites that keep their data (`view.real_users`), or from the
- * visitors of a website. The flags in `view.has` decide which parts apply:
- * - `labels`, `held_out`: the server has the users' labels, and held-out examples of its own.
- * - `places`, `shared_model`: any visitor may take a task, and web pages use the model, so rounds can be undone.
- * - `user_figures`: updates report their counts and times, which masked ones do not.
- * - `budget`, `helpers`: rounds spend a privacy budget, and need these parties to unmask the sum of their updates.
- * - `training_steps`: clients take gradient steps, instead of sending sums from which the model is solved.
- * - `interim_models`: each round's model is a result. In a regression, rounds are only the iterations of a solver.
- * - `classes`, `quantity`: the model predicts a class, or a number.
+ * visitors of a website. `view` is the run's state, and the flags in `view.has` say what this kind of run provides.
  *
  * A round is requested (`asked`), planned (`open`) and `closed`, and then its model is `published` and `evaluated`.
  * Each time such as `planned_at` is null until then. A round is "dropped" if it has failed but the run goes on.
- * `round.users` is the number of expected updates, and `round.ended` the reason for its end. The view is changed in
- * place, so only `playback.version` shows that it has changed.
  */
 import type { JSX } from 'preact';
 import { useMemo } from 'preact/hooks';
@@ -70,6 +61,7 @@ const PHASE_TEXTS: Readonly<Record<Exclude<Phase, 'open'>, string>> = {
   failed: 'failed',
 };
 
+/** The legend's texts for those stages of a round's time whose own names say too little. */
 const STAGE_NAMES: Partial<Record<Stage, string>> = { waiting: 'waiting for clients', updates: 'waiting and training' };
 
 export function RoundPage({ run, number }: { run: OpenRun; number: number }): JSX.Element {
@@ -81,7 +73,8 @@ export function RoundPage({ run, number }: { run: OpenRun; number: number }): JS
   // This counts from 1 to 4 in successive frames, so that no single frame has to draw the whole page.
   const drawnSections = useSections(4);
   const cost = view.cost.rounds.get(number);
-  // A solver's number of rounds is only an upper limit, so the notice does not name it.
+  // Without `interim_models`, the rounds are the iterations of a solver, and only the last model is a result. Their
+  // planned number is just an upper limit, so the notice does not name it.
   if (!view.has.interim_models && number > view.rounds_planned) {
     return <Notice title={`Round ${number}`}>This run has no such round.</Notice>;
   }
@@ -91,12 +84,14 @@ export function RoundPage({ run, number }: { run: OpenRun; number: number }): JS
   }
   const isUnscored = phaseOf(round) === 'published' && run.playback.latest('evaluation.failed', number) !== null;
   const hasScores = !isUnscored && !round.isDropped && hasEvaluations(view.has);
-  // Only an asynchronous run has a router. Its rounds can wait for earlier tasks without assigning any new ones.
+  // Only an asynchronous run has a `router`. Its round can expect updates (`users` counts them) from the tasks of
+  // earlier rounds, without assigning any new ones.
   const awaitsEarlierTasks = round.users > 0 && round.planned_at !== null && view.router !== null;
   return (
     <>
       <Heading title={`Round ${number}`}>
         <PhaseChip view={view} round={round} isUnscored={isUnscored} />
+        {/* With `shared_model`, web pages use the run's model. A round can then be withheld from them, or undone. */}
         {view.has.shared_model && <RoundMarks view={view} round={round} />}
         {view.has.shared_model && commands.isAllowed && <RoundUndo view={view} round={round} commands={commands} />}
         <Neighbours view={view} number={number} />
@@ -126,9 +121,11 @@ export function RoundPage({ run, number }: { run: OpenRun; number: number }): JS
       </div>
       {drawnSections > 3 && (
         <>
+          {/* Helpers are the parties that unmask the round's sum, if its updates are masked. */}
           {round.has.helpers.length > 0 && <HelperSteps view={view} round={round} />}
           <RejectedUpdates round={round} />
           {view.real_users.size > 0 && round.planned_at !== null && <Sites run={run} until={number} />}
+          {/* The server has `labels` only for simulated users. */}
           <Card title={view.has.labels ? 'Users' : 'Timeline'} id="users">
             {round.tasks.size === 0 ? (
               <p class="lead">
@@ -151,7 +148,10 @@ export function RoundPage({ run, number }: { run: OpenRun; number: number }): JS
   );
 }
 
-/** Return whether clients train with the round's learning rate. The users' own code may choose another one. */
+/**
+ * Return whether clients train with the round's learning rate. They do not if they send sums instead of taking gradient
+ * steps. The users' own training code, which a `code_digest` identifies, may choose another rate.
+ */
 function usesLearningRate(run: OpenRun): boolean {
   return run.playback.view.has.training_steps && !settingsOf(runStartOf(run)).has('code_digest');
 }
@@ -198,11 +198,11 @@ function HeldOutScores({ view, round }: { view: RunView; round: RoundView }): JS
   // Two scores are not comparable if different sites have measured them.
   const showsChange = view.has.interim_models && areComparable(view, round.round - 1, round.round);
   const examples = `held-out ${thingsOf(view.kind)}`;
-  // A criterion is the name of a measure. The main one is usually the accuracy. Of the others, show only those that the
-  // users' own code reports (`isNamed`). A further one, such as F1, comes first if the run selects its best model by it
-  // (`best_by`), or if the accuracy hides failing classes.
+  // A criterion is the name of a measure. Show the main one, usually the accuracy, and those that the users' own code
+  // reports (`isNamed`).
   const [main, ...others] = reportedCriteria(view);
   const criteria = [main, ...others.filter(isNamed)];
+  // A measure such as F1 comes first if it selects the best round (`best_by`), or if accuracy hides failing classes.
   const further = furtherCriterion(view, round.score ?? undefined);
   if (further !== null) criteria.unshift(further);
   return criteria.map((criterion) => {
@@ -238,14 +238,18 @@ function FurtherFigures(props: { run: OpenRun; round: RoundView; hasScores: bool
         />
       )}
       {measuresOwn(view) && <Figure value={round.mismatched_images} label={`own ${things} misclassified before`} />}
+      {/* The model estimates a `quantity`, a number, instead of a class. */}
       {view.has.quantity && hasScores && (
         <Figure value={errorText(round.score?.mean_absolute_error)} label="mean absolute error" />
       )}
+      {/* If the server has no test set, show the accuracy that visitors report. Both are empty without visitors. */}
       {!view.has.held_out && <VisitorScore view={view} round={number} />}
       <VisitorCounts view={view} round={number} />
+      {/* Masked updates report no counts (`user_figures`). Visitors, who take `places`, were counted just above. */}
       {view.has.user_figures && !view.has.places && (
         <Figure value={round.trained_images} label={wordingOf(view.has).processed(runStartOf(run))} />
       )}
+      {/* Updates are clipped and spend a privacy budget only if they come from gradient steps, and are not sums. */}
       {view.has.budget && view.has.training_steps && (
         <>
           <Figure
@@ -262,9 +266,11 @@ function FurtherFigures(props: { run: OpenRun; round: RoundView; hasScores: bool
   );
 }
 
+/** Explain the round's duration. For a failed round, `ended` is the reason. */
 function Explanation({ run, round }: { run: OpenRun; round: RoundView }): JSX.Element {
   const { view, version } = run.playback;
   const others = (): readonly RoundView[] => [...view.rounds.values()].filter((other) => other !== round);
+  // Events change the rounds in place, so the memo depends on `version`, which shows that the view has changed.
   const sentences = useMemo(() => explainRound(round, others()), [version, round.round]);
   const failure = round.isDropped ? 'was dropped' : 'failed';
   return (

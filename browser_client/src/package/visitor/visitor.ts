@@ -8,12 +8,8 @@
  *    place. A place is one of the tasks of a round, for which visitors queue at the gateway.
  * 4. The `Courier` asks for the place, computes an update, and uploads it once `#record` has noted it in the ledger.
  *
- * `#kept` is this browser tab's copy of the stored data. Its `contents` map the id of each example to its tensors (a
- * `shard`). Its `ledger` is null before the first answer, and contains:
- * - `entries`: for each example its `id`, the `index` of its class, and whether the first prediction `wasWrong`.
- * - `agreement`: the consent, with the text that the visitor has read (`offer`), the least privacy that tasks must have
- *   (`policy`), and the run and the privacy terms for which the examples are given (`own`).
- * - `name`, the browser's name at the gateway, and `tab`, the id of the only browser tab that may send.
+ * The courier rests, asks for a place, computes, uploads and rests again. Before the consent, it can be "warm": it has
+ * opened the model, but has not connected. A `Visitor` outlives the client's sessions, each of which calls `start`.
  */
 import { sleep } from '../../objects/requests';
 import { offerOf, readStatement } from '../../privacy/offer';
@@ -42,7 +38,7 @@ const POLL_MS = 2_000;
 /** After so many intervals without a change, polling slows down by this factor. */
 const QUIET_POLLS = 5;
 
-/** The `Client` that has created the `Visitor`. It reaches the page through `ask`, `show` and `fail`. */
+/** The `Client` that has created the `Visitor`. It asks the page for consent, and reports state and errors. */
 interface Owner {
   /**
    * This and the next value are passed in, because this script must not import client.js. That import would deadlock in
@@ -65,7 +61,8 @@ interface Owner {
  */
 function ruleOf(line: RunLine, gateway: Gateway): Rule {
   if (line.has_class_sums) return new CountOnce(gateway.token, (round) => gateway.receipt(line.run, round));
-  // The terms are known in the state `open`. If they are not signed yet, the rule later takes them from the consent.
+  // The privacy terms, such as the noise, are known once they are signed (`open`). Otherwise the rule later takes them
+  // from the consent.
   const signing = offerOf(line, readStatement);
   return new TrainRepeatedly(signing.state === 'open' ? signing.terms : null);
 }
@@ -73,11 +70,16 @@ function ruleOf(line: RunLine, gateway: Gateway): Rule {
 const isEqual = (first: unknown, second: unknown): boolean => JSON.stringify(first) === JSON.stringify(second);
 
 export class Visitor {
+  /** A random id of this tab. Only the tab whose id is in `ledger.tab` may send, so that no answer is sent twice. */
   readonly #tabId = secretName();
   /** The browser's name at the gateway, if the ledger does not contain one yet. */
   readonly #newName = secretName();
   /** The run's entry in the gateway's list. `run` is its name, and `started_at` tells runs with one name apart. */
   readonly #run: RunLine;
+  /**
+   * This tab's copy of the stored data. Its `ledger` has an entry for each example, and is null before the first one.
+   * Its `contents` map the id of each example to its tensors (a `shard`).
+   */
   readonly #kept: Kept;
   readonly #rule: Rule;
   readonly #courier: Courier;
@@ -120,7 +122,9 @@ export class Visitor {
   async start(signal: AbortSignal): Promise<void> {
     this.#session = signal;
     signal.addEventListener('abort', () => this.#stop());
+    // Without an edit, this only reads the ledger again, after another tab has changed it.
     this.#kept.watch(() => void this.#editOrStop(), signal);
+    // The tab that the person looks at takes over the sending.
     const onAttention = (): void => {
       if (!document.hidden) void this.#takeOver();
     };
@@ -146,7 +150,7 @@ export class Visitor {
       const agrees = await this.#askForConsent(agreement);
       if (!agrees) return false;
     }
-    // Wait for the poll only if there is no room. It may show that older examples have counted and can be deleted.
+    // Wait for the poll only if there is no room. It may show that older examples are in a model, and can be deleted.
     if (this.#kept.contents.size + examples.length > MAX_KEPT) await polled;
     await this.#store((before) => this.#withExamples(before, agreement, examples), examples);
     return true;
@@ -167,7 +171,10 @@ export class Visitor {
 
   // The consent
 
-  /** Return what the visitor has to agree to. Throws FedbusError if the run takes no answers now. */
+  /**
+   * Return what the visitor has to agree to: a text (`offer`), the least privacy that tasks must have (`policy`), and
+   * the run that gets the examples (`own`). Throws FedbusError if the run takes no answers now.
+   */
   async #agreement(noun: string, open: readonly RunLine[]): Promise<Agreement> {
     const { gateway, FedbusError } = this.owner;
     const { run, started_at } = this.#run;
@@ -198,6 +205,7 @@ export class Visitor {
 
   /** Return the ledger with the new examples and their consent. Throws FedbusError if there is no room for them. */
   #withExamples(before: Ledger | null, agreement: Agreement, examples: readonly Keepable[]): Ledger {
+    // `judged` counts the examples that a model has predicted, and `corrected` those that it got wrong.
     const empty = { runStart: this.#run.started_at, name: this.#newName, entries: [], judged: 0, corrected: 0 };
     const ledger: Ledger = { ...(before ?? empty), agreement, tab: this.#tabId };
     addEntries(ledger, examples);
@@ -272,6 +280,7 @@ export class Visitor {
     try {
       const state = await this.owner.gateway.model(this.#run.run);
       const { ledger } = this.#kept;
+      // An accepted upload may still miss the model, so the rule checks which ones have counted.
       const edits = ledger ? await this.#rule.review(ledger, state) : [];
       for (const edit of edits) await this.#editOrStop(edit);
       if (!isEqual(state, this.state)) this.#quietPolls = 0;
@@ -311,7 +320,7 @@ export class Visitor {
   #askOrRest(ledger: Ledger): void {
     switch (this.#need) {
       case 'now':
-        // The open round can take answers that have not been sent.
+        // The open round can take answers that have not been sent. The ledger has the name and consent to connect with.
         return this.#courier.ask(ledger);
       case 'later':
         // Answers wait for a later round, so stay ready for however long that takes.
@@ -322,12 +331,12 @@ export class Visitor {
     }
   }
 
-  // One place: the courier calls these four methods, in this order
+  // The courier calls the first of these methods when it has no `Visit`, and the others in order for each place
 
   /** Create the courier's `Visit`, which contains engine and connection. It refuses tasks that break the agreement. */
   #openVisit({ name, agreement }: Identity, listeners: VisitListeners): Visit {
     const { gateway } = this.owner;
-    // Measuring the device would take longer than the sums of a few examples.
+    // A client normally measures the device's speed first. That would take longer than the sums of a few examples.
     const settings = { ...this.owner.settings, isVisitor: true, skipsMeasuring: this.#rule.sendsClassSums };
     const options = { ...this.owner.options, name };
     const visit = new Visit(settings, options, gateway, this.survey, this.#courier.updates, listeners);
@@ -343,7 +352,7 @@ export class Visitor {
     // Copy the entries, so that `isOutdated` can later compare them with a ledger that is edited in place.
     const entries = structuredClone(this.#rule.batch(ledger, { ...places, round }));
     if (entries.length === 0) return null;
-    // The update reports how many of the visitor's examples a model has predicted, and how many of them wrongly.
+    // An entry's `index` is its class, and `wasWrong` says whether the model's first prediction for it was wrong.
     const { judged, corrected } = ledger;
     const own = {
       ...ledger.agreement.own!,
