@@ -8,14 +8,12 @@ some of them and the names of its subjects.
 The ``sequence`` of a dead letter or a DLQ subject is the failed event's position in the event stream. ``dlq_sequence``,
 and the ``sequence`` of a message, are positions in the DLQ.
 
-Most subjects name the event that their message is about. There are two exceptions: reports of the broker
-(advisories) that an event was never acknowledged, and floods. In a flood, one sender causes so many malformed
-messages that their dead letters share one subject, the flood subject, which keeps only the newest.
+Most subjects name a kind, a consumer and the event's sequence, which ``parse_dlq_subject`` returns. The kinds
+"given_up" and "malformed" are dead letters, and "retry" and "handled" are records. It returns None for *shared*
+subjects, whose messages must be read to find their event. These have two sources:
 
-A ``DlqSubject`` is the parsed form of a subject that names its event: a kind, a consumer and the event's sequence. The
-kinds "given_up" and "malformed" are dead letters, and "retry" and "handled" are records. For the two exceptions,
-``parse_dlq_subject`` returns None. In a flood, the header ``SEQUENCE`` names the event, and ``COUNT`` is a running
-total of the subject's dead letters.
+- The broker writes an *advisory* if an event was never acknowledged.
+- In a *flood*, a sender causes many malformed messages. Their dead letters share a subject that keeps only the newest.
 """
 
 from __future__ import annotations
@@ -86,6 +84,7 @@ async def list_dead_letters(connection: BrokerConnection, first: int, newest: in
         read_to = min(state.last, read_to + size)
         await _read_range(connection, index, start, read_to)
         size *= _RANGE_GROWTH
+    # A consumer may have given up on one of these events again, in a message that has not been read.
     await index.drop_replaced(connection)
 
     # Read backwards from the newest message, at most until both parts meet.
@@ -181,6 +180,7 @@ class _LetterIndex:
     """Collects messages of the DLQ and derives the open dead letters from them.
 
     Args:
+            The names alone show which records exist. ``read_later_records`` then confirms those that matter.
         subjects: all subjects of the DLQ, with their number of messages. Necessary if only parts of the DLQ are added.
     """
 
@@ -196,6 +196,7 @@ class _LetterIndex:
         self._kept: Counter[str] = Counter()
         """For each flood subject, the number of dead letters that it still has."""
         self._flood_subjects: dict[LetterKey, str] = {}
+        """The subject of each dead letter that belongs to a flood."""
         self._subjects = subjects
         self._completed: set[LetterKey] = set()
         """Dead letters whose later records have been read."""
@@ -228,6 +229,7 @@ class _LetterIndex:
             return
         self._dead_letters[key] = dead_letter
         if is_flood_subject(message.subject):
+            # This header is a running total of the subject's dead letters, including those that were deleted.
             count = int_header(message.headers, COUNT)
             self._counts[message.subject] = max(self._counts.get(message.subject, 0), count)
             self._kept[message.subject] += 1
@@ -307,7 +309,8 @@ class _LetterIndex:
         unkept = {subject: max(0, count - kept.get(subject, 0)) for subject, count in self._counts.items()}
         result = list[DeadLetter]()
         for dead_letter in sorted(unsettled, key=lambda letter: letter.dlq_sequence):
-            # The oldest dead letter that a flood subject still has states how many were deleted before it.
+            # The oldest open dead letter of a flood states how many were deleted before it. ``pop`` leaves 0 for the
+            # later ones, and a dead letter outside any flood gets 0 too.
             flood = self._flood_subjects.get((dead_letter.sequence, dead_letter.consumer), "")
             result.append(replace(dead_letter, unkept=unkept.pop(flood, 0)))
         return result
@@ -353,6 +356,7 @@ def _from_advisory(message: DirectMessage) -> DeadLetter | None:
 
 def _from_flood(message: DirectMessage) -> DeadLetter | None:
     """Return the dead letter in a message on a flood subject; ``None`` for any other message."""
+    # The subject is shared, so a header names the event.
     sequence = int_header(message.headers, SEQUENCE)
     if not (sequence and is_flood_subject(message.subject)):
         return None

@@ -1,11 +1,7 @@
 """Find codes for missing values among numbers, such as -9, 999, or a blood pressure of 0.
 
-The check advises `--gap-code`, with which `fedbus data prepare` treats such numbers as empty cells (gaps). It reads the
-examples through a `Survey`. There, a column's `values` contain infinity for a gap, and its `tally` lists the distinct
-values of a random sample in ascending order, with their counts. A "quantity" is the label of a regression.
-
-`survey.sample` has the indices of that sample. If the examples come from a table, `survey.label` is the name of its
-label column, and `survey.origin.contents` has each parsed column. A `Finding` is a warning with evidence and advice.
+The check warns of such numbers, and advises `--gap-code`, with which `fedbus data prepare` treats them as empty cells
+(gaps). It looks at the smallest and the largest values of each column, and `_End` judges whether they are codes.
 """
 
 from __future__ import annotations
@@ -73,7 +69,7 @@ class _Code(NamedTuple):
 
 
 def find_codes(survey: Survey) -> Iterator[Finding]:
-    """Yield at most one finding, on the codes in all numeric inputs and in a quantity to predict.
+    """Yield at most one warning, on the codes in all numeric inputs and in a numeric label (a quantity).
 
     Evidence: a frequent value lies far outside the other values of its column. A value that is clearly a code in one
     column needs less evidence in the others.
@@ -83,7 +79,8 @@ def find_codes(survey: Survey) -> Iterator[Finding]:
     numeric = [column for column in survey.inputs if column.content.kind == "number"]
     columns = [column for column in numeric if not column.is_date]
     if survey.is_quantity and survey.origin:
-        # The label is a numeric column of a table, so it can contain codes too.
+        # Only examples from a table have an `origin`. Their numeric label can contain codes too, so it is wrapped like
+        # an input: with its name, its parsed cells, its values, and no reason for being left out.
         columns.append(Column(survey, survey.label, survey.origin.contents[survey.label], survey.labels, left_out=""))
     # The first pass judges each column alone. The second is more lenient about the codes that the first has found.
     clear_codes = [code for column in columns for code in _codes_in(column, confirmed=set())]
@@ -104,11 +101,12 @@ def find_codes(survey: Survey) -> Iterator[Finding]:
 
 
 def _evidence(codes: Sequence[_Code], clear_codes: Sequence[_Code]) -> str:
-    """Describe the most frequent code among the columns with a clear one, and name the other columns."""
+    """Describe the most frequent code among the columns that the first pass has found, and name the other columns."""
     clear_columns = {code.column for code in clear_codes}
     candidates = [code for code in codes if code.column in clear_columns]
     example = max(candidates, key=lambda code: code.share)
     column = example.column
+    # A column's `values` has infinity for an empty cell.
     gaps = [np.inf, *(code.value for code in clear_codes)]
     rest = column.values[~np.isin(column.values, gaps)]
     evidence = (
@@ -129,8 +127,9 @@ def _option_values(codes: Sequence[_Code], columns: Sequence[Column], label: str
 
     texts = []
     for column, value in codes:
-        # The option names the whole column, so x[3] becomes x.
+        # A column of arrays is checked element by element. The option names the whole column, so x[3] becomes x.
         name = column.name.rpartition("[")[0] if column.is_in_array else column.name
+        # A bare 0 is never advised, because it is a real value in too many columns.
         needs_column = len(codes) <= _FEW_CODES or value == 0 or name == label
         if needs_column or not is_always_code(value):
             texts.append(f"{name}={_text(value)}")
@@ -147,6 +146,7 @@ def _text(code: float) -> str:
 
 def _codes_in(column: Column, confirmed: set[float]) -> Iterator[_Code]:
     """Yield the codes among a column's smallest values, then among its largest. `confirmed` are codes elsewhere."""
+    # The tally has the distinct values of a random sample of the rows in ascending order, with their counts.
     values, counts = column.tally
     for is_low in (True, False):
         # Try the outermost three values together, then two, then one. Two others must remain, to measure their step.
@@ -164,7 +164,7 @@ def _codes_in(column: Column, confirmed: set[float]) -> Iterator[_Code]:
                 yield from (_Code(column, value) for value in suspects)
                 values = end.rest
                 counts = end.rest_counts
-        # Bring the largest values to the front for the second pass.
+        # Bring the largest values to the front, to judge the other end.
         values = values[::-1]
         counts = counts[::-1]
 
@@ -189,13 +189,14 @@ class _End:
     is_confirmed: bool
 
     def __post_init__(self) -> None:
+        # The distance lies between the innermost suspect and the nearest other value.
         self.distance = abs(self.rest[0] - self.suspects[-1])
         self.rest_range = abs(self.rest[-1] - self.rest[0])
         self.share = self.rows / (self.rows + self.rest_counts.sum())
         self.is_single_beside_many = len(self.suspects) == 1 and len(self.rest) >= _MANY_VALUES
 
     def has_codes(self) -> bool:
-        """Judge the suspects by the one rule that applies to such numbers."""
+        """Return whether the suspects are codes. One of the four rules below applies, and may accept them as such."""
         if self.is_low and self.suspects == [0]:
             return self._is_impossible_zero()
         if self.is_low and self.suspects[-1] < 0 <= self.rest[0]:

@@ -1,13 +1,8 @@
 """Find inputs that give the label away together, although each may say little alone. `leaks.py` reports them.
 
-`survey.labels` contains each example's class index, or its number if the label is a quantity (regression).
-`survey.sample` contains the indices of some random examples, and `survey.label` is the label's name. A column's
-`values` have each example's number, or the index of its word, with infinity for an empty cell. Its `tally` lists the
-`distinct` values of the sample with their counts.
-
-A *flag* is a column that has one usual value in most rows. It is *set* in the other rows, and so marks them. Two kinds
-of flag leak a class. An *exact* flag is set almost only in that class. A *test* has two values and agrees with a rare
-class far more often than a risk factor would, as a second diagnostic test for the same disease does.
+The checks read the examples through a `Survey`. Its `labels` has each example's class index, or its number if the label
+is a quantity (regression). A column's `values` has each example's number or the index of its word, with infinity for an
+empty cell. `survey.sample` has the indices of some random examples, to which the slower checks are limited.
 """
 
 from __future__ import annotations
@@ -38,14 +33,14 @@ _MIN_WEIGHT = 0.02
 """Standardised weight from which a column is a term of the sum, and does not merely fit the rounding."""
 
 _EXACT_PRECISION = 0.98
-"""Share of an exact flag's rows that are in its class. The rest allows for mistakes in the table."""
+"""Share of an exact flag's rows that are in its class (see `_flags_by_class`). The rest allows for mistakes."""
 _EXACT_MIN_ROWS = 5
 """Fewest rows of its class that an exact flag marks."""
 _EXACT_MAX_CHANCE = 1e-6
 """Highest probability that so many random rows would all be in the class. It is low, because many columns are tried."""
 _TEST_PRECISION = 1 / 3
 _TEST_LIFT = 5
-"""A test's least precision, and the least ratio of that to the class's share. Risk factors seldom reach both."""
+"""A diagnostic test's least precision, and its least ratio to the class's share. Risk factors seldom reach both."""
 _TEST_MIN_ROWS = 10
 """Fewest rows of the class that such a test marks. It is less precise than an exact flag, so it needs more."""
 _MAIN_CLASS_SHARE = 0.6
@@ -84,6 +79,7 @@ def _terms_of_sum(survey: Survey, inputs: Sequence[Column]) -> Leak | None:
     if not columns or len(rows) <= _ROWS_PER_TERM * len(columns):
         return None
     values = np.column_stack([*(column.values[rows] for column in columns), survey.labels[rows]])
+    # The tiny summand avoids a division by zero for a constant column.
     standardised = (values - values.mean(axis=0)) / (values.std(axis=0) + 1e-30)
     features = standardised[:, :-1]
     target = standardised[:, -1]
@@ -122,11 +118,17 @@ def _flags_of_class(survey: Survey, inputs: Sequence[Column]) -> Leak | None:
 
 
 def _flags_by_class(survey: Survey, inputs: Sequence[Column], totals: Indices) -> dict[int, dict[Column, Mask]]:
-    """Return each class's flags, with the rows in which they are set. `totals` counts the rows of each class."""
+    """Return each class's flags, with the rows in which they are set. `totals` counts the rows of each class.
+
+    A *flag* is a column that has one usual value in most rows. It is *set* in the other rows, and so marks them. Two
+    kinds leak a class. An *exact* flag is set almost only in that class. A *test* has two values, and agrees with a
+    rare class far more often than a risk factor would, as a second diagnostic test for the same disease does.
+    """
     flags: dict[int, dict[Column, Mask]] = {}
     for column in inputs:
         if not column.has_usual_value:
             continue
+        # The tally lists the distinct values in the sample, with their counts.
         values, counts = column.tally
         is_set = column.values != values[counts.argmax()]
         marked = np.bincount(survey.labels[is_set], minlength=len(totals))
@@ -158,6 +160,7 @@ def _factors_of_classes(survey: Survey, inputs: Sequence[Column]) -> Leak | None
     classmates = first_of_class[survey.labels[survey.sample]]
     varying = [column for column in inputs if column.distinct > 1]
     fixed = [column for column in varying if (column.values[survey.sample] == column.values[classmates]).all()]
+    # Each class has one tuple of values in the fixed columns. If all tuples differ, they identify the class.
     values_by_column = [column.values[first_of_class].tolist() for column in fixed]
     combinations = set(zip(*values_by_column, strict=True))
     if len(combinations) == len(first_of_class):

@@ -1,10 +1,7 @@
 """List the images below a folder, with the classes that their folders name, such as ``cat/`` and ``dog/``.
 
-`folder_layout.py` decides which folders are classes, users (the owners of images) or parts such as ``train``. No image
-is decoded here: an `ImageSource` has a function that opens its file later. Its `name` is its relative path.
-
-If the folders give no classes, the labels may be elsewhere. This module then points to a table that lists the images,
-or lets `check_boxes` refuse a dataset with bounding boxes, because fedbus does not train object detection.
+`folder_layout.py` decides which folders are classes, users (the owners of images) or splits such as ``train``, which
+are called *parts*. No image is decoded here: an `ImageSource` has a function that opens its file later.
 """
 
 from __future__ import annotations
@@ -43,11 +40,14 @@ class _File(NamedTuple):
 def read_image_parts(
     folder: Path, files: Iterable[Path], options: SourceOptions, leave_out: Path | None, note: Note
 ) -> dict[str, list[ImageSource]]:
-    """Return the images below a folder by part, such as train and test. Files below `leave_out` are skipped.
+    """Return the images below a folder by part, such as train and test. Those in no part are listed under `WHOLE`.
 
-    Images that belong to no part are listed under `WHOLE`. `files` are all files below the folder. They are used only
-    to explain folders that give no classes: the dataset may have bounding boxes instead. A table with the labels is
-    another such reason, which is reported to `note`.
+    If the folders give no classes, this looks for the reason. It refuses a dataset with bounding boxes, because fedbus
+    does not train object detection. If a table has the labels, it sends `note` the command that prepares that table.
+
+    Args:
+        files: all files below the folder. They are only searched for bounding boxes.
+        leave_out: the folder into which the dataset will be written. Files below it are skipped.
 
     Raises PreparationError for a dataset for object detection, and the errors of `folder_sources`.
     """
@@ -60,6 +60,7 @@ def read_image_parts(
         )
     except QuestionError:
         # It is unclear which folders are classes. If there are bounding boxes, refuse the dataset instead of asking.
+        # The empty tuple stands for the images, which could not be listed.
         check_boxes(folder, boxes, (), note)
         raise
 
@@ -68,12 +69,14 @@ def read_image_parts(
     # The folders of Pascal VOC look like classes, but separate the photos (JPEGImages) from their masks.
     is_voc = "JPEGImages" in labels and options.classes_from is None
     if not has_classes or is_voc:
+        # This does nothing without boxes. It only warns if their files lie among the images, and raises otherwise.
         check_boxes(folder, boxes, images, note)
     if not has_classes and not boxes:
         table = table_of((image.name for image in images), folder)
         if table:
             note(f"{table} names these images; to use its labels, prepare it: {_prepare_command(table, leave_out)}")
 
+    # An image's name is its relative path. `find_parts` maps each tuple of folder names to the part that it is in.
     folders = [tuple(image.name.split("/")[:-1]) for image in images]
     parts = find_parts(set(folders), classes_from=options.classes_from)
     grouped: dict[str, list[ImageSource]] = {}
@@ -147,6 +150,7 @@ def _prepare_command(labels: Path, out: Path | None) -> str:
     # Take the label that the command would find itself, or else the first candidate besides the images' file names.
     label = find_use(table, SourceOptions(), labels.parent, note=lambda sentence: None).label
     if not label:
+        # `Contents` parses the cells, here without any option on how numbers and dates are written.
         candidates = possible_labels(Contents(table, Notation()), columns)
         label = candidates[0] if candidates else None
     command = ["fedbus", "data", "prepare", str(labels)]

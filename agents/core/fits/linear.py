@@ -1,14 +1,8 @@
 """Fit logistic or multinomial regression, least squares or Cox's model, by maximum likelihood without a penalty.
 
-``TableFit`` takes one Newton step in each round, from the sums that the sites send. It calls ``_terms`` when the fit
-begins, ``_allowance`` and ``_has_converged`` for a step, and ``title`` and ``_method`` for the report. A *term* turns
-one input into columns of the design matrix.
-
-A ``Description`` has the pooled counts and moments, as one ``Tally`` for each column of the table. The ``levels`` of a
-variable are its categories. A number has none, and a *flag* is a number that is always 0 or 1.
-
-A ``Study`` lists the variables. Its ``family`` is the kind of label: "classes", "quantity" (a number) or "survival".
-Its ``outputs`` count the linear predictors: one, or one for each class after the first. ``failures`` words the errors.
+The base class ``TableFit`` drives the rounds. In the first, the sites (institutions that keep their rows) send counts
+and moments, from which ``_terms`` chooses the design matrix. Each later round takes one Newton step with their pooled
+derivatives, until ``_has_converged`` accepts a step as the last. ``title`` and ``_method`` then go into the report.
 """
 
 from __future__ import annotations
@@ -42,16 +36,19 @@ class LinearFit(TableFit):
     is_for_estimates = True
 
     def fewest_coefficients(self, study: Study) -> int:
-        """Return the number of coefficients that the schema demands, before any rows are known."""
-        # Two categories are not counted: the reference, and the catch-all category "other", which often has no rows.
+        """Return the number of coefficients that the table's variables (the study) need, before any rows are known."""
+        # ``levels`` are an input's categories. Two are not counted: the reference, and the catch-all category "other",
+        # which often has no rows. A numeric input has no levels, and one coefficient.
         widths = [max(1, len(variable.levels) - 2) for variable in study.inputs]
         intercept = 1 if family_of(study).has_intercept else 0
+        # ``outputs`` counts the linear predictors. A classifier has one for each class after the first, others one.
         return study.outputs * (intercept + sum(widths))
 
     def title(self, study: Study) -> str:
         """Return the name of the model."""
         if study.outputs > 1:
             return "Multinomial logistic regression"
+        # The family is the kind of the label. A "quantity" is a numeric label.
         titles = {"classes": "Logistic regression", "quantity": "Linear regression", "survival": "Cox regression"}
         return titles[study.family]
 
@@ -68,7 +65,13 @@ class LinearFit(TableFit):
         return f"Maximum likelihood on all complete rows, without a penalty. {reference} {tests}"
 
     def _terms(self, description: Description) -> list[Term]:
-        """Return a term for each input. Raise FitFailedError for an empty class, a constant input or too few rows."""
+        """Return for each input its *term*, which turns that input into columns of the design matrix.
+
+        ``description`` has a ``Tally`` for the label and for each input, with the counts and moments of all sites.
+
+        Raises:
+            FitFailedError: a class has no rows, an input is constant, or the rows are too few.
+        """
         label = description.label
         for name, count in zip(label.variable.levels, label.counts, strict=True):
             if not count:
@@ -84,18 +87,18 @@ class LinearFit(TableFit):
         return terms
 
     def _allowance(self, step: Step) -> Floats:
-        """Return for each coefficient the factor by which it may exceed the limit to which a Newton step is damped.
+        """Return for each coefficient a factor that widens the limit on its change in one step.
 
-        The factor is the root of its variance inflation factor, because correlated columns need long moves that cancel
-        out in the predictions.
+        ``TableFit`` shortens a Newton step that exceeds these limits. Correlated columns need long moves, which cancel
+        out in the predictions. So the factor is the root of the coefficient's variance inflation factor.
         """
         return np.sqrt(step.hessian.diagonal() * step.covariance.diagonal())
 
     def _stepped_back(self, model: TableModel, origin: Origin) -> TableModel:
         """Halve the last step, which began at the coefficients in ``origin``.
 
-        ``TableFit`` calls this if the step has overshot, or if a site (an institution that keeps its rows) has refused
-        to send sums for it, because they would single out a few rows.
+        ``TableFit`` calls this if the step has overshot. It also does so if a site has refused to send derivatives at
+        the new coefficients, because they would single out a few rows.
         """
         return model.halfway_to(origin)
 
@@ -110,6 +113,7 @@ def _term(index: int, tally: Tally, study: Study) -> Term:
         return Levels(input=index, levels=tuple(others), reference=reference)
     if not tally.is_flag:
         return Slope(input=index, centre=tally.mean, spread=tally.deviation)
+    # The input is a flag, a number that is always 0 or 1. Its column will be (value - centre) / spread.
     # Cox's model has no intercept, so its predicted hazard ratios compare with the centre. For a flag, that is "no".
     centre = tally.mean if family_of(study).has_intercept else 0.0
     # A flag is not scaled, so that the limit of a step means the same for it as for a category.

@@ -1,8 +1,7 @@
 """Compute the sums that one owner of rows, a site or a simulated user, sends in each round of a regression.
 
-In each round of a federated regression, the server sends the current model. Every *owner* of rows answers with the
-counts and moments of each column, and with the gradient and the Hessian at that model. A site uses a subclass with
-privacy *rules*, which protect values that few of its rows have. A *gap* is a missing value.
+The server sends the current model, and every owner answers with a *description* of its rows: the counts and moments of
+each column. From the second round on, it adds the gradient and the Hessian at that model. The server adds the answers.
 """
 
 from __future__ import annotations
@@ -22,13 +21,16 @@ from fedbus.agents.core.fits.study import Rows
 
 
 class Owner:
-    """The rows of an owner without rules, such as a simulated user.
+    """The rows of an owner who withholds nothing, such as a simulated user.
+
+    A site, which is an institution with real data, uses the subclass ``GuardedOwner``. Its privacy *rules* replace rare
+    values by more common ones, and withhold sums that rest on few rows.
 
     Args:
-        rows: the rows that the fit uses.
-        incomplete: those that it leaves out because of a gap.
-        has_grids: whether to count each numeric input on a fixed grid, as a histogram. A fit with curves needs that.
-        merged: the indices of the variables whose values the owner's rules may have changed.
+        rows: the rows that the fit uses. ``rows.columns`` is an array [variables, rows], with NaN for a missing value.
+        incomplete: the rows that the fit leaves out because of a missing value (a *gap*).
+        has_grids: whether to count each numeric input on a fixed grid, as a histogram. An additive model needs that.
+        merged: the indices of the variables in which a site's rules may have replaced rare values.
     """
 
     def __init__(self, rows: Rows, incomplete: Rows, *, has_grids: bool, merged: Collection[int] = ()) -> None:
@@ -43,7 +45,8 @@ class Owner:
         if model.basis is None:
             # The first model has no design columns yet. The server chooses them from the pooled descriptions.
             return self.description.packed()
-        # ``Support`` measures on how many rows the derivatives rest. Only a site's rules read it, so it is dropped.
+        # The family is the likelihood for this kind of label, and ``model.vector`` has the coefficients. The call
+        # records in ``Support`` on how many rows the derivatives rest. Only a site's rules need that, so it is dropped.
         derivatives = family_of(model.study).derivatives(self.rows, model.basis, model.vector, Support())
         return np.append(self.description.packed(), derivatives.packed())
 
@@ -53,7 +56,7 @@ class Owner:
         return self._describe(self.rows, Totals())
 
     def _describe(self, rows: Rows, totals: Totals) -> Description:
-        """Describe the rows. In ``totals``, a site's subclass can report that its rules have withheld sums."""
+        """Describe the rows. ``totals`` is all zeros, unless a site counts itself there as withholding its sums."""
         tallies = tuple(self._tally(rows, index) for index in range(len(rows.columns)))
         return Description(rows.study, totals._replace(rows=len(rows), incomplete=self._incomplete), tallies)
 
@@ -72,6 +75,7 @@ class Owner:
                 counts = counts_on(grid_of(variable), self._for_grid(values))
         return Tally(
             variable,
+            # Added up over all owners, this counts those who may have replaced values of the variable.
             merging=len(rows) > 0 and index in self._merged,
             gaps=len(rows) - len(values) + self._gaps_left_out[index],
             filled=len(values),

@@ -2,17 +2,8 @@
 
 Pooled scores equal those on the joined examples. Only the AUC is approximate, because it comes from histograms.
 
-Each site is a *user* of the run, and sends a ``UserSums``. That contains one *part*, or two for the *halves* of its
-examples: one half selects the best round, and the other reports that round's score. A part is a ``ScoreSums`` with:
-
-- ``means``: named means over its examples, such as the loss.
-- ``cells``: optionally, the confusion matrix as (true class, predicted class, count).
-- ``bins``: optionally, a histogram of each class's log-odds, as (class, bin, examples of the class, other examples).
-  ``parts_of_bins`` subdivides crowded bins, and its tuples also begin with the class.
-
-The result is a ``Score`` with overall figures, or ``ModelScores``, which add the figures of each class. ``CRITERIA``
-names the standard measures in a ``Score``. A *quantity* is a numeric label. Its R² and mean error are called its
-``fit``.
+A site is an institution that keeps its data, and counts as one *user* of the run. It condenses its examples to a
+``ScoreSums``, for example with ``classifier_sums``. The server adds those of all sites in ``PooledSums``.
 """
 
 from __future__ import annotations
@@ -38,7 +29,7 @@ from fedbus.agents.core.schemas.results import MAX_METRICS, Halves, Score
 _LONGEST_NAME = 64
 """The most characters in the name of a mean."""
 LABEL, SQUARED_LABEL = "label", "squared_label"
-"""Names of the means of a standardised quantity and of its square, from which R² follows."""
+"""Names of the means of a standardised numeric label (a *quantity*) and of its square, from which R² follows."""
 _MEANS_OF_QUANTITY = {"loss", LABEL, SQUARED_LABEL, MEAN_ERROR.key}
 _LEAST_VARIANCE = 1e-12
 """A smaller variance of the labels is a rounding error: all labels are equal."""
@@ -51,10 +42,12 @@ def cells_of(true: Indices, predicted: Indices) -> tuple[tuple[int, int, int], .
 
 
 def classifier_sums(logits: NDArray[np.float32], labels: Indices) -> ScoreSums:
-    """Return the sums of logits [n, classes] for labels [n], n >= 1."""
+    """Return the mean loss, the confusion matrix and the histograms of logits [n, classes] for labels [n], n >= 1."""
     classes = logits.shape[1]
     bins = list[Bin]()
     finer_bins = list[BinPart]()
+    # Each class gets a histogram of its log-odds, unless there are very many classes. A ``Bin`` is the tuple (class,
+    # bin, examples of the class, other examples). A ``BinPart`` splits a crowded bin, and also begins with the class.
     if classes <= MAX_DENSE_CLASSES:
         # Shift the log-odds so that 0 stands for the probability 1 / classes.
         above_guess = log_odds(logits) + math.log(classes - 1)
@@ -92,7 +85,7 @@ class _Total:
         self._histograms = PooledHistograms()
 
     def add(self, part: ScoreSums) -> None:
-        """Add a part. Its means become sums, weighted by its examples. A mean that any part lacks is dropped."""
+        """Add the sums over some examples. Their means are weighted by their number, and kept only if all have them."""
         names = set(part.means)
         if self.examples:
             names &= self._sums.keys()
@@ -115,7 +108,7 @@ class _Total:
         loss = max(0.0, means["loss"])
         for (true, predicted), count in self._cells.items():
             confusion[true][predicted] = count
-        # A regression has R² and a mean error in place of the AUC of a classifier.
+        # For a quantity, the classes are ranges of its values. It gets R² and a mean error in place of the AUC.
         if fit := _goodness_of_fit(means):
             return scores_of_counts(confusion, loss, fit)
         auc = [self._histograms.auc(label) for label in range(classes)] if self._histograms else ()
@@ -136,7 +129,8 @@ def _goodness_of_fit(means: dict[str, float]) -> GoodnessOfFit | None:
 def with_training(score: Score, training: Iterable[ScoreSums]) -> Score:
     """Return the score with the metrics of the users' training, averaged by examples, up to ``MAX_METRICS`` in all.
 
-    A metric gets ``TRAINING_PREFIX`` if its name could be mistaken for a score on held-out examples.
+    A metric gets ``TRAINING_PREFIX`` if its name could be mistaken for a score on held-out examples. That is so if
+    the score has this name already, or if it names a standard measure (``CRITERIA``), such as the accuracy.
     """
     total = _Total()
     for sums in training:
@@ -152,12 +146,15 @@ def with_training(score: Score, training: Iterable[ScoreSums]) -> Score:
 class PooledSums:
     """The sums of several users. The last digits of means depend on the order in which they are added.
 
+    A user's ``parts`` are either one ``ScoreSums`` for all its held-out examples, or one for each half of them. The
+    *selection* half chooses the run's best round, and the *report* half measures that round without this bias.
+
     Args:
         classes: the number of classes in the confusion matrices.
 
     Attributes:
         training: the metrics of the users' training. ``score`` includes them, and ``scores`` does not.
-        calibration: the users' groups of rows with similar predictions. Only regressions of tables have them.
+        calibration: predicted against observed outcomes in groups of rows. Only regressions of tables have them.
     """
 
     def __init__(self, classes: int, users: Iterable[UserSums] = ()) -> None:
@@ -196,8 +193,8 @@ class PooledSums:
             return whole
         selection_measures = selection.by_class.measures
         report_measures = report.by_class.measures
-        # Only a regression has a ``fit``. A classifier also keeps each class's measures on the report half, unless it
-        # has more than ``MAX_DENSE_CLASSES`` classes.
+        # ``fit`` holds R² and the mean error, so it is None for a classifier. ``report_half`` is stored with the
+        # evaluation, and is therefore left out if there are very many classes.
         is_small_classifier = whole.fit is None and self._classes <= MAX_DENSE_CLASSES
         return replace(
             whole,
@@ -207,7 +204,7 @@ class PooledSums:
         )
 
     def score(self) -> Score:
-        """Return the score on all examples.
+        """Return the overall figures on all examples. Unlike ``scores``, this has none for single classes.
 
         It comes from the confusion matrix if all users have sent one, and else from their means. A mean with the name
         of a standard measure, such as ``accuracy``, then fills that field if its value is in the measure's range. All

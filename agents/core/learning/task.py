@@ -1,15 +1,7 @@
 """A client's task: predict all examples, train on the selected ones, and return the delta of the parameters.
 
 A *user* owns the examples. The *task type*, such as image classification, turns them into inputs and batches, and the
-*engine* runs the model. The setting ``select`` chooses either "all" labelled examples or the "mismatched" ones, whose
-prediction differs from their label. ``encode_upload`` turns the task's result into the bytes that the client sends.
-
-A task that trains on misclassified images also *repeats* those that were predicted right, so that the model does not
-forget them. Repeated examples are not ``counted`` as trained. If the setting ``corrections`` is "fast" and the engine
-offers ``train_summed``, many repeated examples share one step, in which their gradients are added.
-
-Some tasks train nothing and return sums instead: *class sums*, which are the summed features of each class for a linear
-head, or the sums over a table's rows for a statistical model (a *fit*).
+*engine* runs the model. ``encode_upload`` turns the result of ``run_task`` into the bytes that the client sends.
 
 The browser client implements the same steps, so that all engines train on the same batches in the same order.
 Simulations train the tasks of many users at once (``tasks_together.py``).
@@ -45,7 +37,7 @@ from fedbus.bus.errors import FedbusError
 
 T = TypeVar("T")
 MAX_JOINED = 20
-"""Most repeated examples in one step. Their gradients add up, so many similar ones would overshoot."""
+"""Most uncounted steps (see ``StepBatch``) that are joined. Their gradients add up, so many would overshoot."""
 _PREDICTED_VALUES = 1 << 22
 """Largest number of values for which several users' examples are predicted together: 16 MB as float32."""
 
@@ -92,7 +84,7 @@ class TaskResult:
     Attributes:
         delta: the trained minus the base parameters, float32 [n].
         state: the user's new personal model or control variate, float32 [n], if the run keeps one.
-        sums: class sums or the sums of a fit in fixed point, which are sent in place of a delta.
+        sums: statistics of the examples in fixed point, if the server solves for the model. They replace the delta.
     """
 
     delta: NDArray[np.float32]
@@ -139,7 +131,8 @@ def run_task(
 ) -> TaskResult:
     """Predict all examples, then train on the selected ones for the task's epochs.
 
-    A task that asks for class sums returns them, and trains nothing.
+    If ``spec.sums`` is not 0, the task trains nothing. It returns *class sums* instead: the summed features of each
+    class, from which the server solves for a linear head.
 
     The features of an example are the inputs of the trainable layers. Those that take long are computed only once, for
     the prediction and all epochs.
@@ -177,7 +170,9 @@ def run_task(
     trainer = method.trainer(engine)
     losses: list[float] = []
     trained = 0
-    # Ditto later repeats the planned steps by their number, so its steps must not be joined.
+    # With the setting ``corrections="fast"``, steps that only rehearse examples are joined into one. That needs a
+    # trainer with ``train_summed``, which adds a batch's gradients instead of averaging them.
+    # Ditto later takes the same number of unjoined steps again, so it excludes this.
     may_sum = inputs.spec.corrections == "fast" and not inputs.spec.ditto
     train_summed = getattr(trainer, "train_summed", None) if may_sum else None
     planned = training_steps(inputs, predicted, task_type)
@@ -259,6 +254,8 @@ class Predicted:
 def predict_tasks(tasks: Sequence[TaskInputs], task_type: TaskType, engine: Predictor) -> list[Predicted]:
     """Predict all examples of each user, and choose those to train on.
 
+    ``spec.select`` chooses either "all" labelled examples, or the "mismatched" ones, whose prediction is wrong.
+
     Raises:
         TaskInputError: the numbers of a user's examples and labels differ.
     """
@@ -292,7 +289,11 @@ def predict_tasks(tasks: Sequence[TaskInputs], task_type: TaskType, engine: Pred
 
 
 class StepBatch(NamedTuple):
-    """The features and targets of a training step, and how many of its examples count as trained."""
+    """The features and targets of a training step, and how many of its examples are reported as trained.
+
+    A task that trains on misclassified images can also repeat those that were predicted right, so that the model does
+    not forget them. Each such step has one image, and its ``counted`` is 0.
+    """
 
     features: Tensor
     targets: Tensor
@@ -347,6 +348,7 @@ def task_metrics(
 
 def _predictions(task_type: TaskType, engine: Predictor, users: Sequence[UserFeatures]) -> Iterator[NDArray[np.int64]]:
     """Yield the predicted labels of all users' examples in order, for several users at a time if they have few."""
+    # ``parts`` collects features, ``count`` examples in all, for one forward pass of at most ``at_once`` examples.
     parts = list[Tensor]()
     count = 0
     for features in users:
@@ -384,6 +386,7 @@ def _steps(features: UserFeatures, batches: Callable[[], Iterable[Batch]], epoch
     """
 
     def step_of(batch: Batch) -> StepBatch:
+        # ``repeated`` counts the duplicates within the batch, and the examples that it only rehearses.
         return StepBatch(features.of(batch), batch.targets, len(batch.targets) - batch.repeated)
 
     steps: list[StepBatch] = []

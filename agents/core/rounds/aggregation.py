@@ -4,13 +4,8 @@
 the values of those updates. This module does no I/O. A ``Driver`` loads the objects and publishes the results.
 ``RunAggregation`` passes each event of a run to its round.
 
-A round is planned, collects updates, closes, and ends with a model or a failure. The state keeps the event of each step
-in ``plan``, ``closed``, ``published`` and ``failed``, which are None before. Its ``counted`` has the updates that count
-so far. Each is a ``PendingUpdate``: the submitted event (``update``), its ``sequence`` and its ``weight`` in the mean.
-The *strategy*, such as FedAvg, turns the added updates into the next model.
-
-A *sequence* is an event's position in the broker's stream, and identifies an update. If a run masks its updates, each
-of its *helpers* has to send the sum of its masks before the model can be computed.
+A round is planned, collects updates, closes, and ends with a model or a failure. The *strategy*, such as FedAvg, turns
+the added updates into that model.
 """
 
 from __future__ import annotations
@@ -69,7 +64,8 @@ class RoundAggregation:
     ``wanted`` returns, and then ``decide``.
 
     Attributes:
-        state: which updates count, and when the round closes.
+        state: which updates count, and when the round closes. It keeps the event of each step in ``plan``, ``closed``,
+            ``published`` and ``failed``, which are None before. ``counted`` has the valid updates so far, by user.
     """
 
     def __init__(self, started: RunStarted, number: int) -> None:
@@ -84,12 +80,18 @@ class RoundAggregation:
     def sum(self) -> RoundSum:
         """The updates that were added. It is created on first use, so that mere readers of events load no strategy."""
         if self._sum is None:
+            # The class of the sum depends on whether the run masks its updates, or sends statistics in their place.
             self._sum = protection_of(self._config).new_sum(self._started, self.state, self._strategy_or_error)
         return self._sum
 
     def fold(self, stored: Stored) -> PendingUpdate | Rejection | None:
-        """Apply one event. Return an update as ``PendingUpdate`` if it counts so far, else as ``Rejection``."""
+        """Apply one event. Return an update as ``PendingUpdate`` if it counts so far, else as ``Rejection``.
+
+        A ``PendingUpdate`` has the submitted event (``update``) and its ``weight`` in the mean. Its ``sequence``, the
+        event's position in the broker's stream, identifies it.
+        """
         verdict = self.state.fold(stored)
+        # The state keeps the very object that closed the round, so identity shows whether this event did.
         has_just_closed = stored.event.data is self.state.closed
         if has_just_closed and any(pending.capped_weight for pending in self.state.counted.values()):
             # Closing has lowered the weights of anonymous users who claim far more examples than the others. The sum
@@ -147,6 +149,7 @@ class RoundAggregation:
         Small updates are added together, which is much faster and gives the same sum. If the strategy fails, its error
         is the last one in the result, and the remaining updates are not added.
         """
+        # ``add_together`` returns False if the updates have to be added one by one.
         if self.sum.add_together(updates):
             return []
         failed = []
@@ -194,7 +197,8 @@ class RoundAggregation:
     def _can_make_model(self) -> bool:
         if not self.state.closed or self._strategy_problem:
             return False
-        # This is None only while a masked round still waits for a helper's sum.
+        # If clients mask their updates, separate parties (helpers) each send the sum of their masks after the round has
+        # closed. ``helper_sums`` is None only while one of these is missing.
         return self.sum.helper_sums is not None
 
     def _failed_event(self, error: RoundError) -> RoundFailed:
@@ -223,7 +227,7 @@ class RoundAggregation:
                 continue
             # All models of a run have the same size and bucket, so the digest is enough to refer to one.
             model = base.model_copy(update={"name": f"sha256-{digest}", "sha256": digest})
-            scale = self.sum.scale_of(pending)  # The discount for the update's staleness.
+            scale = self.sum.scale_of(pending)  # The discount for the update's staleness, or None if it has none.
             factor = 1.0 if scale is None else float(scale)
             shares[model] = shares.get(model, 0.0) + factor * pending.weight / total_weight
         return shares
@@ -245,8 +249,8 @@ class RoundAggregation:
             before: the bytes of the plan's server state, if it has one. These are the vectors that the strategy keeps
                 between rounds, such as momentum.
             new: creates the arrays for the result.
-            sums: the bytes of ``sum.helper_sums``.
-            earlier: the bytes of ``earlier_models``.
+            sums: the bytes of ``sum.helper_sums``, which cancel the masks. Empty for a round without masks.
+            earlier: the bytes of ``earlier_models``, in the same order.
 
         Raises:
             UnusableSumError: the masks do not cancel.
@@ -396,7 +400,10 @@ class RunAggregation:
         return self.rounds[number]
 
     def deliveries(self, stored: Stored) -> Iterator[tuple[RoundAggregation, Stored]]:
-        """Yield the events that the caller has to apply now, each with its round. See ``RoundRouter.deliveries``."""
+        """Yield the events that the caller has to apply now, each with its round.
+
+        Usually that is only ``stored``. A round's plan is followed by the earlier events that had to wait for it.
+        """
         for number, event in self._router.deliveries(stored):
             if number not in self._dropped:
                 yield self.round(number), event

@@ -4,13 +4,6 @@ In a protected run, clients clip and mask their updates. *Helpers*, which are se
 each round's sum and add noise. The *promise* is the resulting (ε, δ)-differential privacy for every user. The users are
 simulated, or they are *sites* (institutions) or the *visitors* of a website.
 
-A run's ``Terms`` are its privacy settings with the defaults filled in:
-
-- ``noise`` is each helper's noise multiplier, and ``epsilon`` is None if that is 0.
-- ``sensitivity`` is the number of clip norms by which one user can change a sum, so it divides the effective noise.
-- ``min_users`` is the fewest users in a sum, and ``max_participations`` the most sums that contain one user.
-
-The *noise share* is the norm of all the run's noise, divided by the farthest that its users can move the model.
 The texts name settings in backticks, which each command replaces by its own options.
 """
 
@@ -38,7 +31,9 @@ from fedbus.agents.core.schemas.run_config import RunConfig
 from fedbus.bus.errors import FedbusError
 
 WARNED_NOISE_SHARE = 1.0
-"""A run gets a warning above this ``noise_share``, where the noise is larger than all that its users can contribute."""
+"""A run gets a warning above this ``noise_share``.
+
+That share is the norm of all the run's noise, divided by the farthest that its users can move the model."""
 REFUSED_NOISE_SHARE = 3.0
 """Above this ``noise_share``, a run would most likely spend its users' budget for nothing, so it needs ``--force``."""
 
@@ -110,6 +105,8 @@ def protection_notices(
         was_protected = earlier is not None and earlier.protection is not None
         warning = Notice("The earlier run was protected. This one reveals every update.", is_warning=True)
         return [warning] if was_protected else []
+    # The terms are the run's privacy settings with the defaults filled in. Their ``noise`` is each helper's noise
+    # multiplier, and their ``epsilon`` is None if that is 0.
     terms = terms_of(config)
     notices = [*_promise(config, terms)]
     if is_simulated:
@@ -126,16 +123,16 @@ def _promise(config: RunConfig, terms: Terms) -> Iterator[Notice]:
     norm = f"{config.clip_norm:g}"
     if config.protection and config.protection.adaptive_clipping:
         norm += " at first"
-    # There are three cases. A run at sites first gets a line on their weights. A run that only masks, without clipping
-    # or noise from the helpers, ends with "Masked run". All others get "Protected run", and then their ε or a warning.
-    # With ``sends_sums``, an update is sums over examples, as for the regression of a table (``fit``), and is never
-    # clipped. For other runs, ``MAX_CLIP_NORM`` stands for no clipping.
+    # With ``sends_sums``, an update consists of sums over examples, so a larger site weighs more. A ``fit`` is such a
+    # run: a regression over the rows of a table.
     if config.sites:
         noun = "rows" if config.fit else "examples"
         weights = f"Sites weigh by their {noun}" if config.sends_sums else "All sites weigh the same"
         yield Notice(f"{weights}. Their scores, summaries and numbers of examples are not masked.")
     if config.sites or config.sends_sums:
         owners = "sites" if config.sites else "users"
+        # Sums are never clipped. For other updates, ``MAX_CLIP_NORM`` stands for no clipping. A run with neither
+        # clipping nor noise from its helpers only masks, and gets a shorter notice.
         is_unclipped = config.sends_sums or config.clip_norm == MAX_CLIP_NORM
         if terms.epsilon is None and is_unclipped:
             sums = f"Masked run: the server gets only sums of at least {terms.min_users} {owners} ({helpers})."
@@ -159,6 +156,7 @@ def _promise(config: RunConfig, terms: Terms) -> Iterator[Notice]:
 
 def _trust(config: RunConfig, terms: Terms) -> Iterator[Notice]:
     """Yield what a live run does not protect against."""
+    # Outside helpers are all but the operator's own. A client pins one by demanding its public key.
     if others := terms.outside_helpers:
         yield Notice(
             f"The operator cannot unmask an update alone if somebody else runs {' or '.join(others)}, the client pins "
@@ -193,6 +191,7 @@ def _weaknesses(config: RunConfig, terms: Terms, parameters: int, earlier: RunCo
     if not config.visitors and (last := _last_round(config, terms)) < config.rounds:
         stragglers = config.training.stragglers
         drops_users = stragglers is not None and stragglers.drop
+        # Without noise, with asynchronous rounds or with dropped stragglers, the last round is only an estimate.
         is_exact = terms.noise and config.asynchronous is None and not drops_users
         yield (
             f"The run will stop after {'' if is_exact else 'about '}round {last} of {config.rounds}, because its users "
@@ -200,8 +199,8 @@ def _weaknesses(config: RunConfig, terms: Terms, parameters: int, earlier: RunCo
         )
     if terms.epsilon is None:
         return
-    # Adaptive clipping follows the noisy share of unclipped updates, which is usable only while ``spread`` is below 1.
-    # That noise is inversely proportional to the number of users in a round.
+    # Adaptive clipping follows the share of unclipped updates, which has noise too. ``spread`` is that noise relative
+    # to the most that is usable. It is inversely proportional to the number of updates in a round (``round_updates``).
     spread = report_deviation(config.round_updates, len(terms.helpers), terms.noise) / MAX_REPORT_DEVIATION
     if config.protection is not None and config.protection.adaptive_clipping and spread >= 1:
         yield (
@@ -219,6 +218,7 @@ def _weaknesses(config: RunConfig, terms: Terms, parameters: int, earlier: RunCo
         )
     elif terms.is_weak and terms.epsilon <= LARGEST_USEFUL_EPSILON:
         # ε looks small only because of the run's large δ. ``is_weak`` uses the default δ, as clients do.
+        # One user can change a sum by ``sensitivity`` clip norms, which divides the effective noise.
         judged = epsilon_of(terms.noise / terms.sensitivity, terms.max_participations, DEFAULT_DELTA)
         yield f"Clients judge ε at δ = {DEFAULT_DELTA:g}. There it is {judged:g}, too weak for a formal promise."
     # The run starts from the earlier run's model, so what that run has revealed adds to its own loss of privacy.
@@ -235,6 +235,7 @@ def _weaknesses(config: RunConfig, terms: Terms, parameters: int, earlier: RunCo
 
 def _last_round(config: RunConfig, terms: Terms) -> int:
     """Return the last round that has enough users with a budget, if every selected user takes part."""
+    # Each user may be in ``max_participations`` rounds. The remainder gives one more if the helpers unmask so few.
     full_rounds, users_left = divmod(config.users * terms.max_participations, config.round_updates)
     return full_rounds + 1 if users_left >= terms.min_users else full_rounds
 

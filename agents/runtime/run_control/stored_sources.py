@@ -4,9 +4,6 @@ The *sources* of a run say where its data and its model come from. Every kind en
 model's files (its artifacts), its first weights, and a ``RunDataset``. That document lists the users, each with a
 reference to a *shard* with their examples. Only simulated users have shards. *Real users* keep their examples: they are
 sites, such as hospitals, or the visitors of a website.
-
-A manifest lists the first weights as its file ``TRAINABLE``. Before a model is stored, ``check_methods`` checks that
-its optimizer suits methods such as SCAFFOLD, and ``check_protected_start`` that it suits any secure aggregation.
 """
 
 from __future__ import annotations
@@ -60,6 +57,8 @@ async def store_sources(bus: EventBus, config: RunConfig, sources: AnySources | 
     The result refers to the three objects. It also names the ``partition``, the rule that has divided the examples
     among the users, and carries the warnings of the data check (``findings``).
 
+    For a new model, the result's base model is the manifest's file ``TRAINABLE``, which contains the first weights.
+
     Raises:
         DataMismatchError: the data do not suit the model or the settings.
         ObjectMissingError: the sources name an object that this bus does not have.
@@ -96,11 +95,13 @@ def _real_users(config: RunConfig) -> tuple[UserShard, ...]:
 async def _put_site_sources(bus: EventBus, config: RunConfig, sources: SiteSources) -> StoredSources:
     """Store the model of a run with real users, and the operator's labelled examples, if there are any."""
     manifest = sources.manifest
+    # Refuse a model that does not suit the run's secure aggregation, if it has any.
     check_protected_start(config, manifest.trainable_count)
     if isinstance(manifest, ArtifactManifest):
+        # Only a model with ONNX graphs has such a manifest. Its optimizer must suit methods such as SCAFFOLD.
         check_methods(config, manifest)
     held_out = await _put_labelled(bus, sources.held_out)
-    # Trusted examples give the first head of a model whose head is solved from the sums of each class's features.
+    # Some runs solve the last layer from summed features. The operator's trusted examples give its first values.
     trusted = await _put_labelled(bus, sources.trusted)
     dataset = await put_document(
         bus.objects, RunDataset(users=_real_users(config), held_out=held_out, trusted=trusted, **sources.fields)
@@ -136,6 +137,7 @@ async def _find_objects(bus: EventBus, config: RunConfig, sources: RunObjects) -
     parameters = base_model.size // np.float32().itemsize
     # Edge sites keep their users' examples on a broker of their own. A run with masked updates cannot have them.
     check_protected_start(config, parameters, has_edges=dataset.has_edges)
+    # Load the manifest only if the run uses a method, such as SCAFFOLD, that some models cannot train with.
     if depends_on_model(config):
         check_methods(config, ArtifactManifest.model_validate_json(await bus.objects.get(artifacts)))
     if sources.forked_from is None:
@@ -206,6 +208,7 @@ async def put_sources(bus: EventBus, config: RunConfig, sources: RunSources) -> 
 
 async def _put_for_code(bus: EventBus, config: RunConfig, sources: RunSources, code: OwnCode) -> StoredSources:
     """Store the first model of own code, and the data unless the code reads them."""
+    # None stands for a model without ONNX artifacts. ``knows_classes`` allows held-out classes that no user has.
     read = None if code.data else read_data(config, sources, None, knows_classes=True)
     with temporary_folder("model") as folder:
         manifest = code.write_initial(config, folder)
@@ -223,6 +226,7 @@ async def _put_for_code(bus: EventBus, config: RunConfig, sources: RunSources, c
 
 async def _put_for_fit(bus: EventBus, config: RunConfig, sources: RunSources, name: FitName) -> StoredSources:
     """Store the data of a simulated fit, and the base model that follows from their schema."""
+    # A fit has no ONNX artifacts (None), and must not be evaluated on a class that no user has (``knows_classes``).
     read = read_data(config, sources, None, knows_classes=False)
     with temporary_folder("model") as folder:
         manifest = write_fit(name, read.users.manifest, folder)
@@ -260,6 +264,7 @@ async def _put_dataset(bus: EventBus, read: ReadData, partition: str) -> Ref:
         classes=tuple(shared_data.classes),
         users=(
             *(UserShard(user=name, shard=shard) for name, shard in zip(names, shards, strict=True)),
+            # The shards of these users stay at their edge sites.
             *read.at_edges,
         ),
         held_out=await _put_labelled(bus, held_out),

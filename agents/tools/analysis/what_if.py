@@ -6,13 +6,7 @@ A round's updates were trained from the model of the round before, so they fit o
 starts from its recorded base model again. Only the strategy's server state, such as momentum, continues from round to
 round.
 
-Three kinds of run are special. A *protected* run masks its updates, so only their sum is known. A *fit* solves a
-statistical model from sums over table rows. With *class sums*, updates are sums of features, and the server state is
-their running total, from which a linear head is solved.
-
-The work is done by the aggregator's own classes. ``RunAggregation`` has a ``RoundAggregation`` for each round, to which
-``fold`` applies events. Its ``wanted`` then lists the updates whose bytes it lacks, ``add_all`` takes these bytes, and
-``made`` computes the model. ``Objects`` are the recording's stored bytes by SHA-256, which events refer to by ``Ref``.
+The aggregator's own classes do the work, so unchanged settings give the recorded models.
 """
 
 from __future__ import annotations
@@ -99,17 +93,19 @@ class OtherAggregation:
             FedbusError: the strategy or one of its settings is unknown.
         """
         config = started.config
+        # A fit is a regression. Its updates are derivatives at the recorded models, and hold for no other model.
         if config.fit:
             raise SettingsConflictError(
                 "the sums of a fit answer only the recorded models, so they cannot show another run",
                 hint="start or simulate that run; it takes only a few rounds",
             )
-        # A protected run has only the sum of its updates.
+        # A protected run masks its updates, so only their sum is known. ``require_single_updates`` raises for it.
         features = {"leaving out users": self.without, "other clipping": self.clip_to_median, "an attack": self.attack}
         for feature, value in features.items():
             if value:
                 protection_of(config).require_single_updates(feature)
         name = config.strategy if self.strategy is None else self.strategy
+        # With class sums, clients send their summed features instead of training. No other strategy can use these.
         if (name == CLASS_SUMS) != config.has_class_sums:
             raise SettingsConflictError(
                 f"clients send other updates with {name} than with {config.strategy}: the recorded ones do not fit",
@@ -131,6 +127,7 @@ class OtherAggregation:
             changes["attack"] = attack
             attackers = select_hostile(attack, users) if attack else ()
         changed = config.model_copy(update=changes)
+        # A strategy with a state for each user, such as SCAFFOLD, also changes the clients' steps.
         if changed.keeps_user_state != config.keeps_user_state:
             raise SettingsConflictError(
                 f"clients train differently with {name} than with {config.strategy}: the recorded updates do not fit",
@@ -227,11 +224,14 @@ def aggregate_again(
     # A run without a last round deletes the updates of its old rounds.
     first = first_kept_round(started, events)
     previous_model = ""
+    """The digest of the previous round's recorded model. It is empty until a round has been recomputed."""
     state = None
     other_sums: dict[Ref | None, bytes] = {}
-    """For each recorded server state of a run with class sums, the recomputed state that replaces it."""
+    """With class sums, the server state is their running total. This maps each recorded one to the recomputed one."""
     for stored in events:
         data = stored.event.data
+        # Until its recorded model appears, a round only collects events, at the end of this loop's body. It then knows
+        # which updates count, and is recomputed. It gets the previous round's ``state``, except in three cases.
         if isinstance(data, ModelPublished) and data.round in run.rounds and data.round >= first:
             aggregation = run.rounds[data.round]
             run.drop(data.round)
@@ -374,7 +374,7 @@ class WhatIf:
         changed = self.start_of(other)
         if number not in (None, *self.rounds) or not self.rounds:
             wanted = "any round" if number is None else f"round {number}"
-            # `listed` puts the base model first. Cut it off, because it has no updates.
+            # ``listed`` returns the models with commas, the base model first. Cut that off, because it has no updates.
             hint = f"choose one of {listed(self.rounds).partition(', ')[2]}" if self.rounds else ""
             raise ModelUnknownError(f"the recording has no model of {wanted}", hint=hint)
         chosen = self.rounds[-1] if number is None else number

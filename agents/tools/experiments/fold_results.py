@@ -2,10 +2,6 @@
 
 Each fold is a run that is evaluated on a group of users who did not train (``cross_validation.py``). It can have a
 central baseline, which trains on the same examples in one place. The argument ``central`` chooses between the two.
-
-A *measure* picks one number from a run's scores: ``scores.of(measure)`` returns it, or None if the run lacks it.
-``FINAL`` is the last model's main *metric*, which is the accuracy, or R² for a numeric label. ``LOSS`` is its loss.
-A fold's ``held_out`` has the names of its held-out users, while that of ``RunScores`` counts their examples.
 """
 
 from __future__ import annotations
@@ -39,8 +35,10 @@ class FoldResults:
     """The results of a cross-validation so far.
 
     Attributes:
+        folds: each has its federated ``run``, any baseline (``central``), and the names of its ``held_out`` users.
         scores: the scores of each finished run, by the digest that identifies the run.
-        wanted: the measures that the user has asked for, if any.
+        wanted: the measures to show, if any were requested. A measure picks one number from a run's scores, such as
+            the last model's accuracy or R² (``FINAL``) or its loss (``LOSS``).
     """
 
     folds: Sequence[Fold]
@@ -49,7 +47,7 @@ class FoldResults:
 
     @property
     def measures(self) -> Sequence[RunMeasure]:
-        """The wanted measures. Default: the final accuracy or R², the runs' criteria, and scores of a rare class."""
+        """The wanted measures. Default: ``FINAL``, those that select the best round, and those of a rare class."""
         return self.wanted or [FINAL, *further_measures(self.scores.values())]
 
     @property
@@ -71,7 +69,7 @@ class FoldResults:
 
     @property
     def methods(self) -> list[Method]:
-        """The finished folds and their baselines, for a figure."""
+        """The finished folds and their baselines, as pairs of a name and scores. A chart shows each as one series."""
         return [
             Method(CENTRAL if central else "federated", self.finished(central=central)) for central in self.trainings
         ]
@@ -99,7 +97,9 @@ class FoldResults:
         return [*notes_on(self.measures, self.scores.values()), *stall_notes(methods)]
 
     def name_of(self, measure: RunMeasure, *, central: bool) -> str:
-        """Return the name of a measure, such as "accuracy" or "central late loss"."""
+        """Return the name of a measure, such as "accuracy" or "central loss"."""
+        # The common metric is the accuracy, or R² for a numeric label. It decides how measures are named and formatted.
+        # Those of the last model begin with "final", which all names and headings in this module omit.
         name = measure.name(common_metric(self.scores.values())).removeprefix("final ")
         return f"{CENTRAL} {name}" if central else name
 
@@ -132,18 +132,21 @@ class FoldResults:
                 if scores is None:
                     continue
                 if run.is_central:
+                    # A baseline has the same users and examples as its fold, so these cells stay empty.
                     facts = [f"{number}, {CENTRAL}", "", "", ""]
                 else:
                     facts = [
                         str(number),
                         some_of(fold.held_out, _SHOWN_USERS),
                         f"{run.config.users:,}",
+                        # Unlike the fold's ``held_out``, this is a number of examples.
                         f"{scores.held_out:,}",
                     ]
                 results = [measure.text(scores.of(measure), metric).rstrip("%") for measure in measures]
                 rows.append(facts + results)
         for central in self.trainings:
             runs = self.finished(central=central)
+            # The last two arguments give the remark "(3 of 5 folds)" while some are unfinished.
             cells = (spread_text(runs, measure, metric, len(self.folds), "folds") for measure in measures)
             label = f"mean, {CENTRAL}" if central else "mean"
             rows.append([label, "", "", "", *cells])

@@ -1,4 +1,4 @@
-"""Parse a method of ``fedbus compare`` that is written as changes to the settings: ``proximal=0.1 epochs=2``.
+"""Parse a variant of a run for ``fedbus compare``, written as changes to its settings: ``proximal=0.1 epochs=2``.
 
 A *table* is a section of a run's TOML file. A setting's *dotted name* includes its table, as in ``training.epochs``.
 """
@@ -39,8 +39,8 @@ def changes_of(text: str) -> dict[str, Any]:
             name, value = parse_setting(word if has_list else _without_quotes(word), as_json=True)
         except ValueError:
             raise RunFileError(f"{word!r} is not NAME=VALUE", hint='write changes as "proximal=0.1 epochs=2"') from None
-        # Two tables have a `model`. A statistical model such as `linear` is the one to train. Any other value names
-        # the model that labels the examples.
+        # The short name `model` is ambiguous. With a value in `FITS`, such as `linear`, it means the statistical model
+        # to compute. With any other value, it means the model that labels the examples.
         is_fit = name == "model" and value in FITS
         name = "sources.model" if is_fit else _dotted_name(name)
         if f"{name}.fraction" in all_settings() and isinstance(value, int | float):
@@ -65,11 +65,14 @@ def _dotted_name(name: str) -> str:
     name = name.replace("-", "_")
     if "." in name:
         return name
-    # An experiment can also choose simulated devices and an engine, which are not a setting of the run itself.
+    # An experiment also has options that are no settings of the run: the users' simulated devices, and the fields of
+    # ``Speed``, such as ``engine``. These keep their names.
     by_name = {name: name for name in (DEVICES, *Speed._fields)}
     settings = []
+    # A setting has two spellings, which can differ. Run files use its ``name``, or with its table its ``key``. Events
+    # use its ``field_name``, or with its table its ``path``.
     for setting in all_settings().values():
-        # In tables other than training, a setting without an option needs its dotted name.
+        # Only settings with a command-line option, at the top level ("") or in the table training have a short name.
         if setting.option or setting.table in ("", "training"):
             settings.append(setting)
             by_name.setdefault(setting.name, setting.key)

@@ -1,14 +1,8 @@
 """Carry out the training of a lesson on the bus, while ``Classroom`` keeps its state and its rules.
 
 A lesson demonstrates federated learning in a school class, whose phones train one model to tell a few *things* apart.
-Each round of the lesson is a run of its own, with one round and one task (a *place*) for each ready phone, so that
-phones can come and go. Each new model then predicts the teacher's *test photos*, whose score the projector shows.
-
-Some phones *cheat* by poisoning their updates. A *defended* round aggregates with a robust strategy.
-
-A phone is identified by the ID of its access ``token``. A ``RoundModel`` refers to stored weights, and keeps what the
-projector shows: its ``guesses`` for the test photos, and the norm of each phone's update (``changes``). The
-*artifacts* are the stored files of the model's graph, and their file ``TRAINABLE`` has the untrained weights.
+Each round of the lesson is a run of its own, with one round and one task for each ready phone, so that phones can come
+and go. Each new model then predicts the teacher's *test photos*, whose score the projector shows.
 """
 
 from __future__ import annotations
@@ -59,6 +53,7 @@ class Lesson:
     """A lesson on a bus.
 
     Attributes:
+        room: the state. Its ``models`` begin with the untrained one, and each successful round adds another.
         photos: the JPEG file of each test photo, by ID.
         ended: set when the teacher has ended the lesson.
     """
@@ -73,6 +68,7 @@ class Lesson:
         self._bus = bus
         self._model_folder = model_folder
         self._features: dict[str, Tensor] = {}
+        """The output of the frozen layers for each test photo, by ID. All models of the lesson share it."""
         self._changed = asyncio.Event()
         self._predicting = asyncio.Lock()
         """Held while a model or a test photo is added, so that each model has a guess for each photo."""
@@ -90,7 +86,10 @@ class Lesson:
                 await asyncio.sleep(BURST_S)
 
     async def open(self, things: Sequence[str]) -> None:
-        """Open the lesson with an untrained model, or correct its names. Raise as ``Classroom.check_things``."""
+        """Open the lesson with an untrained model for these things, and drop any earlier test photos.
+
+        If the teacher only corrects the names of the things, models and photos stay. Raises as ``check_things``.
+        """
         self.room.check_things(things)
         if self.room.is_renaming(things):
             self.room.things = tuple(things)
@@ -99,6 +98,7 @@ class Lesson:
             predictor = await asyncio.to_thread(
                 lambda: PhotoPredictor(ensure_lesson_artifacts(self._model_folder, len(things)))
             )
+            # The artifacts are the files of the model's graph. Their file ``TRAINABLE`` has the untrained weights.
             artifacts = await put_artifacts(self._bus, predictor.manifest, predictor.folder)
             weights = predictor.manifest.files[TRAINABLE].ref
             untrained = RoundModel(weights, await self._spec(artifacts, weights, len(things)))
@@ -108,7 +108,7 @@ class Lesson:
             self._features = {}
 
     async def add_photo(self, thing: int, file: bytes) -> None:
-        """Add a test photo, and predict it with all models so far.
+        """Add a test photo of the thing with this index, and predict it with all models so far.
 
         Raises:
             LessonError: see ``Classroom.check_test_photo``.
@@ -174,11 +174,12 @@ class Lesson:
         One timeout is moved along three phases: the agents plan the round, a quorum of phones sends updates, and the
         agents make the model.
         """
+        # The teacher can let some phones cheat by poisoning their updates, and defend the round with a robust strategy.
         is_defended = self.room.is_defended
         loop = asyncio.get_running_loop()
         quorum = quorum_among(phones, is_defended=is_defended)
         config = await self._start(run, phones, quorum, is_defended)
-        # Events name a phone by its place in round 1, which is the run's only round.
+        # Events name a phone by its task (place), from the ID of its access token and the run's only round, 1.
         by_user = {place_name(phone.token, 1): phone for phone in phones}
         updates_by_sequence: dict[int, UpdateSubmitted] = {}
         cheating: dict[str, Cheating] = {}
@@ -200,6 +201,7 @@ class Lesson:
                             phone.sent += 1
                             self.room.updates += 1
                             updates_by_sequence[item.sequence] = update
+                            # Note how the phone cheats at this moment, because the teacher can change that at any time.
                             cheating[user] = self.room.cheats(phone)
                             self.notify()
                             if len(updates_by_sequence) == quorum:
@@ -216,6 +218,7 @@ class Lesson:
             return RoundModel(
                 weights,
                 spec,
+                # The projector shows the norm of each phone's update, and which updates the defence has left out.
                 changes={by_user[update.user].token: update.norm or 0.0 for update in counted},
                 ignored={by_user[user].token for user in ignored},
                 cheating=worst([cheating[update.user] for update in counted]),
@@ -236,6 +239,7 @@ class Lesson:
         dataset = RunDataset(classes=tuple(map(str, range(things))), users=places, held_out=None)
         closing = QuorumSpec(fraction=quorum / len(phones), grace_s=GRACE_S)
         config = run_config(len(phones), things, is_defended=is_defended).model_copy(update={"quorum": closing})
+        # The run starts from the newest model. It has no partition (None), because the server divides no examples.
         sources = StoredSources(await put_document(self._bus.objects, dataset), self._artifacts, newest, None)
         await begin_run(self._bus, run, config, sources, first_round=True)
         return config
@@ -252,6 +256,7 @@ class Lesson:
 
     async def _spec(self, artifacts: Ref, weights: Ref, things: int) -> Ref:
         """Store the document with which a phone loads a model to predict with it."""
+        # Phones load models through the settings of a task. Nothing is trained with these, so those for 1 phone serve.
         config = run_config(1, things, is_defended=False)
         spec = TaskSpec(
             run="lesson",

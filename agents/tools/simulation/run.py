@@ -1,18 +1,15 @@
 """Simulate one run: apply the rules of the dispatcher, the gateway, the aggregator and the evaluator in one process.
 
-Each agent's state is computed by applying (folding) the events of the log. The main loop lets the dispatcher and the
-aggregator decide until neither has anything to do. It then takes the next update, the next score, or the next answer of
-a helper of secure aggregation. With simulated *devices*, time is *virtual*: updates arrive when these would send them,
-and deadlines apply. Without devices, each round waits for all its updates.
+The dispatcher plans rounds and assigns tasks, *workers* train them, the gateway accepts their updates, and the
+aggregator sums these to a model. Each agent's state is computed by applying (folding) the events of the log.
+
+The main loop lets the dispatcher and the aggregator decide until neither has anything to do. It then takes the next
+update, the next score, or the next answer of a helper of secure aggregation. With simulated *devices*, time is
+*virtual*: updates arrive when these would send them, and deadlines apply. Otherwise each round waits for all updates.
 
 The rules and their ``Driver`` are those of the agents, so a simulation ends with the same model as a live run.
 Nothing here depends on the order in which workers finish. Updates enter the log in the order of their tasks, or in that
 of their virtual arrival, and the scores of a model before the end of the next round.
-
-The dispatcher plans rounds and assigns tasks, the gateway accepts updates, and the aggregator sums them to a model.
-*Workers* train the tasks. To send less, a worker may sum several updates itself. Each of these then has its size in
-``summed_bytes`` instead of its ``data``, and the last one has their ``total``. A *sequence* is an event's position in
-the log, and *own code* is a researcher's training code, which ``config.code_digest`` names.
 """
 
 from __future__ import annotations
@@ -145,7 +142,7 @@ class SimulatedRun(Driver):
         """The gateway's record of which tasks are over. Only with virtual time can an update come too late."""
         self._aggregator = RunAggregation(started)
         self._updates: dict[int, bytes] = {}
-        """Submitted updates that the aggregation still has to add, by sequence."""
+        """Submitted updates that the aggregation still has to add, by their position in the log (sequence)."""
         self._waiting_bytes = 0
         """The size of these updates."""
         self._submitted = 0
@@ -159,7 +156,7 @@ class SimulatedRun(Driver):
         """Whether updates can be added before the round closes. Otherwise, its end decides which count, and how."""
         self._evaluations = evaluations
         self._training: dict[str, ScoreSums | None] = {}
-        """The metrics that own code has returned with the newest update of each user."""
+        """The metrics that a researcher's own training code has returned with the newest update of each user."""
         self._protection = protection_of(started.config)
         self._helpers = SimulatedHelpers(started, objects, has_masks=keeps_updates)
 
@@ -203,6 +200,7 @@ class SimulatedRun(Driver):
         if self._has_data:
             self._dispatcher.open(self._dataset)
         else:
+            # No labeller has run, so give the dispatcher placeholder labels for each user.
             populate(self._dispatcher, self._dataset)
         self._fold_log(self._dispatcher.fold)
 
@@ -280,7 +278,7 @@ class SimulatedRun(Driver):
         return self._log.clock()
 
     async def assign(self, tasks: Sequence[TaskAssigned], cause: Event | None) -> None:
-        """Publish the tasks of a round, and begin to train them."""
+        """Publish the tasks of a round, and begin to train them. Only live agents need the event ``cause``."""
         for task in tasks:
             self._publish(task)
         aggregation = self._aggregator.rounds[tasks[0].round]
@@ -291,6 +289,7 @@ class SimulatedRun(Driver):
         needs_each_update = self._keeps_updates or self._arrivals.is_virtual or config.clip_to_median is not None
         workers_may_sum = not needs_each_update and aggregation.sum.can_merge
         spec = TaskSpec.model_validate_json(self._objects.read(plan.spec))
+        # This is the server's control variate in SCAFFOLD.
         control = None if spec.control is None else self._model(spec.control)
         states = self._states.begin(tasks, self._dispatcher.states.all())
         base = self._model(plan.base_model)
@@ -301,9 +300,10 @@ class SimulatedRun(Driver):
             plan.largest_value,
             control=control,
             states=states,
-            # Masks cancel exactly, so only a recording with the updates needs them.
+            # This is the seed of the masks, or None for no masks. They cancel exactly, so only a recording needs them.
             masks_from=config.seed if self._keeps_updates else None,
             predicts=predicts,
+            # Workers sum their updates only if they get the run's settings here.
             summing=config if workers_may_sum else None,
         )
         self._arrivals.begin(tasks, shared, self._crew)
@@ -314,7 +314,11 @@ class SimulatedRun(Driver):
     # The gateway
 
     def _submit(self, arrival: Arrival) -> None:
-        """Submit an update, or reject it if it is too late or its task cannot be done."""
+        """Submit an update, or reject it if it is too late or its task cannot be done.
+
+        An update normally has its bytes in ``data``. To send less, a worker may sum several updates itself. Each of
+        these then has only its size, in ``summed_bytes``, and the last one also has their ``total``.
+        """
         task = arrival.task
         trained = arrival.trained
         norm = trained.norm or 0.0
@@ -351,6 +355,7 @@ class SimulatedRun(Driver):
             # The end of the round may leave out an update with such a norm, or with NaN. It could not be subtracted
             # once its bytes are dropped, so from now on all updates wait for the end of their round.
             self._adds_early = False
+        # Only a run with a researcher's own training code has this digest.
         if self._started.config.code_digest:
             self._training[task.user] = trained.training
         self._publish(submitted)
@@ -403,7 +408,8 @@ class SimulatedRun(Driver):
         With ``_adds_early``, it waits in ``_updates`` until a batch is full or a decision is due. Otherwise, it waits
         there until the round has closed.
 
-        Return False, which postpones the decision on the round, while the updates are few and no decision is due.
+        ``Driver.aggregate`` calls this before each decision, and goes on only if it returns True. The result is False
+        while the updates are few and no decision is due.
         """
         if aggregation.decide(self.decides_at()) is None and not self._has_full_batch:
             return False
@@ -440,14 +446,14 @@ class SimulatedRun(Driver):
         self._publish(data)
 
     def _end_of(self, number: int) -> RoundEnd:
-        """Return the states and the metrics after a closed round. Only own code evaluates with them."""
+        """Return the users' states and training metrics after a round. Only a researcher's own code needs them."""
         if not self._started.config.code_digest:
             return RoundEnd(number)
         counted = sorted(self._aggregator.rounds[number].state.counted)
         training = tuple(filter(None, map(self._training.get, counted)))
         kept = self._dispatcher.states
         if kept.are_controls:
-            # As at a site, `evaluate` gets no control variate.
+            # The states are SCAFFOLD's control variates, which the code's ``evaluate`` does not get at a site either.
             return RoundEnd(number, training=training)
         states = {}
         for user in self._dataset.users:

@@ -3,9 +3,9 @@
 ``SiteGateway`` does this for HTTP requests, and ``SiteSocket`` for the frames of the WebSocket. The site's operator can
 withdraw the approval of a run at any time, so both call a ``Check`` right before they send.
 
-Site and gateway are upgraded separately. The gateway states its revision of the protocol with each list of runs. A
-gateway of revision 1 refuses unknown fields. So messages to it are reduced to its *vocabulary*, the messages and fields
-that this revision defines.
+A site is an institution that keeps its data, and is upgraded separately from the gateway. A gateway with revision 1 of
+the protocol refuses unknown fields. So messages to it are reduced to its *vocabulary*, the messages and fields that
+this revision defines.
 """
 
 from __future__ import annotations
@@ -53,6 +53,7 @@ class SiteGateway(GatewayConnection):
         self._sent = sent
         self._posting = asyncio.Lock()
         self._revision = REVISION
+        """The gateway's revision of the protocol. It counts as the site's own until ``site_runs`` has read it."""
         self._supports_waiting = True
         """Whether the gateway's version stores statuses, and accepts that a site waits for its operator."""
 
@@ -68,7 +69,10 @@ class SiteGateway(GatewayConnection):
         await self._deliver("/site/summary", summary, check)
 
     async def send_status(self, status: SiteStatus) -> None:
-        """Send the site's status. Give up if the coordinator goes back to a version without statuses."""
+        """Send why the site withholds its summary, and how much privacy budget it has left.
+
+        Stop retrying if the gateway is replaced by an earlier version that stores no such status.
+        """
 
         def check() -> None:
             if not self._supports_waiting:
@@ -79,7 +83,8 @@ class SiteGateway(GatewayConnection):
 
     async def send(self, message: UserJoined | SiteEvaluation, check: Check = lambda: None) -> None:
         """Send a message about a run, and repeat that until the gateway has it or does not need it any more."""
-        # ``WAITING`` has the reasons for which a site is not joining yet, such as a missing approval of its operator.
+        # ``UserJoined`` is the site's reply to a run, with a ``problem`` if it does not take part. Those in ``WAITING``
+        # are temporary, such as a missing approval of the site's operator.
         reports_waiting = isinstance(message, UserJoined) and message.problem in WAITING
         if reports_waiting and not self._supports_waiting:
             # An older gateway would take this report for an error, and fail a run that no site has approved yet.
@@ -133,6 +138,7 @@ class SiteGateway(GatewayConnection):
         async with self._posting:
             check()
             self.record(path, json.loads(body))
+            # ``patiently`` repeats a request while the gateway is unreachable.
             await patiently(attempt)
 
 
@@ -163,6 +169,7 @@ class SiteSocket:
         self._socket = socket
         self._gateway = gateway
         self._about: dict[str, object] = {}
+        """Further fields for each entry of the log: the run and the round, if the frames belong to an update."""
         self._check: Check = lambda: None
 
     def for_update(self, task: TaskAssigned, check: Check) -> SiteSocket:

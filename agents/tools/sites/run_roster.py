@@ -1,12 +1,14 @@
 """Keep one ``FollowedRun`` for each run of a site, and replace it when that run has to start over.
 
 A site is an institution that trains on its own data, and the *coordinator* runs the server. A ``FollowedRun`` reads one
-run's events from its ``feed``, and does the site's work for it. The site's ``book`` records each run's state for
-``fedbus site studies``.
+run's events from its ``feed``, and does the site's work for it.
 
-A run starts over after a pause (the operator's approval has ended, or the data have changed), and after a rewind (the
-coordinator was restored from a backup, and has lost events). After a *problem*, such as unusable data or failing code,
-the site stays out of that run.
+The site follows a run from when the gateway first lists it or sends a task of it. That ends in one of three ways:
+
+- The run *starts over* with a new ``FollowedRun``. This happens after a pause (the site's operator has withdrawn the
+  approval, or the data have changed), and after a rewind (the coordinator was restored from a backup).
+- The site *leaves* the run, because it has finished or because of a problem, such as unusable data or failing code.
+- The site forgets the run, because the gateway no longer has it.
 """
 
 from __future__ import annotations
@@ -49,13 +51,14 @@ class RunRoster:
     """
 
     engine = "site native"
+    """The name of the training engine that the client reports to the gateway."""
 
     def __init__(self, site: SiteContext, group: asyncio.TaskGroup) -> None:
         self._site = site
         self._group = group
         self._runs: dict[str, FollowedRun] = {}
         self._left: set[str] = set()
-        """The runs that have finished, or in which the site has a problem."""
+        """The runs that the site has left. They stay in ``_runs``, so that ``followed`` does not begin them again."""
 
     def followed(self, name: str) -> FollowedRun:
         """Return a run, and begin to follow it if it is new."""
@@ -70,6 +73,7 @@ class RunRoster:
         After a restore from a backup, a finished run can be open again, or a new run can have its name.
         """
         for name in self._left.intersection(open_runs):
+            # The name stays out of ``_left`` during the check, so that the next list does not start a second one.
             self._left.remove(name)
             self._group.create_task(self._supervise(name, self._stay_out(name)))
 
@@ -85,6 +89,7 @@ class RunRoster:
         except RequestRefusedError as error:
             if error.status != HTTPStatus.NOT_FOUND:
                 raise
+            # The book records each run's state for ``fedbus site studies``.
             self._site.book.note_progress(name, "gone from the server", is_over=True)
             run = self._runs.pop(name)
             if run.feed.started is not None:
@@ -102,11 +107,13 @@ class RunRoster:
     async def _follow(self, name: str) -> None:
         """Take part in a run until it ends or the site has a problem, and then record and log the outcome."""
         run = self._runs[name]
+        # ``finished`` is the run's last event, or None after a problem. The feed may have read that event even then.
         finished = await run.follow()
         self._left.add(name)
         if ended := run.feed.finished:
             self._site.book.note_progress(name, ended.status, is_over=True)
         elif run.problem:
+            # ``run.problem`` is an error, and its ``problem`` is a code that ``PROBLEMS`` puts into words.
             self._site.book.note_progress(name, PROBLEMS[run.problem.problem])
         if name == self._site.only_run:
             _end_site(name, finished, run.problem)
@@ -131,7 +138,7 @@ class RunRoster:
         """Train a task. If its run starts over meanwhile, pass the task to the new ``FollowedRun``."""
 
         def check() -> None:
-            # This raises an error once the gateway has revoked the task.
+            # This reports progress without a count, and raises an error once the gateway has revoked the task.
             progress(TaskProgress("train", 0))
 
         while True:
@@ -140,6 +147,7 @@ class RunRoster:
                 upload = await run.train(task, check)
                 # The operator can withdraw the approval while the upload waits, so it is checked again before sending.
                 return SiteUpload(**vars(upload), check=run.check_consent)
+            # Give ``_supervise`` time to replace the run.
             await asyncio.sleep(FIRST_PAUSE_S)
             check()
 

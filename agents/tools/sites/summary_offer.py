@@ -1,12 +1,8 @@
 """Keep the gateway's copy of a site's summary up to date, as far as the site's operator allows.
 
-The summary describes the site's columns, so that the coordinator can agree on a schema for all sites. The status that
-goes with it states why a summary is withheld, and how much of a privacy budget is left.
-``site.book`` stores each summary as a *request* for the operator, and ``Consent`` reads the decision on it.
-
-A site is an institution that keeps its data. ``site.data.usable`` is the present version of its files, or None if that
-may not be used. ``site.terms`` are its own conditions, which are a part of each request. A site with a privacy budget
-*pays* a share of it for each summary, and its *ledger* has an account for each paid one under the summary's digest.
+A site is an institution that keeps its data. Its *summary* describes its columns, so that the coordinator, who runs the
+server, can derive one schema for all sites. A separate message, the *status*, states why a summary is withheld and how
+much of the site's privacy budget is left.
 """
 
 from __future__ import annotations
@@ -40,19 +36,23 @@ class SummaryOffer:
     def __init__(self, site: SiteContext, listed: SiteRuns) -> None:
         self._site = site
         self._version: DataVersion | None = None
+        """The latest usable version of the site's files that ``_offer_newest`` has seen."""
         self._digest = ""
         """The SHA-256 of the summary of ``_version``."""
         self._rejected = ""
         """The SHA-256 of a summary that the gateway or the budget has refused, so that it is not tried again."""
         self._explained: Waiting | None = None
         """The latest reason to withhold the summary, so that it is logged only once."""
-        # After a restart, continue with the request that is stored on the disk.
+        # ``site.book`` stores requests to the site's operator on the disk, this one under the name ``SUMMARY``. After a
+        # restart, continue with the stored one.
         earlier = site.book.load(SUMMARY, Request)
         self._consent = Consent(site.book, earlier) if earlier else None
+        """Reads the operator's decision on the present summary. None if there is no summary."""
         self.compare_with(listed)
 
     def compare_with(self, listed: SiteRuns) -> None:
-        """Note the summary and the status that the gateway reports. After its restart, it has no summary."""
+        """Note the summary and the status that the gateway has. The site calls this with each list of its runs."""
+        # A gateway has no summary after its restart, and may then accept one that it has refused before.
         if listed.summary is None:
             self._rejected = ""
         self._stored_summary = listed.summary
@@ -100,6 +100,7 @@ class SummaryOffer:
         """Record a request for the operator if the data have a new usable version."""
         site = self._site
         version = site.data.usable
+        # ``usable`` is None while the files may not be used. It stays the same object until they change.
         if version is None or version is self._version:
             return
         self._version = version
@@ -108,6 +109,7 @@ class SummaryOffer:
         # Data that only the site's own code reads have no summary.
         if version.summary is not None:
             self._digest = hashlib.sha256(version.summary).hexdigest()
+            # ``site.terms`` are the site's own conditions, which the operator approves together with the summary.
             request = summary_request(site.terms, version.summary)
             if self._would_pay_again():
                 # A restart that omits an option such as --without changes the summary, and would spend budget again by
@@ -118,12 +120,13 @@ class SummaryOffer:
     def _would_pay_again(self) -> bool:
         """Return whether the site has paid for another summary than the present one."""
         budget = self._site.setup.budget
+        # The ledger has an account for each paid summary, under its digest. ``share_of`` adds up their cost.
         if budget is None or self._digest in budget.ledger.accounts:
             return False
         return budget.ledger.share_of(SUMMARY) > 0
 
     def _why_withheld(self) -> Waiting | None:
-        """Return why the summary may not leave now, or None if it may or if the site has none."""
+        """Return "undecided", "declined" or "held_back" if the summary must wait, and otherwise None."""
         if self._consent is None:
             return None
         return self._consent.why_waiting(has_usable_data=self._site.data.usable is not None)

@@ -5,13 +5,8 @@ one that is held out. *Artifacts* are the files of a trainable model. The *parti
 the users. ``RunOnServer`` calls ``with_datasets``, ``with_artifacts_and_partition`` and ``label_once``, in this order.
 Each of them does nothing if the request does not need it.
 
-A request's ``draft`` has the settings as they were written, before validation. Its ``conventions`` are the small
-differences in how commands, run files and the dashboard read those settings.
-
-Each constant of ``fields`` names a setting, and ``field.to(value)`` is a draft with only that setting.
-``draft.written`` returns a value as it was typed, ``draft.get`` returns it only if it is valid, and ``request.source``
-reads it as a path. Requests are immutable, so ``changed`` and ``without`` return copies. The ``Workspace`` provides
-folders for new datasets, and its ``listener`` shows notes and progress. A manifest's ``images`` lists any examples.
+A request is immutable, and its ``draft`` has the settings as they were written, before validation. Each constant of
+``fields`` names one setting, and ``request.source`` reads a setting as a path.
 """
 
 from __future__ import annotations
@@ -78,7 +73,10 @@ class _Converted(NamedTuple):
 
 
 class ServerData:
-    """Provides the data of requests. It remembers the slow work, which the runs of an experiment share."""
+    """Provides the data of requests. It remembers the slow work, which the runs of an experiment share.
+
+    The workspace provides folders for new datasets, and its ``listener`` shows notes and progress.
+    """
 
     def __init__(self, workspace: Workspace) -> None:
         self._workspace = workspace
@@ -102,7 +100,8 @@ class ServerData:
             request = request.without(fields.HELD_OUT)
         if converted.artifacts:
             request = request.changed(fields.ARTIFACTS.to(converted.artifacts))
-        # For converted data, the next step must always adapt the partition to the number of examples.
+        # Conventions are the ways in which commands, run files and the dashboard read settings differently. Clearing
+        # this one makes ``with_artifacts_and_partition`` adapt the partition to the converted data in any case.
         return replace(request, conventions=replace(request.conventions, prefers_default_partition=False))
 
     def with_artifacts_and_partition(self, request: RunRequest) -> RunRequest:
@@ -116,13 +115,14 @@ class ServerData:
         has_model = is_fit or fields.ARTIFACTS in draft or draft.get(fields.TASK_TYPE) == OWN_CODE
         is_dataset = (data / MANIFEST_NAME).is_file()
 
-        # Run files and the dashboard keep the default partition if they name a model, or if the dataset suits the
-        # model that comes with fedbus and is large enough. This exception lets existing run files give the same runs as
-        # before. All other requests get a partition that is adapted to the dataset.
+        # The partition is normally adapted to the dataset. Run files and the dashboard prefer the default one instead,
+        # so that existing run files give the same runs as before.
         if request.conventions.prefers_default_partition and not is_fit and request.source(fields.CODE) is None:
             if has_model or not is_dataset:
                 return request
             artifacts = self._artifacts_once(draft, data)
+            # Without a named model, the default partition stays only if the bundled model suits the dataset and that is
+            # large enough. A manifest's ``images`` lists its examples of any type.
             if artifacts != DEFAULT_ARTIFACTS or _needed_examples(draft) > len(manifest_in(data).images):
                 request = self._with_partition(request, data)
             return _with_artifacts(request, artifacts)
@@ -184,6 +184,7 @@ class ServerData:
         draft = request.draft
         users = _count(draft, fields.USERS)
         examples = _count(draft, fields.EXAMPLES_PER_USER)
+        # ``written`` returns a value as it was typed. For a setting that was left out, both sides are None.
         if users != draft.written(fields.USERS) or examples != draft.written(fields.EXAMPLES_PER_USER):
             # A count is not a positive whole number. Either there are 0 users, because only edge sites (locations with
             # their own broker) train, or the value is invalid and is refused later.
@@ -194,8 +195,8 @@ class ServerData:
 
         dataset = manifest_in(data)
         chosen = partition_for(dataset, users=users, examples=examples, partition=scheme)
-        # In these schemes, each person in the data is a user. A number in a command's options may include the persons
-        # who were held out.
+        # In these schemes, each person in the data is a user. With ``converts_counts``, the requested number of users
+        # may include the persons who were held out, and who therefore cannot train.
         if request.conventions.converts_counts and chosen.partition in (BY_USER, "by-folder"):
             chosen = self._without_held_out_users(chosen, data)
         if self._is_converted(data):
@@ -237,6 +238,7 @@ def _trial_config(request: RunRequest) -> RunConfig:
     """Check the settings before the slow work, and return them without users and quorum, which depend on the data."""
     draft = request.draft.without(fields.USERS, fields.QUORUM)
     config = resolve(draft, request.folder, request.origin).config
+    # This raises an error for an unknown strategy, or for an invalid setting of it.
     create_strategy(config.strategy, config.strategy_settings)
     _check_protection_early(draft)
     return config
@@ -250,6 +252,7 @@ def _check_protection_early(draft: Draft) -> None:
     content.pop("devices", None)
     # Invalid values are refused later, with the other settings.
     with suppress(ValidationError):
+        # The number of users was removed above, so the checks that need it are skipped.
         check_protection(RunConfig.model_validate(content), knows_users=False)
 
 

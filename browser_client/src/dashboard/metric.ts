@@ -75,7 +75,10 @@ const ACCURACY = metricOfMeasure(MEASURES.accuracy);
 // `Score.accuracy` is 0 for every negative R².
 const R2: Metric = { ...metricOfMeasure(R2_MEASURE), text: (value) => (value === 0 ? '≤ 0' : threeDecimals(value)) };
 
-/** Return the default metric of a task type (`kind`), such as image classification or regression. */
+/**
+ * Return the default metric of a task type (`kind`), such as image classification or regression. The result is one of
+ * two constant objects, so `sharedText` can compare metrics by identity.
+ */
 export const metricOf = (kind: string): Metric => (traitsOf(kind).quantity ? R2 : ACCURACY);
 
 /** Return the metric of a criterion, with a name such as "mean F1" or "recall of fraud". */
@@ -107,7 +110,7 @@ export const measuredOn = (criterion: string, examples: string): string =>
 export function shownChange(metric: Pick<Metric, 'text'>, before: number, after: number): number {
   const shown = (value: number): number => {
     const text = metric.text(value);
-    // An R² of 0 is written as "≤ 0".
+    // An R² of 0 is written as "≤ 0", which parses to NaN. A trailing "%" shows that the text has 100 times the value.
     const number = parseFloat(text) || 0;
     return text.endsWith('%') ? number / 100 : number;
   };
@@ -128,12 +131,15 @@ export function toneOfGain(change: number): 'gain' | 'loss' | undefined {
 }
 
 /**
- * Return a criterion to show beside accuracy and loss, or null. That is `best_by`, by which the run selects its best
- * round, if only classifiers have it, such as F1. Otherwise it is the mean recall, if that is at least `HIDDEN_GAP`
- * below the accuracy, because frequent classes then hide that rare ones fail.
+ * Return a criterion to show beside accuracy and loss, or null.
+ *
+ * `best_by` is the criterion by which the run selects its best round. It is returned if only classifiers have it, as
+ * with F1. Otherwise the mean recall is returned if it is at least `HIDDEN_GAP` below the accuracy, because frequent
+ * classes then hide that rare ones fail.
  */
 export function furtherCriterion({ best_by, has }: RunView, score: Score | undefined): string | null {
   if (needsClasses(best_by)) return best_by;
+  // A language model has no `named_classes`. Its classes are tokens, most of which are rare anyway.
   if (score === undefined || score.recall === null || score.accuracy === null || !has.named_classes) return null;
   return score.accuracy - score.recall >= HIDDEN_GAP ? 'recall' : null;
 }
@@ -169,7 +175,8 @@ function firstScoreOfSites(view: RunView): Score | null {
 /** Return the criteria for which one of the runs has a curve, except the loss. */
 export function criteriaOf(views: readonly RunView[]): readonly string[] {
   const candidates = new Set([...MEASURE_KEYS, ...views.map(({ best_by }) => best_by)]);
-  // The score of the base model, from which a run starts, shows which criteria the run measures.
+  // The score of the base model, from which a run starts, shows which criteria the run measures. `valueIn` needs
+  // `best_by`, because a score has a value for a single class only if that criterion names the class.
   const isMeasured = (criterion: string): boolean =>
     views.some(({ base, best_by }) => criterion === best_by || valueIn(base, criterion, best_by) !== null);
   // `reportedCriteria` covers accuracy, loss and named means. It omits criteria for classifiers, such as F1.
@@ -183,6 +190,7 @@ export function scoreText(score: Score): string {
   const { accuracy, mean_absolute_error } = score;
   const [main = 'loss'] = criteriaIn(score);
   // Without an accuracy, show the score's first measure: the loss or a custom metric. No task type changes their names.
+  // The last argument of `valueIn` matters only for the criterion of a single class, which `main` never is.
   if (accuracy === null) return `${metricBy(main, DEFAULT_KIND).name} ${threeDecimals(valueIn(score, main, main))}`;
   // Only a regression has a mean absolute error, and its `accuracy` holds R².
   return mean_absolute_error === null ? ACCURACY.text(accuracy) : `${R2.name} ${R2.text(accuracy)}`;

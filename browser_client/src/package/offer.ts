@@ -1,14 +1,8 @@
 /**
  * Works out what the visitor of a page has to agree to before it trains for a gateway's open runs.
  *
- * In a protected run, updates are masked, and parties called helpers unmask only their sum. Four things are involved:
- * - `Terms` are what the helpers of one run have signed, such as its `noise` and the fewest users in a sum. They are
- *   null for an unprotected run.
- * - The `Offer` is the text that the visitor reads. There is one for all open runs together.
- * - The `Policy` is the least protection that the text promises. The worker refuses later tasks that have less.
- * - The `Agreement` combines offer and policy, and is what the visitor accepts.
- *
- * A `RunLine` is a run's entry in the gateway's list. It `has_visitors` if it learns only from the visitors' examples.
+ * In a protected run, updates are masked, and parties called helpers unmask only their sum. They sign its `Terms`,
+ * such as its noise and the fewest users in a sum. The terms of an unprotected run are null.
  */
 import { type Offer as TermsStatus, offerOf as termsStatusOf, readStatement } from '../privacy/offer';
 import { NO_DEMANDS, type Policy, type Terms, whyRefused, whyTooWeak } from '../privacy/policy';
@@ -27,7 +21,9 @@ const MEGABYTE = 1e6;
 
 /** What the visitor agrees to. */
 export interface Agreement {
+  /** The text that the visitor reads. There is one for all unfinished runs together. */
   readonly offer: Offer;
+  /** The least protection that this text promises. The training worker refuses later tasks that have less. */
   readonly policy: Policy;
   /** The visitor's own examples, if the offer mentions them: what they are, and the run and terms that may use them. */
   readonly own: (OwnKind & { readonly terms: Terms | null }) | null;
@@ -41,8 +37,9 @@ export interface OwnKind {
 }
 
 /**
- * Return what the visitor has to agree to, or null while a run waits for its helpers. `own` names the visitor's own
- * examples and their run, if they have any. Throws FedbusError if the page must not train for the runs.
+ * Return what the visitor has to agree to, or null while a run waits for its helpers. `open` are the gateway's entries
+ * of its unfinished runs. `own` names the visitor's own examples and their run, if they have any. Throws FedbusError if
+ * the page must not train for the runs.
  *
  * The statements of helpers are not verified here, because that needs more code than a page should load before
  * consent. The worker verifies those of each task, and refuses any that are weaker than the agreement.
@@ -52,7 +49,8 @@ export async function agreementFor(
   open: readonly RunLine[],
   own: OwnKind | null,
 ): Promise<Agreement | null> {
-  // A run's terms are `awaiting` a helper's signature, `invalid` for a `reason`, or known, which is the state `open`.
+  // The state is `awaiting` until all helpers have signed, and then `invalid` or `open`. That last one means that the
+  // terms are known, and has nothing to do with the argument `open`. `statuses`, `runs` and `terms` have one order.
   const statuses = open.map((line) => termsStatusOf(line, readStatement));
   if (statuses.some(({ state }) => state === 'awaiting')) return null;
   const runs = open.map(({ run }) => run);
@@ -73,6 +71,7 @@ export async function agreementFor(
   const intro = `This page can use your device to train a model for ${new URL(gateway.url).host}.`;
   // Without a run, the visitor agrees to what an unprotected one would get.
   const sends = open.length > 0 ? sentences('sent') : explain({ state: 'open', terms: null }, policy, null).sent;
+  // The list of risks always has this warning. If the visitor's own examples are at stake, the main text has it too.
   const warnings = own ? [OTHER_VISITORS] : [];
   const text = [intro, ...sentences('summary'), ...warnings, downloads].join(' ');
   const unprotected = [...sentences('unprotected'), OTHER_VISITORS];
@@ -101,6 +100,7 @@ async function describeDownloads(gateway: Gateway, open: readonly RunLine[]): Pr
   const bytes = (await Promise.all(sizes)).reduce((sum, size) => sum + size, 0);
   const megabytes = bytes < MEGABYTE ? 'less than 1' : Math.round(bytes / MEGABYTE);
   const size = bytes > 0 ? ` (${megabytes} MB)` : '';
+  // A run that `has_visitors` learns only from their own examples. It is offered only if it is the single open run.
   const more = open[0]?.has_visitors ? 'what it learns in each round' : 'the examples of each task';
   return `It downloads a training engine (4 to 11 MB), the model${size}, and ${more}.`;
 }

@@ -1,16 +1,8 @@
 """Score a model on a site's held-out rows with differential privacy.
 
-The site calls ``bounded_scores``, adds Gaussian noise with the standard deviation ``noise``, and sends the result of
-``scores_in``. One row changes the vector of sums by an L2 norm of at most 1. The vector has one of two layouts:
-
-- For classes: the wrong and right predictions, and then for each AUC the wrongly and rightly ordered pairs. A *pair* is
-  a *case*, which is a row of the class, and a row of another class. The AUC is the share of rightly ordered pairs.
-- For a *quantity*, which is a numeric label: the count, and the sums of the labels, their squares, the absolute errors
-  and their squares. Labels are measured from the predictor's ``centre`` in units of its ``reach``. Labels and errors
-  are cut off at a magnitude of 1.
-
-The ``Predictor`` is the model, and the ``Study`` describes its variables. ``study.label.levels`` lists the classes, and
-is empty for a quantity. The model has one *output* for a quantity, and otherwise one fewer than there are classes.
+A site is an institution that keeps its rows. It calls ``bounded_scores`` for a vector of sums, which one row changes by
+an L2 norm of at most 1. It adds Gaussian noise to that vector, and ``scores_in`` derives the scores that it sends.
+A classifier gets its accuracy and AUC. A model of a *quantity*, which is a numeric label, gets what R² follows from.
 """
 
 from __future__ import annotations
@@ -30,9 +22,9 @@ from fedbus.agents.core.schemas.real_users import ScoreSums
 
 _HITS_WEIGHT = 0.35
 _PAIRS_WEIGHT = math.sqrt(1 - _HITS_WEIGHT**2)
-"""The weights of the predictions and of the pairs. Their squares add up to 1, which keeps the bound of the norm."""
+"""The weights of the sums for the accuracy and for the AUC. Their squares add up to 1, which keeps the norm's bound."""
 _QUANTITY_WEIGHTS = np.sqrt([0.06, 0.06, 0.35, 0.08, 0.45])
-"""The weights of a quantity's five sums. The two sums of squares get the most, because R² rests on them."""
+"""The weights of the sums in ``_quantity_sums``. Their squares add up to 1. R² rests on the two heaviest."""
 _FEWEST_CASES = 6
 """Fewest rows of a class that gets an AUC, in deviations of the noise. That AUC then has a noise of about 0.13."""
 _NOISIEST_R2 = 0.13
@@ -42,19 +34,24 @@ _FEWEST_ROWS = 20
 
 
 def bounded_scores(predictor: Predictor, rows: Rows) -> Floats:
-    """Return the sums of labelled rows, still without noise."""
+    """Return the sums that score a model (``predictor``) on labelled rows, still without noise."""
     parts = [outputs_of(predictor, features_of(predictor, part)) for part in in_blocks(rows)]
     outputs = np.hstack(parts)
+    # ``outputs`` are the linear predictors [outputs, rows]. A quantity has only one, and no classes (``levels``).
     return _class_sums(outputs, rows) if rows.study.label.levels else _quantity_sums(outputs[0], predictor, rows)
 
 
 def _ranked_classes(study: Study) -> range:
     """Return the classes that get an AUC. Of only two classes, the second is enough, because their AUCs are equal."""
+    # A classifier has one output fewer than classes.
     return range(1, 2) if study.outputs == 1 else range(len(study.label.levels))
 
 
 def _class_sums(outputs: Floats, rows: Rows) -> Floats:
-    """Return the vector for classes. A row affects the pairs of all k AUCs, so these are divided by √k."""
+    """Return the numbers of wrong and right predictions, and then the two numbers of ``_pairs`` for each AUC.
+
+    All are weighted. A row affects the pairs of all k AUCs, so these are also divided by √k.
+    """
     probabilities = probabilities_of(outputs)
     is_right = probabilities.argmax(axis=0) == rows.labels
     hits = np.bincount(is_right, minlength=2)  # [wrong, right]
@@ -63,7 +60,10 @@ def _class_sums(outputs: Floats, rows: Rows) -> Floats:
 
 
 def _pairs(probabilities: Floats, is_case: NDArray[np.bool]) -> Floats:
-    """Return the pairs of a case and another row that are in the wrong and in the right order, divided by the rows.
+    """Return the numbers of pairs in the wrong and in the right order, divided by the number of rows.
+
+    A pair consists of a *case*, which is a row of the class, and a row of another class. Its order is right if the case
+    has the higher probability. The AUC is the share of such pairs.
 
     The division bounds the effect of one row. If a new row's group (cases or others) has the share q of the rows, its
     pairs add at most 1 - q to the two numbers together. The larger divisor takes at most q (1 - q) away.
@@ -76,7 +76,11 @@ def _pairs(probabilities: Floats, is_case: NDArray[np.bool]) -> Floats:
 
 
 def _quantity_sums(estimates: Floats, predictor: Predictor, rows: Rows) -> Floats:
-    """Return the vector for a quantity. The model's ``estimates`` are already centred and scaled."""
+    """Return the weighted count, and sums of the labels, their squares, the absolute errors and their squares.
+
+    Labels are measured from ``predictor.centre`` in units of ``predictor.reach``, as the ``estimates`` already are.
+    Labels and errors are cut off at a magnitude of 1, which bounds the effect of one row.
+    """
     labels = (rows.labels - predictor.centre) / predictor.reach
     errors = np.abs(labels - estimates).clip(max=1)
     labels = labels.clip(-1, 1)
@@ -85,7 +89,10 @@ def _quantity_sums(estimates: Floats, predictor: Predictor, rows: Rows) -> Float
 
 
 def scores_in(sums: Floats, noise: float, predictor: Predictor, study: Study) -> ScoreSums | None:
-    """Return the means in the result of ``bounded_scores``, or None if it has too few rows for this noise."""
+    """Return the scores as named means over the rows, or None if they would be mostly noise.
+
+    ``sums`` is the result of ``bounded_scores`` with noise, and ``noise`` is the standard deviation on each sum.
+    """
     rows = _rows_in(sums, study)
     if rows < max(_FEWEST_ROWS * noise, 1):
         return None
@@ -132,7 +139,8 @@ def _quantity_means(sums: Floats, noise: float, predictor: Predictor, study: Stu
     noise_of_r2 = math.hypot(noise_of_loss, noise_of_variance * squared_error / variance) / variance
     if noise_of_r2 > _NOISIEST_R2:
         return {}
-    # The scores give the label in the schema's standard deviations, but the mean error in the label's own unit.
+    # Convert from units of ``reach`` to those that all scores use. The mean error has the label's own unit. The other
+    # means are in units of ``spread``, the label's standard deviation according to the run's schema.
     in_spreads = predictor.reach / study.label.spread
     return {
         "loss": squared_error * in_spreads**2,

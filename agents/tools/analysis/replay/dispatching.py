@@ -1,15 +1,7 @@
 """Replay the dispatcher, which starts and plans rounds, assigns their tasks, and ends the run.
 
-``check`` compares a recorded event with what the dispatcher's rules decide after the earlier ones. It also returns the
-event that the rules give in its place. That is the recorded event if the replay cannot tell, and None or a reason if
-the rules give no such event. A round fails with ``went_back`` if the operator returns to an earlier model.
-
-``RunState`` is what the dispatcher knows of a run, and ``fold`` applies an event to it. A ``DryRun`` executes the real
-dispatcher's code on that state, but collects its ``events`` and the tasks' settings (``spec``) instead of publishing
-them. It has all objects in memory, so ``without_waiting`` can run its coroutines without an event loop.
-
-``outcome`` collects the differences. ``outcome.expect`` counts a checked event, and adds a difference unless it equals
-the expected value. A reason or None therefore always counts as a difference.
+A replay checks a recorded run. It compares each event of the dispatcher with what the dispatcher's rules decide after
+the earlier events. In each round, the order is: the request (``RoundStarted``), the plan, and a task for each user.
 """
 
 from __future__ import annotations
@@ -48,19 +40,26 @@ class DispatcherReplay:
     def __init__(self, started: RunStarted, objects: Objects) -> None:
         self.state = RunState(started)
         self._objects = objects
+        # A ``DryRun`` executes the real dispatcher's code, but collects its ``events`` instead of publishing them.
         self._driver = DryRun(RecordedStore(objects))
         self._tasks: dict[tuple[int, str], TaskAssigned] = {}
+        """The tasks that the dispatcher would have assigned so far, by round and user."""
 
     def check(self, stored: Stored, outcome: Replay) -> EventOrReason:
         """If the dispatcher published this event, repeat its decision, and add any difference to ``outcome``.
 
         Call this for every event of the run in order, because it also applies the event to ``state``.
+
+        Returns:
+            The event that the rules give in its place, or the recorded one if the replay cannot tell. If the rules give
+            no such event, the result is None or a reason, which ``outcome.expect`` counts as a difference.
         """
         data = stored.event.data
         expected: EventOrReason = data
         if isinstance(data, RoundFailed) and data.code == "went_back":
-            # The operator's request for the next round must name an earlier model, or contributions to remove
-            # (``without``). Check only that, because this round's model can arrive while the dispatcher decides.
+            # The dispatcher ends a round with this code if the operator has requested the next one from an earlier
+            # model, or ``without`` some contributions. Check only that such a request exists, because this round's
+            # model can arrive while the dispatcher decides.
             following = self.state.rounds.get(data.round + 1)
             request = following.started if following else None
             if not (request and (request.base_model or request.without)):
@@ -105,11 +104,13 @@ class DispatcherReplay:
                 # The dispatcher fails only rounds that it cannot plan. Later failures are the aggregator's.
                 return data.round not in self.state.rounds or self.state.rounds[data.round].planned is None
             case _:
+                # A checkpoint lists all open runs, so it does not follow from the events of this one.
                 return DISPATCHER in data.PUBLISHERS and not isinstance(data, OpenRunsCheckpoint)
 
     def _decide(self) -> list[Payload]:
         """Return the events of the dispatcher's next action."""
         self._driver.events = []
+        # All objects are in memory, so the coroutine never suspends and needs no event loop.
         without_waiting(self._driver.dispatch(self.state))
         return self._driver.events
 
@@ -136,6 +137,7 @@ class DispatcherReplay:
             bound = expected.largest_value if data.largest_value else data.largest_value
             return expected.model_copy(update={"spec": data.spec, "deadline": data.deadline, "largest_value": bound})
         if isinstance(data, RunFinished) and data.reason and self.state.started.config.sites:
+            # The run may have stopped early under the rules of an older fedbus.
             return self._end_as_released(data) or expected
         return expected
 
@@ -153,6 +155,7 @@ class DispatcherReplay:
     def _check_spec(self, plan: RoundPlanned, sequence: int, outcome: Replay) -> None:
         """Compare the settings of a round's tasks, if the recording has the object to which the plan refers."""
         body = self._objects.get(plan.spec.sha256)
+        # The dry run has kept the settings of the round that it has just planned.
         expected = self._driver.spec
         if body is None or expected is None:
             return

@@ -1,14 +1,7 @@
 """Format a report's table of rounds, for the terminal (``summary_table``) and for notebooks (``model_rows``).
 
-Each model has its main measure and its loss. A *further* column shows the *criterion* that selects the best round, if
-that is another measure. ``Criterion()`` is the default one: accuracy or R².
-
-A *protected* run masks its updates. Its report has ``privacy``, and lacks the figures of single users
-(``has_user_figures``), such as their accuracy and the number of examples that they trained on.
-
-The *base* model is the one before round 1, and counts as round 0. ``own_by_round`` is each model's accuracy on the
-users' training examples. ``backdoor`` is the success rate of a simulated attack. ``NONE`` is the text of a cell without
-a value.
+Each row has a model's main measure (accuracy or R²) and its loss. The *base* model is the one before round 1, and
+counts as round 0. ``NONE`` is the text of a cell without a value.
 """
 
 from __future__ import annotations
@@ -32,7 +25,7 @@ from fedbus.agents.tools.analysis.terminal_tables import ruled_table
 from fedbus.agents.tools.analysis.text_tables import NONE
 
 FURTHER_WIDTH = 12
-"""Width of the column with a further criterion. Its heading breaks into lines."""
+"""Width of the column that ``_further`` chooses. Its heading breaks into lines."""
 
 
 def summary_table(report: RunReport, *, note: str = "") -> Table:
@@ -45,10 +38,13 @@ def summary_table(report: RunReport, *, note: str = "") -> Table:
     # Sites ("real users") and website visitors keep their examples, so their table pools the scores that they report.
     if report.real_users or report.visitors:
         pooled = pooled_table(report)
+        # ">" aligns the cells to the right.
         return ruled_table(pooled.headings, pooled.rows, ">", title=title, title_justify="left", caption=total)
+    # The table starts without headings, because each column needs its own layout.
     table = ruled_table((), title=title, title_justify="left", padding=0)
     table.add_column("round", no_wrap=True)
     metric = metric_of(report.kind)
+    # Only a run with a simulated backdoor attack measures that attack's success rate.
     has_backdoor = report.base is not None and report.base.backdoor is not None
     for heading in _metric_columns(report).headings:
         if metric.is_percentage:
@@ -63,6 +59,7 @@ def summary_table(report: RunReport, *, note: str = "") -> Table:
         table.add_column("backdoor", justify="right")
     for heading in (*_last_headings(report), "time"):
         table.add_column(heading, justify="right")
+    # ``model_rows`` names a row "round 3", but this table has that word in its heading.
     for name, *cells in model_rows(report, duration, with_backdoor=has_backdoor):
         table.add_row(name.removeprefix("round "), *cells)
     # Without a batch size, a training step consists of one example and its augmented copies.
@@ -83,10 +80,13 @@ def model_headings(report: RunReport) -> tuple[str, ...]:
 
 def _metric_columns(report: RunReport) -> MetricColumns:
     """Return the columns of the main measure, such as the accuracy on the users' own and on held-out examples."""
+    # ``kind`` is the task type. ``has_user_figures`` is false if updates are masked. They then report neither the
+    # accuracy on the user's own examples nor the number of trained ones.
     return MetricColumns(report.kind, report.has_user_figures)
 
 
 def _last_headings(report: RunReport) -> tuple[str, ...]:
+    """Return the headings from the loss on. Only a run with masked updates has ``privacy``."""
     return "loss", "ε" if report.privacy else "trained", "updates"
 
 
@@ -110,9 +110,10 @@ def _further_headings(report: RunReport) -> list[str]:
 def model_rows(report: RunReport, time_text: Callable[[float], str], *, with_backdoor: bool = False) -> list[list[str]]:
     """Return a row for the base model and for each round: its name, its scores, examples, updates and duration.
 
-    A protected run has the ε so far in place of the examples.
+    The cells follow the order of ``model_headings``. A run with masked updates has its ε so far in place of examples.
     """
     metric = metric_of(report.kind)
+    # This is each model's accuracy on the users' training examples.
     own_accuracy = report.own_by_round
     further = _further(report)
     best_by = Criterion.parse(report.best_by)
@@ -127,6 +128,7 @@ def model_rows(report: RunReport, time_text: Callable[[float], str], *, with_bac
         return BEST_MARK + text if is_best else text
 
     def scores(number: int, model: ModelFigures) -> list[str]:
+        # A criterion is a measure by which models are compared. The default one is the accuracy or R².
         held_out = cell(Criterion(), number, model)
         cells = list(_metric_columns(report).cells(own_accuracy.get(number), held_out, model.mean_absolute_error))
         if further:

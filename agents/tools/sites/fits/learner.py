@@ -1,15 +1,8 @@
 """Do a site's work in a fit: a linear or additive model of a table, which the coordinator solves from sums.
 
-Each round is a step of Newton's method. The coordinator's model arrives as JSON in place of parameters, and the site
-answers with the gradient and the Hessian over its rows. The *study* describes the columns and the label. It has an
-``event`` if the model is one of survival times.
-
-The linear model *is for estimates*, such as odds ratios, so its sums include the held-out rows. The additive model is
-for predictions, and uses only the training rows.
-
-A *site* is an institution that keeps its rows. Its ``--min-count`` is the fewest rows on which anything that it sends
-may rest. ``FitLearner`` computes the sums and scores. ``FitParticipant`` wraps them in the site's messages, and the
-site calls its ``evaluate`` for each published model.
+A *site* is an institution that keeps its rows. Each round is a step of Newton's method: the site answers the current
+model with the gradient and the Hessian over its rows, and then scores the next model on its held-out rows. This ends
+with a model that ``has_converged``. ``FitLearner`` computes sums and scores, and ``FitParticipant`` builds messages.
 """
 
 from __future__ import annotations
@@ -51,7 +44,10 @@ log = logging.getLogger(__name__)
 
 
 def checked_model(parameters: Vector, name: FitName, study: Study) -> TableModel:
-    """Return a model of this fit and study. Raise SiteProblemError for any other."""
+    """Parse the coordinator's model, which arrives as JSON in the bytes of ``parameters``.
+
+    Raise SiteProblemError unless it has this ``name`` and ``study``, the description of the columns and the label.
+    """
     try:
         model = read_model(parameters.tobytes())
     except ValidationError as error:
@@ -66,9 +62,11 @@ class FitLearner:
     """A ``SiteLearner`` that sends sums. It runs nothing from the coordinator, whose models are only numbers.
 
     Attributes:
-        rows: the site's rows, after ``--min-count`` has merged rare values and removed rare classes.
-            They are divided into ``training`` and ``held_out``, and ``used`` are those that go into the sums.
+        rows: the site's rows, divided into ``training`` and ``held_out``. Values and classes with fewer rows than
+            ``--min-count`` are merged or removed. ``rows.used`` go into the sums. For the additive model, these are
+            the training rows. The linear model ``is_for_estimates``, such as odds ratios, and uses all rows.
         owner: computes the sums of each step, unless they would single out a few rows.
+        sizes: the numbers of used and of held-out rows, which the site reports when it joins.
     """
 
     def __init__(self, setup: SiteSetup, run: SiteRun, name: FitName) -> None:
@@ -83,6 +81,7 @@ class FitLearner:
         self._fit.start(self._study)
         all_rows, training_count = read_rows(setup, run, self._study)
         self.rows = guarded_rows(all_rows, training_count, self._fit, setup.min_count)
+        # ``has_grids`` adds a histogram of each numeric input, which the additive model needs for its curves.
         self.owner = GuardedOwner(self.rows, run, setup.min_count, has_grids=self._fit.has_curves)
         self.sizes = len(self.rows.used), len(self.rows.held_out)
         if shortage := self.rows.shortage:
@@ -101,7 +100,7 @@ class FitLearner:
         return self.owner.sends_sums and self._run.site not in model.absent
 
     def train(self, parameters: Vector, task: LocalTask) -> Trained:
-        """Return the site's sums for a model."""
+        """Return the site's gradient and Hessian at a model, together with the counts and moments of its columns."""
         # This refuses a model of another study.
         self.model_in(parameters)
         try:
@@ -127,9 +126,10 @@ class FitLearner:
         if not model.has_converged and len(rows) > 2 * _ROWS_FOR_PROGRESS:
             rows = rows[:: len(rows) // _ROWS_FOR_PROGRESS]
         has_seen_held_out = self._fit.is_for_estimates and self.is_included_in(model)
-        # The first models have taken no step yet. Later ones have terms (``basis``), and the coefficients from which
-        # their last step began (``origin``). These give the sums that the site has sent for that step.
+        # ``origin`` has the coefficients from which the model's last step began, and ``basis`` its design columns. A
+        # model that lacks one of them has taken no step yet, so there is no influence to remove.
         if has_seen_held_out and model.basis and model.origin:
+            # Compute again the derivatives that the site has sent for that step.
             sent, _ = self.owner.step(model.basis, model.origin.coefficients)
             model = without_held_out(model, self.rows.training, rows, sent)
         sums = self.sums_of(model, rows)
@@ -142,6 +142,7 @@ class FitLearner:
         if len(rows) < 2 or not len(self.rows.training):
             return None
         predictors = model.predictors(rows)  # The linear predictors [outputs, rows].
+        # Only a study of survival times has an ``event`` column.
         if self._study.event is None:
             return score_sums(self._manifest, rows, predictors)
         # A survival model has one predictor, the log-hazard, and its score is the concordance index.
@@ -184,6 +185,8 @@ class FitParticipant(Participant):
 
         The coordinator got that description with the site's first sums. With secure aggregation, it saw only the total
         of all sites, so the site's own description must not leave.
+
+        ``number`` is the round, and ``check`` raises an error once the result is no longer needed.
         """
         measured = super().evaluate(number, model, check)
         fitted = self.learner.model_in(self.parameters(model))

@@ -2,12 +2,10 @@
 
 A site is an institution that keeps its rows, and a *fit* is a model that the coordinator solves from sums over them. A
 private fit has ``ROUNDS`` stages, one in each round, and each gets a share of the run's privacy cost. The site computes
-bounded sums over its rows, and ``Releases`` adds the noise and pays for it from the site's budget (``--epsilon``). With
-secure aggregation, ``fit.sharing`` sites add the noise together, so that each adds only a part.
+bounded sums over its rows, and ``Releases`` adds the noise and pays for it from the site's budget (``--epsilon``).
 
 ``NoisyParticipant`` builds the site's messages. It calls ``NoisyLearner.train`` for each task, and ``evaluate`` for
-each published model. A model arrives as JSON in the bytes of ``parameters``. ``state_of(model)`` contains the number of
-finished stages, and the coefficients so far (``predictor``). ``rows.version`` is a digest of the site's files.
+each published model. Only the model after the last stage gets scores.
 """
 
 from __future__ import annotations
@@ -52,7 +50,8 @@ log = logging.getLogger(__name__)
 class NoisyLearner:
     """A ``SiteLearner`` that adds noise.
 
-    A site without a budget gets one just for this run. It also merges rare values (``--min-count``), as in other runs.
+    A site with a budget relies on the noise alone. A site without one gets a budget just for this run, and also merges
+    the values that fewer than ``--min-count`` rows have, as it does in runs without noise.
     """
 
     # Other learners report their numbers of training and held-out rows here. Exact numbers must not leave this site.
@@ -60,6 +59,7 @@ class NoisyLearner:
 
     def __init__(self, setup: SiteSetup, run: SiteRun) -> None:
         self._setup = setup
+        # This refuses a run whose noise is too weak for the site, or that costs more than its budget has left.
         fit = admitted_fit(setup, run)
         self._fit = fit
         assert run.dataset.table is not None
@@ -68,6 +68,7 @@ class NoisyLearner:
         # site reads its table.
         fit.start(self._study)
         budget = setup.budget or Budget(run.folder, fit.epsilon)
+        # With secure aggregation, ``fit.sharing`` sites each add a part of the noise. With 1, each adds all of it.
         self._releases = Releases(budget, run, fit.epsilon, fit.sharing)
         self.rows = self._all_usable_rows(run) if setup.budget else self._guarded_rows(run)
         self._releases.reserve()  # Set the run's whole cost aside. ``close`` frees what is left of it.
@@ -78,6 +79,7 @@ class NoisyLearner:
         The noise covers the influence of one row. With ``--min-count 10``, a tenth row with some value would also
         change what the nine others add, and so have more influence than that.
         """
+        # ``version`` is a digest of the site's files. The seed decides which rows are held out.
         training, held_out, version = read_divided(self._setup, run, self._study, self._releases.seed)
         # ``exact`` is the same kind of fit without noise.
         are_usable = self._fit.exact.are_usable
@@ -92,11 +94,12 @@ class NoisyLearner:
         return DividedRows(rows.training, rows.held_out)
 
     def model_in(self, parameters: Vector) -> TableModel:
-        """Return a model of the run. Raise SiteProblemError if it is one of another study."""
+        """Parse the model, which is JSON in these bytes. Raise SiteProblemError if it has other variables."""
         return checked_model(parameters, self._fit.exact.name, self._study)
 
     def train(self, parameters: Vector, task: LocalTask) -> Trained:
         """Pay for the site's sums, and return them with noise."""
+        # The model counts its finished stages, which is also the index of the next one.
         stage = state_of(self.model_in(parameters)).stage
         if stage == ROUNDS:
             raise SiteProblemError("many_steps", "the coordinator asks for a step after the last one")
@@ -117,6 +120,7 @@ class NoisyLearner:
         if self._fit.sharing == 1:
             # The answer has the whole noise, so it may be repeated for any task with the same model.
             return spec.base_model.sha256
+        # Each helper has signed the fewest sites in a sum, and by how many rounds an update in it may be late.
         helpers = statements_in(spec)
         fewest_sites = min((helper.min_users for helper in helpers), default=0)
         mixes_rounds = any(helper.max_staleness for helper in helpers)
@@ -134,6 +138,7 @@ class NoisyLearner:
         or "too_noisy" if they would be mostly noise.
         """
         state = state_of(self.model_in(parameters))
+        # ``predictor`` has the coefficients so far, if there are any.
         if state.stage < ROUNDS or state.predictor is None:
             return "last_only"
         if self._setup.keeps_scores:
@@ -168,19 +173,21 @@ class NoisyParticipant(Participant):
 
     def train(self, task: TaskAssigned, spec: TaskSpec, check: Callable[[], None]) -> TaskResult:
         """Return the noisy sums for a task, with constant metrics in place of the measured ones."""
-        # A gateway demands at least one example, and a fit does not use the number.
+        # The gateway demands at least one example, but a fit ignores that number. ``own_examples`` states that the rows
+        # are not the server's, so that no predictions are expected.
         metrics = blank_metrics("native").model_copy(update={"own_examples": True, "trained_images": 1})
         return replace(super().train(task, spec, check), metrics=metrics)
 
     @one_thread()
     def evaluate(self, number: int, model: Ref, check: Callable[[], None]) -> Measured:
-        """Score the last model with noise."""
+        """Return the message on the model of round ``number``, and the score for the site's own log, if it has one."""
         event = UserEvaluated(run=self.run.started.run, round=number, user=self.run.site, model=model.sha256)
         sums = self._held_out_sums(number, model, check)
         if not isinstance(sums, UserSums):
             # The learner has returned the reason why it sends no scores.
             return Measured(SiteEvaluation(event=event.model_copy(update={"problem": sums})))
         score = self._score(sums)
+        # The learner returns a single part, whose number of examples has noise too.
         event = event.model_copy(update={"examples": sums.parts[0].examples, "score": score})
         log.info("%s: the next scores have noise, as the coordinator gets them", self.run.started.run)
         return Measured(SiteEvaluation(event=event, sums=sums), score)

@@ -2,9 +2,7 @@
  * The cards in which a person gives a run's model images from this device, to try the model or to train it.
  *
  * `dashboard.own` keeps two lists: `images` to train on, and `tried` only to classify. A list has its files in
- * `chosen`, and converts them into a `shard`, which is one tensor file with images of the size that the model takes
- * (`target`). `guesses` has for each image its most probable classes, each with its `index` and its probability
- * (`share`).
+ * `chosen`. It converts them in the background into a `shard`, which is one tensor file with all its images.
  */
 import type { JSX } from 'preact';
 import { useMemo } from 'preact/hooks';
@@ -24,22 +22,25 @@ import { MAX_LISTED_CLASSES, OwnTraining } from './training';
 /** Up to this many classes, each gets a card to which images can be added. A model such as ViT has a thousand. */
 const MAX_CARDS = 20;
 
+/** Show both cards. `images` describes the model's input and names its classes. */
 export function OwnImages(props: { run: OpenRun; manifest: Manifest; images: ImageSpec }): JSX.Element {
   const { run, manifest, images } = props;
   const { classes } = images;
   const dashboard = useModel();
   const { own } = dashboard;
+  // The target is the size and the number of channels to which files are converted for this model.
   const target = targetOf(manifest, images);
   const isGrey = target.channels === 1;
   const invertLight = isGrey && own.invertLight;
   const format = JSON.stringify({ ...target, invertLight });
   // Convert while rendering. `useEffect` would run too late: the cards would first give this model the images that were
-  // made for another one. `convertTo` does nothing unless `format` has changed.
+  // made for another one. `convertTo` compares `format` as a text, and does nothing unless that has changed.
   const encode = convertingOnce((file) => toImages([file], target, invertLight));
   for (const list of [own.images, own.tried]) void list.convertTo(format, encode);
   const add = (files: readonly File[], label: string | null = null): void =>
     void readExamples(files, label).then(({ examples, problem }) => own.images.add(examples, problem));
   const converted = useImages(own.images);
+  // Within the card for training, each class can have a small card of its own. Files added there get it as their label.
   const hasCards = classes.length <= MAX_CARDS;
   const invertCheckbox = isGrey && (
     <label>
@@ -92,6 +93,8 @@ function TryPhoto(props: { run: OpenRun; classes: readonly string[]; children?: 
   const { own, tab } = useModel();
   const { tried } = own;
   const images = useImages(tried);
+  // `guesses` has each image's most probable classes, with their `index` and probability (`share`). It is null until
+  // the tab's client (`participation`) has predicted them. Meanwhile the card shows that client's error or `status`.
   const { guesses, status } = useGuesses(run, tried.shard);
   const choose = (files: readonly File[]): void =>
     void readExamples(files, null).then(({ examples, problem }) => tried.replace(examples, problem));
@@ -143,7 +146,7 @@ function convertingOnce(convert: (file: File) => Promise<Images>): Encode<File> 
 
 /**
  * Return the files as examples of the class `label`, or with null as unsorted ones. `problem` names the files that the
- * browser cannot read as images.
+ * browser cannot read as images. An example with a label was added to the card of its class, and is shown there.
  */
 async function readExamples(files: readonly File[], label: string | null) {
   const unreadable: string[] = [];

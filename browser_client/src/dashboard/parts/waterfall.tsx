@@ -1,11 +1,8 @@
 /**
  * Draws the tasks of a round as bars on a shared time axis.
  *
- * A task is to train on one user's examples, and a client does that work. Its times, such as `submitted_at`, are ISO
- * texts, or null before they have happened. `predict_s` and `train_s` are the seconds that the client has reported.
- * `round.refused` counts published updates that were not used, and `round.rejections` the events `update.rejected`.
- *
- * `round.has.user_figures` is false if updates are masked. They then report no times, so a bar has only one part.
+ * A task is to train on one user's examples, and a client does that work. It begins at `assigned_at`, and ends with an
+ * update (`submitted_at`) or a rejection (`refused_at`). These times are ISO texts, or null before they have happened.
  */
 import type { JSX } from 'preact';
 import { useMemo, useState } from 'preact/hooks';
@@ -35,7 +32,7 @@ function lateness(task: TaskView, round: RoundView): number {
   return round.ended_at === null ? Infinity : -1;
 }
 
-/** The sort key of each order, largest first. */
+/** The sort key of each order, largest first. The names are the menu's texts, and `Waterfall` hides one by its name. */
 const ORDERS = {
   'latest update first': lateness,
   'order of assignment': () => 0,
@@ -57,13 +54,14 @@ function sorted(round: RoundView, order: Order): readonly TaskView[] {
  *
  * Clients report how long they predicted and trained only with the update. Until it arrives, the whole task is drawn as
  * waiting, even while a client works on it. Afterwards, both times are counted back from the arrival of the update.
- * `version` must change whenever the round changes.
+ * Masked updates report no such times (`has.user_figures` is false), so their bars have only one part.
  */
 export function Waterfall({ round, version, now }: { round: RoundView; version: number; now: number }): JSX.Element {
   const run = useRunName();
   const [order, setOrder] = useState<Order>('latest update first');
   const from = Date.parse(round.planned_at ?? round.started_at ?? '');
   const to = round.ended_at === null ? Math.max(now, from + SHORTEST_AXIS_MS) : Date.parse(round.ended_at);
+  // Events change `round` in place. So the memo depends on its number, and on `version`, which changes with each event.
   const tasks = useMemo(() => sorted(round, order), [round.round, version, order]);
   return (
     <>
@@ -84,6 +82,7 @@ export function Waterfall({ round, version, now }: { round: RoundView; version: 
           </li>
           {hasUserPredictions(round.has) && <li data-part="predicted">predicting</li>}
           {round.has.user_figures && <li data-part="trained">training</li>}
+          {/* `refused` counts stored updates that were not used, and `rejections` the events `update.rejected`. */}
           {round.refused + round.rejections > 0 && <li data-part="refused">rejected</li>}
         </ul>
       </div>
@@ -116,10 +115,12 @@ function Timeline(props: { task: TaskView; from: number; to: number; round: Roun
   };
   const assigned = Date.parse(task.assigned_at ?? '') || from;
   const submitted = task.submitted_at === null ? null : Date.parse(task.submitted_at);
+  // This is the update's arrival minus the reported seconds, but not before the assignment. Null without an update.
   const computingStart = computationStart(task);
   // A rejection ends the bar, unless the task also has an update.
   const rejected = submitted === null && task.refused_at !== null ? Date.parse(task.refused_at) : null;
   const trainingStart = submitted === null ? to : submitted - 1000 * task.train_s;
+  /** Draw a segment of the bar. The style sheet colours it by its name, as in the legend. */
   const part = (name: string, start: number, end: number): JSX.Element => (
     <i
       data-part={name}

@@ -1,12 +1,8 @@
 /**
  * Chooses the columns for the table of a run's rounds, by what the run has measured.
  *
- * A run learns from simulated users, whose examples are on the server (`has.labels`), from sites that keep their data,
- * or from the visitors of a website. `view.has` has flags for what the run has, and `view.kind` is its task type.
- *
- * A round's `score` is the evaluation of its model on held-out examples, and `round.users` its number of expected
- * updates. "Own" examples are those that the users train on. A criterion is the key of a measure, such as `f1`, and
- * `best_by` is the one that selects the best round.
+ * A run learns from simulated users, from sites (institutions that keep their data), or from the visitors of a website.
+ * The flags in `view.has` follow from the run's settings, and `view.kind` is its task type, such as regression.
  */
 import type { JSX } from 'preact';
 import { scoredRounds } from '../../runs/best';
@@ -39,10 +35,12 @@ const textColumn = (heading: ColumnHeading, textOf: (round: RoundView) => string
   cell: (round) => <td>{textOf(round)}</td>,
 });
 
-/** Yield the columns that say how good a round's model is. */
+/** Yield the columns that say how good a round's model is. A round's `score` is its result on held-out examples. */
 function* scoreColumns(view: RunView): Generator<RoundColumn> {
+  // A criterion is the key of a measure, such as `f1`. The one in `best_by` selects the best round. `valueIn` needs
+  // it, because a score has a value for a single class only if `best_by` names that class.
   const { has, kind, best_by } = view;
-  // Without held-out examples on the server, there are scores only once sites have scored the base model.
+  // Without held-out examples on the server, there are scores only once sites have scored the untrained model (`base`).
   const isScored = has.held_out || view.base !== null;
   const reported: readonly string[] = isScored ? reportedCriteria(view) : [];
   const decimalColumn = (heading: string, criterion: string): RoundColumn =>
@@ -57,7 +55,7 @@ function* scoreColumns(view: RunView): Generator<RoundColumn> {
   }
   if (reported.includes('accuracy')) yield accuracyColumn(view);
   if (measuresOwn(view)) yield ownAccuracyColumn(view);
-  // `quantity` means that the model estimates a number instead of a class.
+  // `quantity` means that the model estimates a number. A run with visitors may have no evaluations at all.
   if (has.quantity && hasEvaluations(has)) {
     const title = 'Mean absolute error on held-out examples, in the unit of the label';
     yield textColumn({ text: 'Mean error', title }, ({ score }) => errorText(score?.mean_absolute_error));
@@ -86,11 +84,13 @@ function* workColumns(view: RunView, shown: readonly RoundView[]): Generator<Rou
       });
     }
   }
+  // `round.users` is the number of expected updates.
   yield textColumn('Updates', (round) => (round.users === 0 ? NONE : `${countedUpdates(round)} / ${round.users}`));
   if (shown.some((round) => rejectedTasks(round).length > 0)) yield { heading: 'Rejected', cell: rejectedCell };
-  // Masked updates report no numbers of examples (`user_figures`). Runs with visitors (`places`) have the counts above
-  // instead, and a regression (`coefficients`) sums up rows without training on them.
+  // Three kinds of run have no such column. Masked updates report no numbers of examples, so `user_figures` is false.
+  // A run with visitors (`places`) has the counts above instead. A regression (`coefficients`) only sums up rows.
   if (has.user_figures && !has.places && !has.coefficients) {
+    // The server has the `labels` only of simulated users.
     const title = has.labels ? 'Examples that training processed, including augmented copies' : 'Examples of the sites';
     yield textColumn({ text: 'Trained on', title }, (round) => counted(round.trained_images));
   }
@@ -108,6 +108,7 @@ function accuracyColumn(view: RunView): RoundColumn {
     if (round.failed && !round.isDropped) return 'failed';
     return metric.text(round.score?.accuracy ?? null);
   };
+  // The next column can have the accuracy on the users' own examples, so this heading names the held-out ones.
   if (!view.has.classes || !view.has.held_out) return textColumn(capital(metric.name), textOf);
   const things = thingsOf(view.kind);
   const text = (
@@ -118,6 +119,7 @@ function accuracyColumn(view: RunView): RoundColumn {
   return textColumn({ text, title: `Accuracy on held-out ${things}` }, textOf);
 }
 
+/** Return the column with the accuracy on the examples that the users train on. */
 function ownAccuracyColumn(view: RunView): RoundColumn {
   const accuracies = ownAccuracyByRound(view);
   const things = thingsOf(view.kind);

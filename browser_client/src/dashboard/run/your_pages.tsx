@@ -2,8 +2,8 @@
  * The card "Your pages", in which the owner of a website controls the model that its visitors get. It names that model,
  * offers to go back to an earlier one, and has the code that embeds it. runs/model_choice.ts decides on the model.
  *
- * A model is named by its round, and round 0 is the model before training. An answer is an example that a visitor has
- * labelled. A new model is "held back" from pages if it is clearly worse, or could not be measured.
+ * A model is named by its round, and round 0 is the model before training. Pages get each new model, unless it is "held
+ * back" because it is clearly worse or could not be measured. Training continues from the newest model even then.
  */
 import type { JSX } from 'preact';
 import { useMemo, useState } from 'preact/hooks';
@@ -23,21 +23,24 @@ export function YourPages({ run }: { run: OpenRun }): JSX.Element {
   const { view, version, isLive } = run.playback;
   // `choice.round` is the model that pages get. `totals` has an entry for each visitor who has sent an update.
   const { choice, totals } = view.visitors!;
+  // `commands` sends requests to the gateway. Unless `isAllowed`, the card names a terminal command instead.
   const commands = useCommands(run);
   // The embed code starts unfolded if there is no visitor yet. The state keeps that first value, so that the code does
   // not fold when a visitor comes, because the token in it is shown only once.
   const [isNew] = useState(totals.size === 0);
-  // `parent` is the model that this one continues. `head` is null unless its last layer was solved from sums of
-  // answers.
+  // `parent` is the round of the model that this one continues. `head` counts the examples from whose summed features
+  // its last layer was solved, and is null for a model that was trained in steps.
   const { head, parent } = choice.models.get(choice.round)!;
   // The run can be changed only if it comes from a gateway, is not being replayed, and has not ended.
   const isOpen = run.feed !== null && isLive && view.finished_at === null;
-  // Training continues from the newest model even if that is held back. Going back then means returning to the model
-  // that pages have, and otherwise to its parent. `safeRound` goes further back if pages never had that model, or if it
-  // contains answers that the owner has removed.
+  // The explanation is empty unless the newest model is held back.
   const isHeldBack = heldBackText(view) !== '';
+  // If it is held back, going back returns the training to the model that pages have, and otherwise to that model's
+  // parent. `safeRound` goes further back if pages never had that model, or if it contains examples that were removed.
+  // Events change `view` in place, so the memo also depends on `version`, which counts these changes.
   const previous = useMemo(() => safeRound(view, isHeldBack ? choice.round : parent), [view, version]);
   const canGoBack = isHeldBack || choice.round > 0;
+  // The set leaves a single button if the previous model is that of round 0.
   const targets = new Set(canGoBack ? [previous, 0] : []);
   const buttons = commands.isAllowed && (
     <div class="tools">
@@ -50,7 +53,7 @@ export function YourPages({ run }: { run: OpenRun }): JSX.Element {
   );
   return (
     <Card title="Your pages" id="visitors" aside={buttons}>
-      {/* This is the outcome of the last command, not an answer of a visitor. */}
+      {/* This shows the gateway's reply to the last command. */}
       <CommandResponse commands={commands} />
       <p>
         Pages get <b>{modelName(choice.round)}</b>. {head !== null && basisText(head)}
@@ -78,7 +81,10 @@ export function YourPages({ run }: { run: OpenRun }): JSX.Element {
   );
 }
 
-/** Say how many answers of visitors, and how many trusted examples of the owner, a model was solved from. */
+/**
+ * Say what a model was solved from. Answers are examples that visitors have labelled, and trusted examples come from
+ * the owner. `doubted` counts the answers that were left out.
+ */
 function basisText({ answers, trusted, doubted }: HeadCounts): string {
   const ofOwner = trusted > 0 ? ` and ${quantity(trusted, 'trusted examples')}` : '';
   const basis = `It rests on ${quantity(answers, 'answers')}${ofOwner}.`;

@@ -38,15 +38,19 @@ export function start(root: HTMLElement): void {
   render(<Page api={api} />, root);
 }
 
+/**
+ * Choose the screen. A lesson begins with `Setup`, where the teacher names the things that the model will tell apart.
+ * Its steps follow. Ending the lesson deletes its data, and `Receipt` lists them. A new lesson can then be set up.
+ */
 function Page({ api }: { api: GatewayApi }): JSX.Element {
-  // `view` is the lesson's state on the server. In the step "cheat", some phones sabotage the training. `since` is the
-  // first round of the present saboteurs, which the page notes when the cheating is switched on.
+  // `view` is the lesson's state on the server. `since` is the index in `view.rounds` from which the present saboteurs
+  // take part. The page notes it whenever the cheating is switched on.
   const [{ view, since }, setFollowed] = useState({ view: null as TeacherView | null, since: 0 });
   // `failure` says why the state cannot be loaded, and `refusal` why the teacher's last command has failed.
   const [failure, setFailure] = useState<GatewayError | null>(null);
   const [refusal, setRefusal] = useState('');
-  // The page follows the lesson's step, unless the teacher is naming the things that the model will tell apart, or has
-  // just ended the lesson.
+  // While `following`, the server's state decides the screen. `naming` shows the setup although the server still has a
+  // lesson. `ending` lasts from the teacher's command to end the lesson until the server reports the deletion as done.
   const [mode, setMode] = useState<'following' | 'naming' | 'ending'>('following');
   useEffect(() => {
     const onView = (next: TeacherView): void => {
@@ -62,6 +66,7 @@ function Page({ api }: { api: GatewayApi }): JSX.Element {
     if (api.token !== '') void follow('lesson', api.token, TeacherView, { onView, onError: setFailure });
   }, []);
 
+  // These codes mean that the server does not accept the token.
   if (api.token === '' || REFUSAL_CODES.includes(failure?.code ?? '')) {
     return (
       <Screen step="locked" title="This page needs the teacher’s link">
@@ -124,6 +129,7 @@ function Step(props: Lesson & { onRename: () => void; onEnded: () => void }): JS
   // button without orders is disabled. `next` is null in the last step, which has buttons of its own.
   const { title, say, next, others } = guideOf(view, props.since);
   const Content = SCREENS[step];
+  // The main button is recognised by its label. Its key stays the same, so that it keeps the focus when that changes.
   const button = ({ label, orders }: Action): JSX.Element => (
     <button
       key={label === next?.label ? 'next' : label}
@@ -164,6 +170,7 @@ function Step(props: Lesson & { onRename: () => void; onEnded: () => void }): JS
         <Content {...props} />
       </main>
       <footer>
+        {/* `obstacleOf` says what keeps phones or the whole class from training, if anything. */}
         <Problem>{props.problem || obstacleOf(view)}</Problem>
         <p class="say" role="status">
           <b>Say</b> <span>{say}</span>

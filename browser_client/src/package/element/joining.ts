@@ -3,10 +3,6 @@
  * shows the offer, and after the consent the phase and progress of a `Client`.
  *
  * The offer is the text that says what the device would download and send, and what is not protected.
- *
- * The `Host` is the element: the view fills its `box`, passes states to the page with `report`, and ends when `signal`
- * aborts. `text(key, values)` returns a phrase, in the website's own words or in English. `h(tag, part, properties,
- * ...children)` creates a node, which styles select by its part. `say` sets a node's text, or hides it without one.
  */
 import { Client, type ClientState, type Device, FedbusError, type Offer, type Phase } from '../client';
 import { CORRECTING, ERRORS, JOINING } from '../words/english';
@@ -26,7 +22,10 @@ interface Keys {
   readonly stop?: Key;
 }
 
-/** Screen readers read each new status, so it stays the same from task to task. */
+/**
+ * The keys of all phases in which the client works. Screen readers read each new status, so it stays the same from task
+ * to task. `onMainButton` recognises these phases by the identity of this object.
+ */
 const TAKING_PART: Keys = { status: 'takingPart', main: 'pause', stop: 'stop' };
 /**
  * What to show in each phase of the client. It begins `idle`, and is `asking` while it fetches and presents the offer.
@@ -46,11 +45,14 @@ const KEYS: Readonly<Record<Phase, Keys>> = {
 };
 
 /**
- * Show the view in the host's box. The run may turn out to learn from the visitors' own examples, which needs another
- * view. This one then ends and calls `onVisitors`.
+ * Show the view in the `box` of the host element, and `report` each state to the page, until its `signal` aborts.
+ *
+ * The run may turn out to learn from the visitors' own examples, which needs another view. This one then ends and calls
+ * `onVisitors`.
  */
 export function joining(host: Host<ClientState>, onVisitors: () => void): void {
   const { box, gateway, attribute, report, signal } = host;
+  // `text(key, values)` returns a phrase, in the website's own words or in English.
   const { text } = wordingFor(host, WORDS);
   const token = attribute('token') ?? '';
   /** Resolves the pending consent with the visitor's decision. It is null unless the offer is being shown. */
@@ -64,9 +66,10 @@ export function joining(host: Host<ClientState>, onVisitors: () => void): void {
   /** Show the offer, and resolve to whether the visitor agrees. The client calls this before it trains. */
   const consent = async ({ text: whole, downloads, sends, unprotected }: Offer): Promise<boolean> => {
     // The offer's sentences fill the placeholder `{text}` of a phrase, so that the website can replace or extend them.
-    // The sentence on downloads is cut from the summary, because it gets its own line.
     const lines = (key: Key, items: readonly string[]): string[] => text(key, { text: items.join('\n') }).split('\n');
+    // The whole text contains the sentence on downloads verbatim. Cut it out, because it gets its own line.
     const summary = text('offer', { text: whole.replace(downloads, '') });
+    // `h(tag, part, properties, ...children)` creates a node, which styles select by its CSS part.
     offer.replaceChildren(
       h('p', 'text', {}, summary, ' ', ...policyLink(host, text('policy'))),
       h('small', 'text', {}, text('offerDownloads', { text: downloads })),
@@ -96,6 +99,7 @@ export function joining(host: Host<ClientState>, onVisitors: () => void): void {
   /** Handle the main button, which agrees to the offer, pauses, or starts, depending on the state. */
   const onMainButton = (): void => {
     if (resolveConsent) return resolveConsent(true);
+    // The button pauses a working client. In any other state, it starts or continues the client.
     isPausing = keysFor(client.state.phase) === TAKING_PART;
     if (isPausing) client.pause();
     else start();
@@ -143,6 +147,7 @@ export function joining(host: Host<ClientState>, onVisitors: () => void): void {
     const state: ClientState = setupError ? { ...client.state, phase: 'failed', error: setupError } : client.state;
     const { phase, error } = state;
     const keys = keysFor(phase);
+    // `say` sets a node's text, or hides the node if there is none.
     say(status, keys.status && text(keys.status));
     say(main, keys.main && text(keys.main));
     say(stop, keys.stop && text(keys.stop));

@@ -3,11 +3,8 @@
  * card with examples for each class, train, test and save. The model is downloaded when it is first needed. Every
  * change goes through `set`, which draws the view again and reports the `ModelState` to the page.
  *
- * The phase goes from `idle` through `loading` to `ready` or `failed`, and then through `training` to `trained`.
- *
- * The `Host` is the element: the view fills its `box`, and ends when its `signal` aborts. `text(key)` returns a phrase,
- * in the website's own words or in English. `h(tag, part, properties, ...children)` creates a node, which styles select
- * by its part. `About` describes the loaded model, such as its type of `input` and its classes.
+ * The phase is `idle` until the first example, test or click needs the model. It then goes through `loading` to `ready`
+ * or `failed`. Each `training` ends in `trained`, or in `ready` if it fails or is cancelled before its first step.
  */
 import { type About, type Device, type Example, type FedbusError, Model, type Prediction } from '../client';
 import { CORRECTING, ERRORS, FORMS, FRONT, TEACHING } from '../words/english';
@@ -42,12 +39,14 @@ interface LoadedModel {
   readonly initial: Blob;
 }
 
-/** Show the view, until the host's signal ends it. */
+/** Show the view in the `box` of the host element, until the host's `signal` aborts. */
 export function teaching(host: Host<ModelState>): void {
   const { box, attribute, report, signal } = host;
   const wording = wordingFor(host, { ...FRONT, ...CORRECTING, ...FORMS, ...ERRORS, ...TEACHING });
+  // `text(key)` returns a phrase, in the website's own words or in English.
   const { text } = wording;
   const address = attribute('model') ?? '';
+  // The website can name classes of its own, which replace those of the model. Undefined if it names none.
   const namedClasses = attribute('classes')
     ?.split(/\s*,\s*/)
     .filter(Boolean);
@@ -72,6 +71,7 @@ export function teaching(host: Host<ModelState>): void {
     problem.scrollIntoView({ block: 'nearest' });
   };
   const camera = new Camera(wording, signal, fail);
+  // `h(tag, part, properties, ...children)` creates a node, which styles select by its CSS part.
   const status = h('p', 'status', { role: 'status' });
   const progress = h('progress', 'progress', { ariaLabel: text('progress') });
   const figures = h('small', 'figures');
@@ -182,6 +182,7 @@ export function teaching(host: Host<ModelState>): void {
       training = null;
       // After a cancellation, the model keeps what it has learned, so it counts as trained after a single step.
       const phase = state.share > 0 ? 'trained' : 'ready';
+      // After an error, or a cancellation during the download, the phase is already right. Only redraw then.
       set(state.phase === 'training' ? { phase } : {});
     }
     if (lastTestExample && state.phase === 'trained') await test(lastTestExample);
@@ -211,14 +212,18 @@ export function teaching(host: Host<ModelState>): void {
     });
   }
 
-  /** Show the prediction for an example. It comes from a function, because parsing needs the loaded model's `about`. */
+  /**
+   * Show the prediction for an example. It comes from a function, because parsing needs `about`, the description of the
+   * loaded model's input.
+   */
   async function test(example: (about: About) => Example): Promise<void> {
     const { model } = await load();
     const [predictions = []] = await model.predict([example(model.about)]);
     // Order the bars like the cards instead of by probability, so that they do not jump between tests.
     const cardIndex = ({ label }: Prediction): number => cards!.findIndex(({ name }) => name === label);
     const rowOf = (prediction: Prediction): Node => {
-      // Only the prediction of a regression model has a `value`.
+      // Only the prediction of a regression model has a `value`. A class gets a bar, which is marked if it is the most
+      // probable one, the first in `predictions`.
       if (prediction.value === undefined) return bar(prediction, prediction === predictions[0], wording);
       return h('strong', 'value', {}, text('estimate', { value: answerOf(prediction, wording) }));
     };
@@ -317,6 +322,7 @@ export function teaching(host: Host<ModelState>): void {
   // mistake.
   box.hidden = true;
   void fetchOutline(address, signal).then((outline) => {
+    // A classifier needs at least two classes, so naming only one is a mistake too.
     const hasSingleClass = namedClasses?.length === 1;
     const hasWrongAddress = !outline && !/\.zip($|[?#])/i.test(address);
     if (outline && !hasSingleClass) addCards(outline);
