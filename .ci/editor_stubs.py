@@ -16,7 +16,7 @@ STUBS = ROOT / "build" / "editor" / "fedbus"
 
 
 def stub_for(source: Path) -> str:
-    """Return the stub of a source file, whose path is relative to the root."""
+    """Return the stub of a source file. ``source`` is relative to the root of the repository."""
     module = ".".join(source.with_suffix("").parts).removesuffix(".__init__")
     return f"from {module} import *\n"
 

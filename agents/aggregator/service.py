@@ -220,7 +220,7 @@ class Aggregator(LiveAgent):
 
     def report(self, aggregation: RoundAggregation, error: FedbusError) -> None:
         """Log the error because of which a round fails."""
-        # A statistical model that cannot be fitted to the users' rows is no fault of the code, and needs no traceback.
+        # If the users' rows allow no statistical model, the data are the cause, so log no traceback.
         is_explained = isinstance(error, FitFailedError) and error.__cause__ is None
         if isinstance(error, StrategyBrokenError) and not is_explained:
             log.error("%s", error.message, exc_info=error, extra=_log_fields(aggregation.state))

@@ -127,7 +127,7 @@ class AccessTable:
     def _find(self, token: str, now: datetime, after_failures: bool) -> Grant:
         """Return the grant of a token, and create it on first use. Raise AccessRefusedError for an invalid token."""
         digest = digest_of(token)
-        # The helper comes before the free access, because only its own grant says which helper it is.
+        # Check the helper's token first, because the grant of an open gateway does not contain the helper's name.
         if self._helper_digest and hmac.compare_digest(digest, self._helper_digest):
             return self._helper
         if self._open is not None and self.is_open:
