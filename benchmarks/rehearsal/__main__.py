@@ -9,7 +9,7 @@ from pathlib import Path
 from playwright.async_api import Page
 
 from benchmarks.rehearsal.steps import give_lesson
-from benchmarks.scenario.photos import KINDS, photos_of
+from benchmarks.scenario.things import KINDS, photos_of
 from fedbus.agents.tools.lesson.model_folder import default_folder
 
 

@@ -1,173 +1,114 @@
-"""Make photos for the benchmark: things that Tux Paint shows, in front of Debian's wallpapers.
+"""Write the photos of the main job: ``python -m benchmarks.scenario.photos FOLDER``.
 
-``python -m benchmarks.scenario.photos FOLDER`` downloads the packages in ``PACKAGES``, unless they are installed. Each
-photo shows one of 268 photographed things, at another place, size and angle. ``photos_of``
-returns photos as pupils take them in a lesson.
+The folder gets ``train/THING/`` with the users' photos, and ``test/THING/`` with the held-out ones. Some things are
+held out whole, so that a run can tell what the model has learned about things that no user had.
 """
 
 from __future__ import annotations
 
 import argparse
-import io
-import subprocess
-import tempfile
-from functools import cache
+import shutil
+import zlib
+from collections.abc import Iterator, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from itertools import count as numbers
+from itertools import islice
 from pathlib import Path
+from typing import NamedTuple
 
 import numpy as np
-from PIL import Image, ImageEnhance, ImageFilter
 
 from benchmarks.common import OUT
-from fedbus.agents.tools.cli.progress_bar import busy_with, progress_bar
+from benchmarks.scenario.things import photo, things, wallpapers
+from fedbus.agents.runtime.machine import available_cores
+from fedbus.agents.tools.cli.progress_bar import progress_bar
 
-PACKAGES = ("tuxpaint-stamps-default", "gnome-backgrounds", "mate-backgrounds", "plasma-workspace-wallpapers")
-THINGS = "usr/share/tuxpaint/stamps"
-WALLPAPERS = ("usr/share/backgrounds", "usr/share/wallpapers")
+FULL_SIZE = 2_500
+"""Photos of the main job: 20 for each of 100 users, and the held-out ones."""
+HELD_OUT_SHARE = 0.2
+"""Share of the photos that no user gets, and also of the things."""
+UNSEEN_SHARE = 0.4
+"""Share of the held-out photos that show things that no user has."""
 PHOTOS_OF_A_THING = 9
-"""Least number of photos of each thing. Users can teach a model only those held-out things that they have, too."""
-SHOWN = ("animals", "clothes", "food", "hobbies", "household", "sports", "vehicles")
-"""Folders of things of which a model of everyday things knows many."""
-DRAWN = {"cartoon", "dinosaur", "toys"}
-"""Folders of drawings."""
-BLUR = 4
-"""Radius in pixels by which wallpapers are out of focus."""
-SIDE = 320
-"""Height and width of the photos, in pixels. Models for 224 pixels scale them down."""
-SMALLEST = 600
-"""Smallest side of a wallpaper. Smaller pictures are previews."""
-KINDS = {
-    "apple": "food/fruit/apple_*",
-    "ball": "sports/*ball sports/soccer",
-    "car": "vehicles/auto/*",
-    "coin": "symbols/money/*/coins/*",
-    "cup": "household/dishes/mug household/dishes/glass household/dishes/pitcher_small household/dishes/teapot",
-    "flower": "plants/flowers/*",
-    "guitar": "hobbies/music/string/guitar*",
-    "pen": "household/arttools/highlighter household/arttools/pen_dryerase household/tools/paintbrush_large",
-    "wrench": "household/tools/wrench* household/tools/plyers",
-}
-"""Things of which Tux Paint has at least three photographed objects, with the patterns of their files."""
+"""Least mean number of photos of a thing. A small job shows fewer things, so that its users can still teach some."""
+PHOTOS_OF_A_WALLPAPER = 25
+"""Least mean number of photos in front of a wallpaper. Decoding one takes about as long as making these photos."""
 
 
-def things() -> list[Path]:
-    """Return the photographed things, each as a picture with a transparent background."""
-    found = (path for folder in SHOWN for path in (_root() / THINGS / folder).rglob("*.png"))
-    return sorted(path for path in found if not DRAWN & set(path.relative_to(_root()).parts))
+class Shot(NamedTuple):
+    """One of the photos of a thing. ``thing`` is the file with its picture."""
+
+    thing: Path
+    number: int
+
+    @property
+    def path(self) -> Path:
+        """The photo's file, in a folder with the name of the thing."""
+        return Path(self.thing.stem, f"{self.thing.stem}-{self.number}.jpg")
 
 
-def objects_of(kind: str) -> list[Path]:
-    """Return the different objects of one of the ``KINDS``."""
-    found = (path for pattern in KINDS[kind].split() for path in (_root() / THINGS).glob(f"{pattern}.png"))
-    return sorted(path for path in found if not path.stem.endswith("_mirror"))
+class Split(NamedTuple):
+    """The users' photos, further photos of their things, and photos of things that no user has."""
+
+    users: list[Shot]
+    same_things: list[Shot]
+    unseen_things: list[Shot]
 
 
-@cache
-def wallpapers() -> list[Path]:
-    """Return the wallpapers that are large enough."""
-    paths = (path for folder in WALLPAPERS for path in (_root() / folder).rglob("*"))
-    return sorted({path.resolve() for path in paths if _is_large_picture(path)})
+def split_photos(count: int, seed: int = 0) -> Split:
+    """Choose ``count`` photos, at least two. The seed decides which things are held out whole."""
+    # A mirrored picture would put one thing on both sides of the split.
+    distinct = [thing for thing in things() if not thing.stem.endswith("_mirror")]
+    order = np.random.default_rng(seed).permutation(len(distinct))
+    shown = [distinct[index] for index in order[: max(2, count // PHOTOS_OF_A_THING)]]
+    unseen_things = max(1, round(len(shown) * HELD_OUT_SHARE))
+    held_out_photos = count - int(count * (1 - HELD_OUT_SHARE))
+    unseen_photos = int(held_out_photos * UNSEEN_SHARE)
+    of_seen = _in_turns(shown[unseen_things:])
+    return Split(
+        users=list(islice(of_seen, count - held_out_photos)),
+        same_things=list(islice(of_seen, held_out_photos - unseen_photos)),
+        unseen_things=list(islice(_in_turns(shown[:unseen_things]), unseen_photos)),
+    )
 
 
-def _is_large_picture(path: Path) -> bool:
-    return path.suffix in (".jpg", ".png") and path.exists() and _shorter_side(path) >= SMALLEST
+def _in_turns(shown: Sequence[Path]) -> Iterator[Shot]:
+    """Yield the first photo of each thing, then the second, and so on."""
+    for number in numbers(1):
+        for thing in shown:
+            yield Shot(thing, number)
 
 
-def _shorter_side(path: Path) -> int:
-    with Image.open(path) as picture:
-        return min(picture.size)
+def write_photos(folder: Path, split: Split, *, series: int = 0) -> None:
+    """Write the photos into a folder. Another ``series`` shows the things in other places, sizes and angles."""
+    shots = {folder / "train" / shot.path: shot for shot in split.users}
+    shots |= {folder / "test" / shot.path: shot for shot in split.same_things + split.unseen_things}
+    step = max(1, len(wallpapers()) * PHOTOS_OF_A_WALLPAPER // len(shots))
+    behind = wallpapers()[::step]
+
+    def write(path: Path) -> None:
+        thing, number = shots[path]
+        # A photo does not depend on the split, so all splits of a series share their labels and features.
+        random = np.random.default_rng([series, zlib.crc32(thing.stem.encode()), number])
+        path.parent.mkdir(parents=True, exist_ok=True)
+        photo(thing, behind[random.integers(len(behind))], random).save(path, quality=90)
+
+    with ThreadPoolExecutor(available_cores()) as pool, progress_bar("making photos", len(shots)) as progress:
+        for done, _ in enumerate(pool.map(write, shots), 1):
+            progress(done)
+    shown = {shot.thing for shot in shots.values()}
+    unseen = {shot.thing for shot in split.unseen_things}
+    print(f"made {len(shots)} photos of {len(shown)} things, of which no user gets {len(unseen)}")
 
 
-@cache
-def _root() -> Path:
-    """Return the folder with the files of the ``PACKAGES``. Download them if necessary, which needs no root."""
-    unpacked = OUT / "debian"
-    if all(Path("/usr/share/doc", package).exists() for package in PACKAGES):
-        return Path("/")
-    if unpacked.exists():
-        return unpacked
-    OUT.mkdir(exist_ok=True)
-    with tempfile.TemporaryDirectory(dir=OUT) as folder, busy_with("downloading pictures from Debian, 335 MB"):
-        Path(folder, "lists", "partial").mkdir(parents=True)
-        apt = ["apt-get", "-q", "-o", f"Dir::State::Lists={folder}/lists", "-o", f"Dir::Cache={folder}"]
-        try:
-            for command in (["update"], ["download", *PACKAGES]):
-                subprocess.run([*apt, *command], cwd=folder, check=True, capture_output=True, text=True)
-            for package in Path(folder).glob("*.deb"):
-                subprocess.run(["dpkg-deb", "--extract", package, "files"], cwd=folder, check=True)
-        except (OSError, subprocess.CalledProcessError) as error:
-            reason = getattr(error, "stderr", None) or error
-            advice = "Use your own photos: make scenario PHOTOS=folder"
-            raise SystemExit(f"apt-get cannot download the pictures for example photos: {reason}\n{advice}") from None
-        return Path(folder, "files").rename(unpacked)
-
-
-@cache
-def _wallpaper(path: Path) -> Image.Image:
-    picture = Image.open(path).convert("RGB")
-    picture.thumbnail((3 * SIDE, 3 * SIDE))
-    return picture
-
-
-def photo(
-    thing: Path, behind: Path, random: np.random.Generator, *, tilt: float = 10, smallest: float = 0.7
-) -> Image.Image:
-    """Return a photo of a thing in front of a part of a wallpaper.
-
-    The thing is turned by up to ``tilt`` degrees, and spans at least the fraction ``smallest`` of the photo.
-    """
-    wallpaper = _wallpaper(behind)
-    side = int(min(wallpaper.size) * random.uniform(0.5, 1))
-    left, top = (int(random.integers(0, extent - side + 1)) for extent in wallpaper.size)
-    picture = wallpaper.crop((left, top, left + side, top + side)).resize((SIDE, SIDE))
-    picture = picture.filter(ImageFilter.GaussianBlur(BLUR))
-    shown = Image.open(thing).convert("RGBA").rotate(random.uniform(-tilt, tilt), Image.Resampling.BICUBIC, expand=True)
-    shown = shown.crop(shown.getbbox())
-    factor = SIDE * random.uniform(smallest, 1) / max(shown.size)
-    shown = shown.resize((max(1, int(shown.width * factor)), max(1, int(shown.height * factor))))
-    left, top = (int(random.integers(0, SIDE - extent + 1)) for extent in shown.size)
-    picture.paste(shown, (left, top), shown)
-    return ImageEnhance.Brightness(picture).enhance(random.uniform(0.8, 1.2))
-
-
-def photos_of(kind: str, count: int, *, phone: int, objects: slice = slice(None)) -> list[bytes]:
-    """Return JPEG photos that one phone takes of one of the ``KINDS``. The same arguments give the same photos.
-
-    Each phone has one object of each kind and one wallpaper, as a pupil has one cup and one desk. The photos differ in
-    the object's place, size and angle. ``objects`` selects the objects that phones can have.
-    """
-    choices = objects_of(kind)[objects]
-    behind = wallpapers()[np.random.default_rng(phone).integers(len(wallpapers()))]
-    random = np.random.default_rng([phone, *kind.encode()])
-    thing = choices[random.integers(len(choices))]
-    files = [io.BytesIO() for _ in range(count)]
-    for file in files:
-        photo(thing, behind, random, tilt=45, smallest=0.5).save(file, "JPEG", quality=90)
-    return [file.getvalue() for file in files]
-
-
-def write_photos(folder: Path, count: int, *, seed: int = 0) -> None:
-    """Write ``count`` photos into a folder. Every thing is shown about equally often."""
-    random = np.random.default_rng(seed)
-    shown = things()
-    behind = wallpapers()
-    if (most := max(1, count // PHOTOS_OF_A_THING)) < len(shown):
-        shown = [shown[index] for index in random.permutation(len(shown))[:most]]
-    folder.mkdir(parents=True, exist_ok=True)
-    order = np.concatenate([random.permutation(len(shown)) for _ in range(-(-count // len(shown)))])[:count]
-    with progress_bar("making photos", count) as progress:
-        for number, index in enumerate(order):
-            picture = photo(shown[index], behind[int(random.integers(len(behind)))], random)
-            picture.save(folder / f"photo-{number:05d}.jpg", quality=90)
-            progress(number + 1)
-    print(f"made {count} photos of {len(shown)} things in front of {len(behind)} wallpapers")
-
-
-def example_photos(count: int = 2_500, *, seed: int = 0) -> Path:
+def example_photos(count: int = FULL_SIZE, *, seed: int = 0, series: int = 0) -> Path:
     """Return a folder with so many photos. Write it if it is missing."""
-    folder = OUT / f"photos-{count}-{seed}"
+    folder = OUT / f"things-{count}-{series}-{seed}"
     if not folder.exists():
-        write_photos(folder.with_suffix(".partial"), count, seed=seed)
-        folder.with_suffix(".partial").rename(folder)
+        partial = folder.with_suffix(".partial")
+        shutil.rmtree(partial, ignore_errors=True)
+        write_photos(partial, split_photos(count, seed), series=series)
+        partial.rename(folder)
     return folder
 
 
@@ -175,10 +116,10 @@ def main() -> None:
     """Write the photos."""
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("folder", type=Path)
-    parser.add_argument("--count", type=int, default=2_500)
+    parser.add_argument("--count", type=int, default=FULL_SIZE)
     parser.add_argument("--seed", type=int, default=0)
     arguments = parser.parse_args()
-    write_photos(arguments.folder, arguments.count, seed=arguments.seed)
+    write_photos(arguments.folder, split_photos(arguments.count, arguments.seed), series=arguments.seed)
 
 
 if __name__ == "__main__":

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import numpy as np
 
-from benchmarks.scenario.photos import photo, things, wallpapers
+from benchmarks.scenario.things import photo, things, wallpapers
 from benchmarks.visitors.rounds import Labelled
 from fedbus.artifacts.manifest import load_manifest
 from fedbus.artifacts.model_input import input_of
