@@ -14,6 +14,8 @@ from pydantic import BaseModel, ConfigDict, ValidationError
 
 from fedbus.agents.core.schemas.setting_tables import Settings, flat
 from fedbus.agents.runtime.run_control.run_commands import new_run_name
+from fedbus.agents.tools.cli.console import print_notice
+from fedbus.agents.tools.cli.run_source import RECORDING
 from fedbus.bus.process.files import write_atomically
 
 STATE_FOLDER = "state"
@@ -90,6 +92,11 @@ def _new_or_interrupted(out: Path | None, options: dict[str, str]) -> DemoFolder
                 return DemoFolder(demo.run, folder, continues=True)
     run = new_run_name("demo")
     folder = out or Path("runs") / run
+    if (folder / RECORDING).exists():
+        print_notice(
+            f"{folder} has the results of an earlier run, which this one replaces when it ends. "
+            "To keep them, press Ctrl-C, and choose another --out."
+        )
     _remove_state(folder)
     return DemoFolder(run, folder, continues=False)
 
