@@ -10,7 +10,7 @@ scores. Frozen layers give the same results for every model of a run, so these a
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from dataclasses import replace
 from functools import cached_property
 
@@ -18,7 +18,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from fedbus.agents.core.learning.interfaces import Engine, Tensor
-from fedbus.agents.core.learning.scores import ModelScores
+from fedbus.agents.core.learning.scores import ModelScores, tally
 from fedbus.agents.core.learning.task_type import TaskType
 from fedbus.agents.core.rounds.attacks.backdoor_patch import with_patch
 
@@ -35,6 +35,7 @@ class HeldOutScorer:
     Args:
         backdoor: the target class of a simulated backdoor attack. The scores then also tell how often the model takes
             images of other classes for this one once they carry the attack's trigger, a patch of pixels.
+        unseen: the indices of the photos of things that no user has. The scores also count these separately.
         values: the most input values, such as pixels, in one batch.
 
     Attributes:
@@ -51,6 +52,7 @@ class HeldOutScorer:
         *,
         classes: tuple[str, ...],
         backdoor: int | None = None,
+        unseen: Sequence[int] = (),
         values: int = BATCH_VALUES,
     ) -> None:
         self.classes = classes
@@ -58,6 +60,7 @@ class HeldOutScorer:
         self._engine = engine
         self._task_type = task_type
         self._examples = examples
+        self._is_unseen = np.isin(np.arange(len(labels)), unseen)
         self._features: dict[int, Tensor] = {}
         """The inputs of the trainable layers for the first batches, by the index of their first example."""
         self.labels = labels
@@ -72,7 +75,7 @@ class HeldOutScorer:
 
     async def scores(self, parameters: NDArray[np.float32]) -> ModelScores:
         """Return the scores of the model with these trainable parameters."""
-        scores = self._task_type.scores(await self.outputs(parameters), self.labels)
+        scores = self._scores_of(await self.outputs(parameters))
         return scores if self._patched is None else _with_backdoor(scores, await self._patched.scores(parameters))
 
     async def outputs(self, parameters: NDArray[np.float32]) -> NDArray[np.float32]:
@@ -83,7 +86,7 @@ class HeldOutScorer:
 
     def scores_now(self, parameters: NDArray[np.float32]) -> ModelScores:
         """Return the same as ``scores``, without an event loop."""
-        scores = self._task_type.scores(self.outputs_now(parameters), self.labels)
+        scores = self._scores_of(self.outputs_now(parameters))
         return scores if self._patched is None else _with_backdoor(scores, self._patched.scores_now(parameters))
 
     def outputs_now(
@@ -96,6 +99,12 @@ class HeldOutScorer:
             check()
             outputs.append(self._predict(start))
         return np.concatenate(outputs)
+
+    def _scores_of(self, outputs: NDArray[np.float32]) -> ModelScores:
+        scores = self._task_type.scores(outputs, self.labels)
+        if not self._is_unseen.any():
+            return scores
+        return replace(scores, unseen=tally(outputs[self._is_unseen], self.labels[self._is_unseen]))
 
     @property
     def _starts(self) -> range:

@@ -262,7 +262,15 @@ class Evaluator:
             if not paths[role].exists():
                 await self._bus.objects.fetch_to(file.ref, paths[role])
         engine = await asyncio.to_thread(open_remembering, manifest, paths, choice=choice)
-        return HeldOutScorer(engine, task_type, examples, labels, classes=dataset.classes, backdoor=dataset.backdoor)
+        return HeldOutScorer(
+            engine,
+            task_type,
+            examples,
+            labels,
+            classes=dataset.classes,
+            backdoor=dataset.backdoor,
+            unseen=dataset.unseen,
+        )
 
 
 def _keep(kept: OrderedDict[K, V], key: K, value: V, most: int) -> None:

@@ -28,6 +28,7 @@ from fedbus.data.checks.survey import (
 )
 from fedbus.data.findings import Finding
 from fedbus.data.tables.useless_columns import ID, UNIQUE_WORDS
+from fedbus.data.unseen_things import thing_of
 
 _PATTERNS = ("(.+?)[-_]", "(.+?[-_].+?)[-_]", "(.+?[-_].+?[-_].+?)[-_]", "(.+)[-_]")
 """Beginnings of names, the shortest first: a person's name comes before those of visits and images."""
@@ -113,6 +114,10 @@ def _are_persons(survey: Survey, groups: Indices) -> bool:
         return False
     # The groups may merely be the classes. A numeric label (a quantity) has none.
     if not survey.is_quantity and len(counts) < _GROUPS_PER_CLASS * len(survey.classes):
+        return False
+    # They may also be the folders within train/ and test/, which are no classes of a model that keeps its own.
+    things = {thing_of(survey.entries[index]) for index in survey.sample if survey.entries[index].label is None}
+    if len(counts) < _GROUPS_PER_CLASS * len(things):
         return False
     # Form pairs [n, 2] of examples from the same group, by sorting and taking neighbours.
     neighbours = adjacent(np.argsort(groups, kind="stable"))

@@ -45,6 +45,17 @@ def write_photos(folder: Path) -> None:
         photo.save(folder / f"{number}.{'jpg' if number % 2 else 'png'}")
 
 
+def write_things(folder: Path) -> None:
+    """Sort such photos into 24 for training and 6 to hold out. A lime and a blue one show things that no user has."""
+    write_photos(folder)
+    things = [f"train/{colour}" for colour in KNOWN] * 8
+    things += [f"test/{thing}" for thing in (*KNOWN, "red", "leaf", "sky")]
+    for number, thing in enumerate(things):
+        (photo,) = folder.glob(f"{number}.*")
+        (folder / thing).mkdir(parents=True, exist_ok=True)
+        photo.rename(folder / thing / photo.name)
+
+
 def write_classifier(folder: Path, classes: dict[str, int]) -> None:
     """Write a ViT with random layers, and a head that gives photos of each colour their class."""
     # Each worker of `make test` imports this module, and only one of them needs torch.
@@ -77,7 +88,7 @@ def true_labels(dataset: Path) -> list[int]:
 @pytest.mark.timeout(360)
 @pytest.mark.usefixtures("programs_with_torch")
 async def test_a_browser_corrects_a_vit_in_int8_up_to_the_report_and_a_replay(shell: Shell) -> None:
-    write_photos(shell.folder / "photos")
+    write_things(shell.folder / "photos")
     write_classifier(shell.folder / "vit", BELIEVED)
     write_classifier(shell.folder / "teacher", KNOWN)
     cache, out = shell.folder / "cache", shell.folder / "out"
@@ -137,12 +148,18 @@ async def test_a_browser_corrects_a_vit_in_int8_up_to_the_report_and_a_replay(sh
     assert len(summary.splitlines()) <= 20
     assert re.findall(r"round \d+", summary) == ["round 1"]
     assert first["model_sha256"] in (out / "README.md").read_text()
-    shares = (first["own_accuracy"], report["base_own_accuracy"], first["accuracy"], report["base"]["accuracy"])
-    assert re.findall(r"[\d.]+%", summary) == [f"{share:.1%}" for share in shares]
-    assert "of 24 own photos" in summary
+    groups = report["agreement"]["groups"]
+    assert groups["own"] == {"images": 24, "base": report["base_own_accuracy"], "trained": first["own_accuracy"]}
+    assert groups["seen"] == {"images": 4, "base": 0.75, "trained": 1}
+    assert groups["unseen"] == {"images": 2, "base": 0.5, "trained": 1}
+    rows = [(str(group["images"]), f"{group['base']:.1%}", f"{group['trained']:.1%}") for group in groups.values()]
+    assert re.findall(r"(\d+) +([\d.]+%) +([\d.]+%)", summary) == rows
+    assert not re.search(r"\b(accuracy|right|wrong|warning)\b", demo.said)
     assert "mistakes of teacher" in (out / "README.md").read_text()
     assert "of the users' photos" in summary
-    await shell.run(*re.findall(r"fedbus (report .*)", summary)[0].split())
+    again = await shell.run(*re.findall(r"fedbus (report .*)", summary)[0].split())
+    assert re.search("things that no user had +2 +50.0% +100.0%", again)
+    assert "accuracy" not in again
     assert 'type="application/fedbus-photos">' not in (out / "report.html").read_text()
 
     assert f"final model {final.model.sha256}: identical to the recorded one" in await shell.run("replay", "out")

@@ -14,6 +14,7 @@ from itertools import islice
 from typing import Any, get_args
 
 from fedbus.agents.core.schemas.results import Score
+from fedbus.agents.core.views.agreement import agreement_of
 from fedbus.agents.core.views.best import best_json
 from fedbus.agents.core.views.privacy import privacy_of
 from fedbus.agents.core.views.round import RoundView, TaskState, TaskView
@@ -54,8 +55,14 @@ def run_json(view: RunView, *, tasks: bool = True) -> Json:
         "latest": [{"round": number, "user": user} for number, user in view.latest],
         "rounds": [round_json(round_, tasks=tasks) for _, round_ in sorted(view.rounds.items())],
         **_privacy(view),
+        **_agreement(view),
         **({"visitors": report.model_dump()} if (report := visitors_report(view)) else {}),
     }
+
+
+def _agreement(view: RunView) -> Json:
+    agreement = agreement_of(view)
+    return {"agreement": agreement.model_dump()} if agreement else {}
 
 
 def _privacy(view: RunView) -> Json:

@@ -23,8 +23,8 @@ from fedbus.agents.core.schemas.events import (
 )
 from fedbus.agents.core.schemas.protection import ProtectionSpec, RoundPrivacy, RoundProtection, SignedStatement
 from fedbus.agents.core.schemas.real_users import EXCUSED, PROBLEMS
-from fedbus.agents.core.schemas.results import DroppedImage, Halves, Score
-from fedbus.agents.core.schemas.run_config import AsynchronousSpec
+from fedbus.agents.core.schemas.results import DroppedImage, Halves, Score, UnseenCounts
+from fedbus.agents.core.schemas.run_config import AsynchronousSpec, LabellingSpec
 from fedbus.agents.core.views.run import RunView
 from fedbus.bus.recording.files import load_recording
 from tests.asynchronous_run import World, simulate
@@ -371,6 +371,25 @@ def own_figures() -> dict[str, Any]:
     return case.json("a run measured on the users' own examples")
 
 
+def with_labeller(*agreeing: int, has_things: bool = True) -> Case:
+    """Complete a run whose models agree with a labeller on so many of 8 held-out photos. Two show unseen things."""
+    case = Case(RunView(RUN))
+    settings = config(rounds=len(agreeing), users=1)
+    case.add(run_started(settings.model_copy(update={"labelling": LabellingSpec(provider="openai")})))
+    unseen = UnseenCounts(images=2, base=2, updated=1) if has_things else None
+    for number, count in enumerate(agreeing, start=1):
+        plan_round(case, number, 1)
+        data = update("u0", round=number)
+        metrics = data.metrics.model_copy(update={"examples": 4, "mismatched_images": 4 - number})
+        case.add(data.model_copy(update={"metrics": metrics}))
+        case.add(closed(case.view.sequence, round=number, accepted=1))
+        case.add(published(number))
+        case.add(evaluated(number, count / 8).model_copy(update={"images": 8, "unseen": unseen}))
+    case.look()
+    case.add(RunFinished(run=RUN, status="completed", rounds=len(agreeing), final_model=OTHER_REF))
+    return case
+
+
 def interrupted() -> Case:
     """Stand still for an hour in a first round that takes 20 s a user. In the second round, a user takes 1 s."""
     case = Case(RunView(RUN))
@@ -538,6 +557,9 @@ def view_cases() -> list[dict[str, Any]]:
     return [
         *cases,
         *(storm(seed, 100).json(f"a storm, {seed}") for seed in range(4)),
+        with_labeller(5, 6, 7).json("a labeller, and the last model is the best"),
+        with_labeller(7, 6, 5, has_things=False).json("a labeller, and the first model is the best"),
+        with_labeller(5).json("a labeller, and a single round"),
         at_sites().json("a run at sites"),
         converging_fit().json("a fit"),
         with_class_sums().json("a run with class sums"),

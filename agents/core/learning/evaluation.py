@@ -22,10 +22,10 @@ from dataclasses import replace
 
 from fedbus.agents.core.learning.class_measures import ClassMeasures
 from fedbus.agents.core.learning.ranges import ranges_of
-from fedbus.agents.core.learning.scores import ClassScores, GoodnessOfFit, ModelScores, scores_of_counts
+from fedbus.agents.core.learning.scores import ClassScores, GoodnessOfFit, ModelScores, Tally, scores_of_counts
 from fedbus.agents.core.schemas.criterion import DEFAULT_CRITERION, Criterion
 from fedbus.agents.core.schemas.events import ModelEvaluated
-from fedbus.agents.core.schemas.results import Halves, Score
+from fedbus.agents.core.schemas.results import Halves, Score, UnseenCounts
 from fedbus.bus.schemas.values import Frozen, Ref, optional
 
 
@@ -80,6 +80,9 @@ def evaluation_of(
     # If the criterion names a class, these scores also contain the value for that class.
     base_score, base_halves = base.for_criterion(criterion, classes)
     score, halves = updated.for_criterion(criterion, classes)
+    unseen = None
+    if base.unseen and updated.unseen:
+        unseen = UnseenCounts(images=base.unseen.examples, base=base.unseen.agreeing, updated=updated.unseen.agreeing)
     return ModelEvaluated(
         calibration=updated.calibration,
         run=run,
@@ -90,6 +93,7 @@ def evaluation_of(
         updated=score,
         base_halves=base_halves,
         updated_halves=halves,
+        unseen=unseen,
         details=details,
         best_by=best_by,
     )
@@ -105,6 +109,9 @@ def scores_in(evaluated: ModelEvaluated, details: EvaluationDetails) -> tuple[Mo
     """
     base = _restored(details.base, evaluated.base, evaluated.base_halves)
     updated = _restored(details.updated, evaluated.updated, evaluated.updated_halves)
+    if unseen := evaluated.unseen:
+        base = replace(base, unseen=Tally(unseen.images, unseen.base))
+        updated = replace(updated, unseen=Tally(unseen.images, unseen.updated))
     return base, replace(updated, report_half=details.report_half)
 
 

@@ -117,6 +117,13 @@ class GoodnessOfFit(NamedTuple):
         )
 
 
+class Tally(NamedTuple):
+    """A number of examples, and the number of those whose label a model predicts."""
+
+    examples: int
+    agreeing: int
+
+
 @dataclass(frozen=True)
 class ModelScores:
     """The scores of a model on labelled examples: the results by class, and the mean loss.
@@ -130,6 +137,7 @@ class ModelScores:
         by_probability: if the AUC ranked log-odds, the scores from ranking probabilities instead. Earlier versions
             always did that, so replays of their runs need these scores.
         calibration: predicted against observed outcomes in groups, only for a regression that is fitted from sums.
+        unseen: the result on the photos of things that no user has, if the run knows any.
     """
 
     by_class: ClassScores
@@ -141,6 +149,7 @@ class ModelScores:
     report_half: ClassMeasures | None = field(default=None, compare=False)
     by_probability: ModelScores | None = field(default=None, compare=False)
     calibration: tuple[CalibrationGroup, ...] | None = None
+    unseen: Tally | None = None
 
     @property
     def examples(self) -> int:
@@ -240,6 +249,12 @@ def scores_of_counts(
         recalls.append(row[label] / examples if examples else None)
     by_class = ClassScores(per_class=tuple(recalls), confusion=tuple(map(tuple, confusion)), auc=tuple(auc))
     return ModelScores(by_class, loss, fit)
+
+
+def tally(logits: NDArray[np.float32], labels: NDArray[np.int64]) -> Tally:
+    """Count the predictions of logits [n, classes] that agree with labels [n], as ``scores`` does."""
+    predicted, _, _ = _softmax(logits, labels)
+    return Tally(len(labels), int((predicted == labels).sum()))
 
 
 def losses(logits: NDArray[np.float32], labels: NDArray[np.int64]) -> NDArray[np.float64]:

@@ -51,6 +51,7 @@ from fedbus.agents.core.schemas.results import (
     OpenRun,
     Score,
     Simulated,
+    UnseenCounts,
     UpdateMetrics,
     UploadTimings,
 )
@@ -612,6 +613,7 @@ class ModelEvaluated(RoundPayload):
         None, "scores of the base model on each half of the held-out examples; null if there are too few"
     )
     updated_halves: Halves | None = optional(None, "the same for the evaluated model")
+    unseen: UnseenCounts | None = optional(None, "only if some of the held-out photos show things that no user has")
     details: Ref | None = Field(
         default=None,
         description="JSON object: accuracy and AUC by class, and confusion matrix, of both models; null if the users' "
@@ -632,6 +634,8 @@ class ModelEvaluated(RoundPayload):
         needed = (self.details, self.base.accuracy, self.base.loss, self.updated.accuracy, self.updated.loss)
         if not (self.users or self.by_code) and None in needed:
             raise ValueError("only own code can leave out details, accuracy or loss")
+        if self.unseen and self.unseen.images >= self.images:
+            raise ValueError("unseen must count only some of the held-out examples")
         return self
 
 

@@ -228,5 +228,7 @@ MEASURES = {
 ACCURACY = MEASURES["accuracy"]
 LOSS = MEASURES["loss"]
 MEAN_ERROR = MEASURES["mean_absolute_error"]
+AGREEMENT = replace(ACCURACY, name="agreement")
+"""What texts call the accuracy if a labeller has chosen the labels. It only names and formats values."""
 R2 = Measure("R²", "plain", needs="quantity", key="r2")
 """Takes the place of the accuracy for a quantity."""

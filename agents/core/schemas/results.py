@@ -125,6 +125,14 @@ class Score(ModelFigures):
         return self.value, self.loss
 
 
+class UnseenCounts(Frozen):
+    """How two models do on the held-out photos of things that no user has."""
+
+    images: int = Field(ge=1, le=LARGEST_COUNT, description="number of these photos")
+    base: Count = Field(description="those whose label the base model predicts")
+    updated: Count = Field(description="those whose label the evaluated model predicts")
+
+
 class Halves(Frozen):
     """Quality of a model on two fixed halves of the held-out examples, which are the same for all rounds."""
 

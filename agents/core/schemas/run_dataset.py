@@ -82,6 +82,9 @@ class RunDataset(Frozen):
         description="safetensors object with the held-out examples, like those of a user, and their int64 labels [n]; "
         "null if real users evaluate on their own"
     )
+    unseen: tuple[Annotated[int, Field(ge=0)], ...] = optional(
+        (), "only with a labeller: indices of the held-out photos of things that no user has"
+    )
     truth: Ref | None = Field(
         default=None, description="JSON object: true class indices by user, for the labelling provider truth"
     )

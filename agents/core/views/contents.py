@@ -14,6 +14,7 @@ from dataclasses import dataclass
 
 from fedbus.agents.core.learning.task_types import TaskTraits, traits_of
 from fedbus.agents.core.schemas.events import RunStarted
+from fedbus.agents.core.schemas.measures import ACCURACY, AGREEMENT, Measure
 from fedbus.agents.core.schemas.visitors import SURVIVED_FAILURES
 from fedbus.artifacts.task_type_names import DEFAULT_TASK_TYPE
 
@@ -24,6 +25,7 @@ class RunContents(TaskTraits):
 
     Attributes:
         labels: the server has the labels of the users' examples.
+        labeller: another model has chosen these labels, so a prediction agrees or differs, and is not right or wrong.
         held_out: the server has held-out examples.
         predictions: clients predict their examples before they train. A simulation can skip that.
         user_figures: each update reports its predictions, losses, counts and times. A masked update does not.
@@ -42,6 +44,7 @@ class RunContents(TaskTraits):
     """
 
     labels: bool = True
+    labeller: bool = False
     held_out: bool = True
     predictions: bool = True
     user_figures: bool = True
@@ -69,6 +72,10 @@ class RunContents(TaskTraits):
     def reported_accuracy(self) -> bool:
         """Whether clients report how often the model was right: on a task's examples, or as judged by a visitor."""
         return self.predictions or self.places
+
+    def worded(self, measure: Measure) -> Measure:
+        """Return a measure under the name that texts about this run give it."""
+        return AGREEMENT if self.labeller and measure is ACCURACY else measure
 
     def survives(self, code: str | None) -> bool:
         """Return whether the run goes on after a round has failed with this code."""
@@ -99,6 +106,7 @@ def contents_of(started: RunStarted) -> RunContents:
     return RunContents(
         **vars(traits_of(config.kind)),
         labels=not config.has_real_users,
+        labeller=config.labelling.provider != "truth" and not config.has_real_users,
         held_out=config.has_held_out,
         predictions=not config.has_real_users and not skips_predictions,
         user_figures=protection is None,

@@ -53,7 +53,7 @@ def model_doubts(
         # A fitted regression is meant to estimate probabilities. For a rare outcome they never exceed one half, so its
         # accuracy is that of a guess although the model is useful.
         return started.findings
-    guess = _unbeaten_guess(evaluation, details)
+    guess = _unbeaten_guess(evaluation, details, contents_of(started).worded(ACCURACY).name)
     if not guess:
         return started.findings
     return f"the model of round {evaluation.round} is no better than always guessing {guess}", *started.findings
@@ -98,7 +98,7 @@ def _recent_fall_of_loss(view: RunView, last: ModelEvaluated) -> float:
     return 0.0
 
 
-def _unbeaten_guess(evaluation: ModelEvaluated, details: EvaluationDetails | None) -> str:
+def _unbeaten_guess(evaluation: ModelEvaluated, details: EvaluationDetails | None, measure: str) -> str:
     """Describe the constant guess that is as good as the model. Return "" if the model is better, or may be."""
     score = evaluation.updated
     if score.metric is R2:
@@ -121,7 +121,7 @@ def _unbeaten_guess(evaluation: ModelEvaluated, details: EvaluationDetails | Non
         return ""
     model_accuracy = ACCURACY.text(model_correct / examples)
     guess_accuracy = ACCURACY.text(guess_correct / examples)
-    text = f"the most frequent class: accuracy {model_accuracy} against {guess_accuracy}"
+    text = f"the most frequent class: {measure} {model_accuracy} against {guess_accuracy}"
     if model_correct > guess_correct:
         text += ", which is within chance"
     if (score.auc or 0) >= USEFUL_AUC:

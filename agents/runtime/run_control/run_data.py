@@ -31,6 +31,7 @@ from fedbus.artifacts.manifest import ArtifactManifest, load_manifest
 from fedbus.bus.schemas.values import MAX_USERS
 from fedbus.data.dataset import USERS, Dataset, load_dataset
 from fedbus.data.partition import partition
+from fedbus.data.unseen_things import unseen_photos
 
 if TYPE_CHECKING:
     from fedbus.agents.runtime.run_control.run_sources import RunSources
@@ -45,6 +46,7 @@ class ReadData:
         owned: for each simulated user, the indices of that user's examples in ``users``.
         at_edges: the users of edge sites.
         findings: the warnings of the data check that make the run's scores doubtful.
+        unseen: the indices of the held-out photos of things that no user has.
     """
 
     users: Dataset
@@ -52,6 +54,7 @@ class ReadData:
     owned: Sequence[Sequence[int]]
     at_edges: tuple[UserShard, ...] = ()
     findings: tuple[str, ...] = ()
+    unseen: tuple[int, ...] = ()
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -141,12 +144,15 @@ def read_data(
     # The labels of users of edge sites are not known here.
     if not knows_classes and not at_edges:
         check_classes_trained(users, sources.users, held_out, evaluated_on)
+    used = [index for indices in owned for index in indices]
+    unseen: tuple[int, ...] = ()
     if config.labelling.provider == "truth":
         # This labeller passes on the dataset's own labels.
-        used = [index for indices in owned for index in indices]
         check_labelled(users, sources.users, used, "the labeller 'truth' needs")
+    elif not at_edges:
+        unseen = unseen_photos((users.manifest.images[index] for index in used), held_out.manifest.images)
     findings = doubtful_findings(config, users.manifest, held_out.manifest)
-    return ReadData(users, held_out, owned, at_edges, findings)
+    return ReadData(users, held_out, owned, at_edges, findings, unseen)
 
 
 def _load_held_out(sources: RunSources) -> Dataset:

@@ -268,6 +268,7 @@ async def _put_dataset(bus: EventBus, read: ReadData, partition: str) -> Ref:
             *read.at_edges,
         ),
         held_out=await _put_labelled(bus, held_out),
+        unseen=read.unseen,
         truth=await bus.objects.put(json.dumps(truth).encode(), media_type=JSON_TYPE),
         partition=partition,
         scaling=shared_data.manifest.scaling,

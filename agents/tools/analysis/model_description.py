@@ -7,7 +7,7 @@ for that, so that the score on the other half is unbiased. The exported model ne
 from __future__ import annotations
 
 from fedbus.agents.core.schemas.criterion import Criterion
-from fedbus.agents.core.schemas.measures import LOSS, MEAN_ERROR
+from fedbus.agents.core.schemas.measures import AGREEMENT, LOSS, MEAN_ERROR, Measure
 from fedbus.agents.core.schemas.results import Score
 from fedbus.agents.core.schemas.run_config import noun_for_examples
 from fedbus.agents.core.views.best import REPORT_HALF, ScoredRound
@@ -61,15 +61,18 @@ def score_in_words(model: RunModel) -> str:
     # cannot be compared.
     if model.best is None or model.best.users != model.scored_by:
         return pooled if model.scored_by else ""
-    text = pooled if model.scored_by else _held_out_sentences(model.score, model.manifest.kind)
+    text = pooled if model.scored_by else _held_out_sentences(model.score, _metric(model))
     if model.labeller:
         text += f" The training examples are model-labelled, so this model can repeat mistakes of {model.labeller}."
     return f"{text} {_comparison_with_best(model, model.score, model.best)}"
 
 
-def _held_out_sentences(score: Score, task_type: str) -> str:
+def _metric(model: RunModel) -> Measure:
+    return AGREEMENT if model.labeller else metric_of(model.manifest.kind)
+
+
+def _held_out_sentences(score: Score, metric: Measure) -> str:
     """Describe a score that the server has measured on its held-out examples."""
-    metric = metric_of(task_type)
     text = f"{metric.name[0].upper()}{metric.name[1:]} on held-out examples: {metric.text(score.value)}"
     if error := MEAN_ERROR.text(score.mean_absolute_error):
         text += f", mean absolute error {error} in the unit of the label"
@@ -85,7 +88,7 @@ def _comparison_with_best(model: RunModel, score: Score, best: ScoredRound) -> s
     ``score`` belongs to the exported model. Like ``best.score``, it is measured on all held-out examples.
     """
     criterion = best.criterion
-    name = criterion.metric(metric_of(model.manifest.kind)).name
+    name = criterion.metric(_metric(model)).name
 
     def quality(of: Score) -> str:
         # `criterion_text` names every criterion except the default `Criterion()`, which is the accuracy or R².

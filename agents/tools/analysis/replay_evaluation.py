@@ -89,4 +89,6 @@ def opened_held_out(started: RunStarted, objects: Objects) -> Iterator[HeldOut]:
             paths[role].write_bytes(find_object(objects, file.ref))
         engine = open_engine(manifest, paths, choice=choice)
         classes = manifest.model.classes
-        yield HeldOutScorer(engine, task_type, examples, labels, classes=classes, backdoor=dataset.backdoor).scores_now
+        yield HeldOutScorer(
+            engine, task_type, examples, labels, classes=classes, backdoor=dataset.backdoor, unseen=dataset.unseen
+        ).scores_now

@@ -252,7 +252,7 @@ def _rejection_line(data: UpdateRejected, view: RunView) -> str | None:
     if so_far <= SHOWN_REJECTIONS:
         return f"round {data.round}: update of {data.user} rejected ({data.code}): {data.reason}; client {data.client}"
     if so_far == SHOWN_REJECTIONS + 1:
-        metric = view.has.metric
+        metric = view.has.worded(view.has.metric)
         return f"round {data.round}: more updates were rejected; the line with its {metric.name} will count them"
     return None
 
@@ -264,7 +264,7 @@ def _own_accuracy_line(view: RunView, round_number: int) -> str | None:
         return None
     gain = f" ({ACCURACY.change(accuracy - accuracies[0])})" if round_number and 0 in accuracies else ""
     model = f"round {round_number}" if round_number else "base model"
-    return f"{model}: {ACCURACY.named(accuracy)} on own {noun_of(view)}{gain}"
+    return f"{model}: {view.has.worded(ACCURACY).named(accuracy)} on own {noun_of(view)}{gain}"
 
 
 def _real_user_line(data: UserEvaluated, view: RunView) -> str | None:
@@ -290,9 +290,9 @@ def _real_user_line(data: UserEvaluated, view: RunView) -> str | None:
 
 def _evaluation_line(data: ModelEvaluated, view: RunView) -> str:
     """Return a model's main score and its gain over the base model, its other scores, and the figures of its round."""
-    metric = data.updated.metric
-    before = metric.of(data.base)
-    after = metric.of(data.updated)
+    before = data.updated.metric.of(data.base)
+    after = data.updated.metric.of(data.updated)
+    metric = view.has.worded(data.updated.metric)
     examples = f"held-out {noun_of(view)}"
     # ``users`` lists the sites whose scores were pooled. It is empty if the server has evaluated the model.
     if data.users:

@@ -33,6 +33,7 @@ from fedbus.agents.tools.analysis.report import (
     users_caption,
     users_table,
 )
+from fedbus.agents.tools.analysis.report.agreement_text import agreement_in_words
 from fedbus.agents.tools.analysis.report.real_text import absences, sites_table
 from fedbus.agents.tools.analysis.terminal_tables import ruled_table
 from fedbus.agents.tools.cli.async_commands import asynchronous
@@ -99,6 +100,8 @@ async def make_report(
         _print_fit(saved)
     else:
         _print_training(saved, note)
+    if agreement := agreement_in_words(saved.report):
+        console.print("", *agreement, sep="\n", soft_wrap=True)
     for line in saved.lines:
         console.print(line, soft_wrap=True)
 
@@ -143,18 +146,18 @@ def _print_training(saved: SavedReport, note: str) -> None:
     # This line shows which classes have gained and lost against the base model, which is round 0. ``compared`` means
     # that a trained model was evaluated. ``merits`` has the rounds that were scored on the same examples as the newest.
     if result.compared and result.per_class and 0 in view.merits:
-        console.print(sides_in_a_line(result.per_class))
-    baseline = baseline_in_words(result.per_class)
+        console.print(sides_in_a_line(result.per_class, result.accuracy_name))
+    baseline = baseline_in_words(result.per_class, result.accuracy_name)
     # The baseline always predicts the most frequent class. The caption of the rare classes states it already.
     if baseline and not has_rare_classes:
         console.print(baseline)
     if result.real_users:
         print_sites(result, view)
     elif result.user_results is not None:
-        console.print(users_table(result.user_results))
+        console.print(users_table(result.user_results, result.accuracy_name))
         console.print(users_caption(result.user_results), soft_wrap=True)
     elif saved.why_no_users:
-        console.print(f"no accuracy for each user, because {saved.why_no_users}", soft_wrap=True)
+        console.print(f"no {result.accuracy_name} for each user, because {saved.why_no_users}", soft_wrap=True)
 
 
 def print_sites(result: RunReport, view: RunView) -> None:

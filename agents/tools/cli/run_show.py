@@ -119,7 +119,7 @@ def _status_rows(summary: ListedRun) -> dict[str, str]:
 
 def _score_rows(summary: ListedRun) -> dict[str, str]:
     """Return the rows on the model's quality. The *metric* is its main measure, such as the accuracy."""
-    metric = summary.has.metric
+    metric = summary.has.worded(summary.has.metric)
     score = summary.score
     if score is None:
         return {metric.name: "not evaluated yet", **best_row(summary)}

@@ -50,7 +50,7 @@ def _own_examples_row(view: RunView, accuracies: dict[int, float], width: int, *
     """
     # The metric is the run's main measure, usually the accuracy. It formats a value alone (``text``), with its name
     # (``named``), or as a difference (``change``).
-    metric = view.has.metric
+    metric = view.has.worded(view.has.metric)
     newest = max(accuracies)
     if newest == 0 or 0 not in accuracies:
         model = name_of(newest) if newest == 0 else f"the model of round {newest}"
@@ -68,8 +68,8 @@ def _held_out_rows(view: RunView, width: int, *, plain: bool) -> Iterator[Render
     scores = [scored.score for scored in comparable_rounds(view.scored.values()) if view.is_kept(scored.round)]
     first = scores[0]
     last = scores[-1]
-    metric = last.metric
-    values = _values(scores, metric.of)
+    metric = view.has.worded(last.metric)
+    values = _values(scores, last.metric.of)
     if not values:
         return
     losses = _values(scores, LOSS.of)

@@ -72,6 +72,8 @@ function metricOfMeasure({ name, unit, is_more_better }: (typeof MEASURES)[keyof
 }
 
 const ACCURACY = metricOfMeasure(MEASURES.accuracy);
+/** What pages call the accuracy if a labeller has chosen the labels. */
+export const AGREEMENT: Metric = { ...ACCURACY, name: 'agreement' };
 // `Score.accuracy` is 0 for every negative R².
 const R2: Metric = { ...metricOfMeasure(R2_MEASURE), text: (value) => (value === 0 ? '≤ 0' : threeDecimals(value)) };
 
@@ -97,6 +99,12 @@ export function metricBy(criterion: string, kind: string): Metric {
   const className = classOf(criterion);
   const name = className === '' ? `mean ${metric.name}` : `${metric.name} of ${displayName(className)}`;
   return { ...metric, name };
+}
+
+/** Return the metric of a criterion, under the name that pages about this run give it. */
+export function metricIn({ kind, has }: RunView, criterion: string = DEFAULT_CRITERION): Metric {
+  const metric = metricBy(criterion, kind);
+  return has.labeller && metric === ACCURACY ? AGREEMENT : metric;
 }
 
 /**

@@ -5,6 +5,7 @@
  * The hooks use `useLoaded`, which loads again whenever its first argument changes, and loads nothing if that is null.
  * `run.object` resolves to null if the run comes from a recording that lacks the object.
  */
+import { resultModel } from '../runs/agreement';
 import { keptRounds } from '../runs/best';
 import { type ClassResults, parseDetails } from '../runs/details';
 import type { RunStart } from '../runs/settings_table';
@@ -18,13 +19,14 @@ import type { OpenRun } from './model';
 import { type TableOrigin, UNKNOWN_ORIGIN } from './units';
 
 /**
- * Load the results by class of a round. The default is the latest evaluation, or that of the model which the run shares
- * with web pages. While they load, the previous results are returned.
+ * Load the results by class of a round. The default is the model that the run's page is about. While they load,
+ * the previous results are returned.
  */
 export function useDetails(run: OpenRun, round: number | null = null): Loadable<ClassResults> {
   const { view } = run.playback;
   // Web pages may get an older model than the latest one. `keptRounds` ends with the round whose model they get.
   if (round === null && view.has.shared_model) round = keptRounds(view).at(-1)?.round ?? null;
+  round ??= resultModel(view)?.round ?? null;
   const ref = run.playback.latestData('fedbus.model.evaluated', round)?.details;
   return useLoaded(
     ref?.sha256 ?? null,

@@ -25,6 +25,8 @@ export const BEFORE_START = {
   ...traitsOf(DEFAULT_KIND),
   /** The server has the labels of the users' examples. */
   labels: true,
+  /** Another model has chosen these labels, so a prediction agrees or differs, and is not right or wrong. */
+  labeller: false,
   /** The server has held-out examples. */
   held_out: true,
   /** Clients predict their examples before they train. A simulation can skip that. */
@@ -80,6 +82,7 @@ export function contentsOf({ config, simulated }: DataOf<'fedbus.run.started'>):
   // `fit` names the type of a regression model, and `protection` has the settings of secure aggregation.
   if (config.fit !== null) Object.assign(has, OF_FITS);
   if (config.protection) Object.assign(has, { user_figures: false, budget: true, helpers: config.protection.helpers });
+  has.labeller = has.labels && config.labelling.provider !== 'truth';
   return has;
 }
 

@@ -111,6 +111,8 @@ export interface RoundView {
   score: Score | null;
   /** The scores on the half of the held-out examples that selects the best round, and on the other half, if known. */
   halves: Halves | null;
+  /** The event with these scores. */
+  evaluation: DataOf<'fedbus.model.evaluated'> | null;
   /** By user, in the order of assignment. */
   readonly tasks: Map<string, TaskView>;
   /** The position of each user's update in the broker's stream of events. */
@@ -171,6 +173,7 @@ export function newRoundView(
     model: null,
     score: null,
     halves: null,
+    evaluation: null,
     tasks: new Map(),
     sequences: new Map(),
     excluded: new Set(),
@@ -300,6 +303,7 @@ export function foldRound(view: RoundView, event: RoundEvent, sequence: number, 
       if (view.score !== null) break;
       // An evaluation scores two models: the run's first one, and as `updated` this round's.
       Object.assign(view, { score: event.data.updated, halves: event.data.updated_halves, evaluated_at: time });
+      view.evaluation = event.data;
       break;
   }
 }

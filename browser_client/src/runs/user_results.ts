@@ -77,12 +77,14 @@ export function needsMeasurement(entries: readonly Entry[]): boolean {
 
 /**
  * Return the accuracy for each user, or null if it cannot be computed. `details` has the accuracies by class of the
- * `base` model and of the newest evaluated one (`updated`). `pause` lets the browser draw while many events are parsed.
+ * `base` model and of the one of `roundOfDetails` (`updated`), by default the newest evaluated one. `pause` lets the
+ * browser draw while many events are parsed.
  */
 export async function userResults(
   entries: readonly Entry[],
   details: ClassResults | null,
   pause: () => Promise<void>,
+  roundOfDetails?: number,
 ): Promise<UserResults | null> {
   const [started] = dataOf(entries, 'fedbus.run.started');
   // Both methods need a classifier, and users whose labels the server has.
@@ -99,7 +101,8 @@ export async function userResults(
   }
   // The accuracies by class are those of the shared model, so they do not apply to personal models.
   if (personal || ditto) return null;
-  const round = Math.max(0, ...dataOf(entries, 'fedbus.model.evaluated').map((evaluated) => evaluated.round));
+  const newest = Math.max(0, ...dataOf(entries, 'fedbus.model.evaluated').map((evaluated) => evaluated.round));
+  const round = roundOfDetails ?? newest;
   return details === null || round === 0 ? null : byClass(labelled, details, round);
 }
 

@@ -1,4 +1,5 @@
 /** Fold the events of test vectors, and compare a view with that of Python. */
+import { agreementOf } from '../../src/runs/agreement';
 import { bestRound, isIndependent, resultOf, scoredRounds } from '../../src/runs/best';
 import type { Cost } from '../../src/runs/cost';
 import { readEntry } from '../../src/runs/entry';
@@ -43,6 +44,7 @@ const roundJson = (round: RoundView): object => ({
     'isDropped',
     'leavesLate',
     'halves',
+    'evaluation',
     'hostile',
     'compared',
     'has',
@@ -62,6 +64,7 @@ const roundJson = (round: RoundView): object => ({
 /** Return the view in the JSON format of Python's view, which has neither attacks nor how a run was simulated. */
 export function runJson(view: RunView): object {
   const best = bestRound(view);
+  const agreement = agreementOf(view);
   const latest = scoredRounds(view).at(-1);
   return {
     ...without(view, 'router', 'simulated', 'attack', 'attackers', 'base_halves', 'protection', 'real_users', 'pooled'),
@@ -91,6 +94,7 @@ export function runJson(view: RunView): object {
         }
       : undefined,
     kind: view.started_at === null ? null : view.kind,
+    ...(agreement && { agreement: { ...agreement, groups: Object.fromEntries(agreement.groups) } }),
     base: scoreJson(view.base),
     best_round: best?.round ?? null,
     best_accuracy: best && (best.halves?.report ?? best.score).accuracy,

@@ -162,6 +162,7 @@ FIELDS: dict[str, Any] = {
     "holder": NAME,
     "by": TEXT[:64],
     "owner": NAME,
+    "unseen": results.UnseenCounts(**dict.fromkeys(("images", "base", "updated"), results.LARGEST_COUNT)),
     "base_halves": results.Halves(selection=SCORE, report=SCORE),
     "updated_halves": results.Halves(selection=SCORE, report=SCORE),
     "helper": NAME,

@@ -121,6 +121,7 @@ class EvaluatorReplay:
         metrics = data.updated.metrics if self._started.config.code_digest else {}
         expected = {
             "images": new.images,
+            "unseen": new.unseen,
             "best_by": best_by,
             "base": _score_to_expect(new.base, data.base),
             "updated": _score_to_expect(new.updated.model_copy(update={"metrics": metrics}), data.updated),
@@ -153,7 +154,7 @@ class EvaluatorReplay:
         # has that variant. Use the one that is closer to the recording.
         older = scores.by_probability
         if older and _auc_distance(older, recorded) < _auc_distance(scores, recorded):
-            scores = dataclasses.replace(older, backdoor=scores.backdoor)
+            scores = dataclasses.replace(older, backdoor=scores.backdoor, unseen=scores.unseen)
         if _is_close(scores.loss, recorded.loss):
             # Here, ``fit`` is the goodness of fit of a regression: R² and the mean absolute error.
             scores = dataclasses.replace(scores, loss=recorded.loss, fit=recorded.fit)

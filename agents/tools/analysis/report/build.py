@@ -16,6 +16,7 @@ from fedbus.agents.core.learning.evaluation import EvaluationDetails
 from fedbus.agents.core.schemas.criterion import Criterion
 from fedbus.agents.core.schemas.engine_kinds import KINDS
 from fedbus.agents.core.schemas.results import Score
+from fedbus.agents.core.views.agreement import agreement_of
 from fedbus.agents.core.views.classes import ClassResults, rare_classes
 from fedbus.agents.core.views.cost import MEGABYTE
 from fedbus.agents.core.views.doubts import run_doubts
@@ -92,6 +93,7 @@ def build_report(
         status=finished.status if finished else "running",
         reason=finished.reason if finished else "",
         warnings=run_doubts(view, details),
+        agreement=agreement_of(view),
         seed=config.seed,
         users=view.users,
         # The server has the labelled examples only of simulated users.

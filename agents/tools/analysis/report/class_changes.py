@@ -52,10 +52,10 @@ def both_sides(classes: Sequence[ClassReport]) -> Sides:
     return Sides(better, worse)
 
 
-def sides_in_a_line(classes: Sequence[ClassReport]) -> str:
+def sides_in_a_line(classes: Sequence[ClassReport], measure: str = "accuracy") -> str:
     """Return a line such as "accuracy by class (points), better: sneaker +70, bag +40, 3 more; worse: sandal -14"."""
     better, worse = both_sides(classes)
-    return f"accuracy by class (points), better: {_named(better)}; worse: {_named(worse)}"
+    return f"{measure} by class (points), better: {_named(better)}; worse: {_named(worse)}"
 
 
 def _named(side: Sequence[Change]) -> str:

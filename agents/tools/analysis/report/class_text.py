@@ -44,7 +44,7 @@ def most_frequent(examples: Sequence[int]) -> list[int]:
     return sorted(largest_first[:MAX_CLASSES])
 
 
-def baseline_in_words(classes: Sequence[ClassReport]) -> str:
+def baseline_in_words(classes: Sequence[ClassReport], measure: str = "accuracy") -> str:
     """Return a sentence with the accuracy of always predicting the most frequent class.
 
     Return an empty string if the classes are about equally frequent, because the comparison is then of no use.
@@ -58,4 +58,4 @@ def baseline_in_words(classes: Sequence[ClassReport]) -> str:
     if share < min(1.0, UNEVEN_RATIO / len(occurring)):
         return ""
     name = quoted_name(most_common.name)
-    return f"For comparison: a model that always predicts {name} would have an accuracy of {share:.1%}."
+    return f"For comparison: a model that always predicts {name} would have an {measure} of {share:.1%}."

@@ -22,10 +22,11 @@ from pydantic import Field
 from fedbus.agents.core.learning.confusion import ConfusionCounts
 from fedbus.agents.core.schemas.class_sums import HeadCounts
 from fedbus.agents.core.schemas.criterion import DEFAULT_CRITERION, Criterion
-from fedbus.agents.core.schemas.measures import Measure, ModelFigures
+from fedbus.agents.core.schemas.measures import ACCURACY, AGREEMENT, Measure, ModelFigures
 from fedbus.agents.core.schemas.protection import RoundPrivacy
 from fedbus.agents.core.schemas.results import Score
 from fedbus.agents.core.schemas.run_config import Select
+from fedbus.agents.core.views.agreement import Agreement
 from fedbus.agents.core.views.metric import leading_measure, metric_of
 from fedbus.agents.core.views.privacy import Privacy
 from fedbus.agents.core.views.user_statistics import UserSummary
@@ -220,6 +221,7 @@ class RunReport(Frozen):
     status: Literal["running", "completed", "failed", "cancelled"]
     reason: str = ""
     warnings: tuple[str, ...] = optional((), "that the model is no better than a guess, and findings of the data")
+    agreement: Agreement | None = optional(None, "only in completed runs with a labeller and no stop rule: the result")
     seed: int
     users: int
     images_per_user: int | None = Field(description="null for real users")
@@ -260,6 +262,12 @@ class RunReport(Frozen):
         if score is None or not self.real_users:
             return metric_of(self.kind)
         return leading_measure(Criterion.parse(self.best_by), score)
+
+    @property
+    def accuracy_name(self) -> str:
+        """What texts call the accuracy."""
+        has_labeller = self.labels is not None and self.labels.provider != "truth"
+        return AGREEMENT.name if has_labeller else ACCURACY.name
 
     @property
     def has_user_figures(self) -> bool:

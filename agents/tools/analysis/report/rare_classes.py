@@ -10,7 +10,7 @@ from rich.table import Table
 
 from fedbus.agents.core.schemas.counting import number_of
 from fedbus.agents.core.schemas.criterion import CLASS_MEASURES
-from fedbus.agents.core.schemas.measures import MEASURES
+from fedbus.agents.core.schemas.measures import ACCURACY, MEASURES
 from fedbus.agents.core.views.best import name_of
 from fedbus.agents.core.views.classes import FEW_CLASS_EXAMPLES, SHOWN_RARE_CLASSES, ClassResults, rare_classes
 from fedbus.agents.core.views.run import RunView
@@ -42,7 +42,8 @@ def rare_classes_summary(view: RunView) -> list[Table | str]:
     shown = list(dict.fromkeys(of_criterion + rare))[:SHOWN_RARE_CLASSES]
     if not shown:
         return []
-    return [_table(view, shown, newest.round, best.round), _caption(results, shown, rare)]
+    caption = _caption(results, shown, rare, view.has.worded(ACCURACY).name)
+    return [_table(view, shown, newest.round, best.round), caption]
 
 
 def _table(view: RunView, shown: list[int], newest_round: int, best_round: int) -> Table:
@@ -62,7 +63,7 @@ def _table(view: RunView, shown: list[int], newest_round: int, best_round: int) 
     return table
 
 
-def _caption(results: ClassResults, shown: list[int], rare: list[int]) -> str:
+def _caption(results: ClassResults, shown: list[int], rare: list[int], measure: str) -> str:
     """Return sentences on what the table leaves out, how uncertain it is, and what a constant guess would reach."""
     examples = results.examples
     sentences = ["Measured on all held-out examples."]
@@ -81,7 +82,7 @@ def _caption(results: ClassResults, shown: list[int], rare: list[int]) -> str:
         largest = max(range(len(examples)), key=examples.__getitem__)
         occurring = sum(size > 0 for size in examples)
         sentences.append(
-            f"A model that always predicts {quoted_name(results.names[largest])} would have an accuracy of "
+            f"A model that always predicts {quoted_name(results.names[largest])} would have an {measure} of "
             f"{examples[largest] / sum(examples):.1%}, a mean recall of {1 / occurring:.1%} and an AUC of 0.500."
         )
     return " ".join(sentences)

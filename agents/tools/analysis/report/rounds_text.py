@@ -49,7 +49,7 @@ def summary_table(report: RunReport, *, note: str = "") -> Table:
     for heading in _metric_columns(report).headings:
         if metric.is_percentage:
             # The width makes a heading such as "accuracy on held-out" wrap after "on".
-            start = f"{metric.name} on"
+            start = f"{report.accuracy_name} on"
             table.add_column(f"{start} {heading}", justify="right", max_width=max(len(heading), len(start)))
         else:
             table.add_column(heading, justify="right")

@@ -35,7 +35,7 @@ def results_in_words(report: RunReport) -> list[str]:
     # These are lines by their printed labels. There are none unless the visitors of a website have trained.
     of_visitors = visitor_lines(report.visitors)
     # The line labelled "shared" names the model that the visitors' pages use. It replaces the line on the best model.
-    if "shared" not in of_visitors:
+    if "shared" not in of_visitors and not report.agreement:
         lines.append(best_in_words(report))
     lines += [_step_back_line(report), _independent_result_line(report)]
     lines += [f"{label}: {line}" for label, line in of_visitors.items()]
@@ -54,7 +54,8 @@ def _left_out_line(report: RunReport) -> str:
 def _own_examples_line(report: RunReport) -> str:
     """Return the accuracy on the users' training examples, of the newest measured model and of the base model."""
     accuracies = report.own_by_round
-    if not accuracies:
+    # The table of ``agreement`` has these figures for the model that is the run's result.
+    if not accuracies or report.agreement:
         return ""
     # The task type (``kind``) has a metric, whose ``text`` formats a value. Its ``named`` adds the metric's name.
     metric = metric_of(report.kind)
@@ -110,6 +111,8 @@ def means_in_words(report: RunReport) -> str:
         return ""
     # "That half" refers to the line of ``_independent_result_line``.
     where = " on that half" if report.final.is_independent else ""
+    if report.agreement:
+        where = " with the newest model"
     return f"mean over the classes{where}: {means}"
 
 

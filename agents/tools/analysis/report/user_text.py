@@ -30,9 +30,9 @@ _ROW_TITLES = {
 """The title of each row, by the name of its field in ``summary.before``, ``after`` and ``alone``."""
 
 
-def users_table(summary: UserSummary) -> Table:
+def users_table(summary: UserSummary, measure: str = ACCURACY.name) -> Table:
     """Return a table with the means and the spread over the users, before and after the run."""
-    table = _users_table(summary, "accuracy of the users")
+    table = _users_table(summary, f"{measure} of the users")
     for name, text in _ROW_TITLES.items():
         before = getattr(summary.before, name)
         after = getattr(summary.after, name)

@@ -28,7 +28,7 @@ import { settingsOf } from '../../runs/settings_table';
 import { secondsByStage, type Stage, STAGES } from '../../runs/timing';
 import { useModel, useRunName } from '../context';
 import { byteSize, quantity, toSignificant } from '../format';
-import { errorText, furtherCriterion, measuredOn, metricBy, metricOf, reportedCriteria } from '../metric';
+import { errorText, furtherCriterion, measuredOn, metricIn, reportedCriteria } from '../metric';
 import type { OpenRun } from '../model';
 import { Change } from '../parts/change';
 import { ClassMeasures } from '../parts/class_measures';
@@ -206,7 +206,7 @@ function HeldOutScores({ view, round }: { view: RunView; round: RoundView }): JS
   const further = furtherCriterion(view, round.score ?? undefined);
   if (further !== null) criteria.unshift(further);
   return criteria.map((criterion) => {
-    const metric = metricBy(criterion, view.kind);
+    const metric = metricIn(view, criterion);
     return (
       <Change
         key={criterion}
@@ -224,7 +224,7 @@ function FurtherFigures(props: { run: OpenRun; round: RoundView; hasScores: bool
   const { run, round, hasScores } = props;
   const { view } = run.playback;
   const number = round.round;
-  const metric = metricOf(view.kind);
+  const metric = metricIn(view);
   const things = thingsOf(view.kind);
   const ownAccuracy = ownAccuracyByRound(view);
   return (

@@ -7,7 +7,8 @@
  */
 import type { JSX } from 'preact';
 import { useState } from 'preact/hooks';
-import { bestRound, isOutdone, keptRounds, scoredRounds } from '../../runs/best';
+import { resultModel, shownModel } from '../../runs/agreement';
+import { bestRound, isOutdone, scoredRounds } from '../../runs/best';
 import { leadingClasses, measuredClasses } from '../../runs/class_measures';
 import { hasBestRound } from '../../runs/contents';
 import { measureOf } from '../../runs/criterion';
@@ -19,8 +20,10 @@ import {
   mostFrequent,
   pointsGained,
 } from '../../runs/details';
+import type { RunView } from '../../runs/run_view';
 import { FEW_CLASS_EXAMPLES } from '../../schemas/generated/results';
-import { percent } from '../format';
+import { capital, percent } from '../format';
+import { metricIn } from '../metric';
 import type { OpenRun } from '../model';
 import { AccuracyRow, GotBetter } from './accuracy_change';
 import { ClassMeasures, MAX_CLASSES } from './class_measures';
@@ -46,19 +49,20 @@ export function Classes({ run, details }: { run: OpenRun; details: ClassResults 
   // A change needs two scores, of which the base model's (round 0) is the first.
   const byDefault = needsMeasures || rounds.length < 2 ? 'measures' : 'change';
   const shown = chosen ?? byDefault;
-  // `keptRounds` leaves out the latest models if they were undone, or withheld from the web pages that use the run.
-  const latestRound = keptRounds(view).at(-1)?.round ?? 0;
-  const shownRound = round !== null && rounds.includes(round) ? round : latestRound;
+  const roundOfPage = shownModel(view)?.round ?? 0;
+  const shownRound = round !== null && rounds.includes(round) ? round : roundOfPage;
   const best = hasBestRound(view.has) ? bestRound(view) : null;
+  const result = resultModel(view);
   const optionText = (option: number): string => {
     const name = option === 0 ? 'Base model' : `Round ${option}`;
+    if (result !== null) return option === result.round ? `${name}, chosen` : name;
     if (option !== best?.round) return name;
     // Half of the held-out examples select the round. If another one outdoes it on all of them, "best" would be wrong.
     return isOutdone(view, best) ? `${name}, chosen` : `${name}, best`;
   };
   return (
     <Card
-      title={shown === 'change' ? 'Accuracy by class' : 'Measures by class'}
+      title={shown === 'change' ? `${capital(metricIn(view).name)} by class` : 'Measures by class'}
       id="classes"
       class={widthFor(classes.length)}
       aside={
@@ -85,7 +89,7 @@ export function Classes({ run, details }: { run: OpenRun; details: ClassResults 
         </div>
       }
     >
-      {shown === 'change' ? <Changes details={details} /> : <ClassMeasures run={run} round={shownRound} />}
+      {shown === 'change' ? <Changes view={view} details={details} /> : <ClassMeasures run={run} round={shownRound} />}
     </Card>
   );
 }
@@ -98,7 +102,7 @@ export const hasFewExamples = (classes: readonly ClassChange[]): boolean =>
  * Show the accuracy of each class before and after. If classes have few examples, the table counts right predictions
  * instead (`hasCounts`). Of too many classes, it then shows the most changed ones, and otherwise the most frequent.
  */
-function Changes({ details }: { details: ClassResults }): JSX.Element {
+function Changes({ view, details }: { view: RunView; details: ClassResults }): JSX.Element {
   const all = changes(details);
   const better = all.filter((change) => pointsGained(change) > 0);
   const worse = all.filter((change) => pointsGained(change) < 0);
@@ -112,6 +116,8 @@ function Changes({ details }: { details: ClassResults }): JSX.Element {
     changed.sort((a, b) => Math.abs(gain(b)) - Math.abs(gain(a)) || b.examples - a.examples);
     shown = changed.slice(0, MAX_CLASSES);
   }
+  const measure = metricIn(view).name;
+  const counted = view.has.labeller ? 'on which each model agrees with the label' : 'that each model gets right';
   const baseline = majorityBaseline(all);
   return (
     <>
@@ -119,8 +125,8 @@ function Changes({ details }: { details: ClassResults }): JSX.Element {
         {better.length} of {all.length} classes <GotBetter worse={worse.length} />. The ring marks the base model, the
         dot the trained one.
         {baseline !== null &&
-          ` For comparison: a model that always predicts "${baseline.name}" has an accuracy of ${percent(baseline.share, 1)}.`}
-        {hasCounts && ' The numbers count the held-out examples that each model gets right.'}
+          ` For comparison: a model that always predicts "${baseline.name}" has an ${measure} of ${percent(baseline.share, 1)}.`}
+        {hasCounts && ` The numbers count the held-out examples ${counted}.`}
         {shown.length < all.length &&
           ` The table shows ${hasCounts ? 'only the largest changes' : `the ${shown.length} most frequent classes`}.`}
       </p>
@@ -129,7 +135,7 @@ function Changes({ details }: { details: ClassResults }): JSX.Element {
         isHeadUnseen
         head={[
           'Class',
-          'Accuracy of the base model and the latest model',
+          `${capital(measure)} of the base model and the trained model`,
           hasCounts ? 'Change' : 'Change in percentage points',
         ]}
       >

@@ -67,7 +67,7 @@ export function Confusion({ details, hasClasses }: { details: ClassResults; hasC
     >
       <p class="lead">
         {hasClasses
-          ? 'Each row is a true class, each column a predicted class.'
+          ? 'Each row is a label, each column a predicted class.'
           : 'Each row is a range of true values, each column a range of estimates.'}{' '}
         Numbers are {showsCounts ? 'counts' : 'percentages'} of the row's held-out examples.
       </p>

@@ -4,7 +4,8 @@
  * data. Mirrors agents/core/views/doubts.py.
  */
 import type { JSX } from 'preact';
-import { keptRounds, type ScoredRound } from '../../runs/best';
+import { shownModel } from '../../runs/agreement';
+import type { ScoredRound } from '../../runs/best';
 import { measuredClasses } from '../../runs/class_measures';
 import type { ClassResults } from '../../runs/details';
 import type { RunView } from '../../runs/run_view';
@@ -12,6 +13,7 @@ import { doubtsOfUsers } from '../../runs/site_answers';
 import { sum } from '../../runs/statistics';
 import { BETTER_RECALL, GUESSED_AUC, USEFUL_AUC } from '../../schemas/generated/results';
 import { percent } from '../format';
+import { metricIn } from '../metric';
 import type { OpenRun } from '../model';
 import { runStartOf } from '../run_objects';
 import { Warning } from './elements';
@@ -26,8 +28,7 @@ export function Doubts({ run, details }: { run: OpenRun; details: ClassResults |
 
 /** Return a sentence if the run has ended with a model that is no better than a guess. */
 function doubtsOfModel(view: RunView, details: ClassResults | null): string[] {
-  // Judge the last evaluated model. If a website embeds the run, `keptRounds` ends with the model that it uses.
-  const last = keptRounds(view).at(-1);
+  const last = shownModel(view);
   // Normally each round gives a usable model (`interim_models`), so any ended run has a result. The rounds of a
   // regression are only iterations of its solver, so it must have completed. Round 0 is the model before training.
   const hasResult = view.has.interim_models ? view.finished_at !== null : view.status === 'completed';
@@ -35,12 +36,12 @@ function doubtsOfModel(view: RunView, details: ClassResults | null): string[] {
   // Judge a regression (`coefficients`) by its AUC first. For a rare outcome, its probabilities can be useful although
   // they never exceed one half, so that its accuracy equals that of a guess.
   if (view.has.coefficients && (last.score.auc ?? 0) > GUESSED_AUC) return [];
-  const guess = unbeatenGuess(last.score, details);
+  const guess = unbeatenGuess(last.score, details, metricIn(view).name);
   return guess === '' ? [] : [`the model of round ${last.round} is no better than always guessing ${guess}`];
 }
 
 /** Describe the constant answer that does as well as the model. Returns an empty text if the model beats it. */
-export function unbeatenGuess(score: ScoredRound['score'], details: ClassResults | null): string {
+export function unbeatenGuess(score: ScoredRound['score'], details: ClassResults | null, measure = 'accuracy'): string {
   const estimatesQuantity = score.mean_absolute_error !== null;
   // For a model that estimates a number, `accuracy` holds R², which is 0 for always guessing the mean.
   if (estimatesQuantity) return score.accuracy! > 0 ? '' : 'the mean of the held-out examples';
@@ -61,7 +62,7 @@ export function unbeatenGuess(score: ScoredRound['score'], details: ClassResults
   if (recalls > BETTER_RECALL) return '';
 
   const accuracyOf = (count: number): string => percent(count / total, 1);
-  let text = `the most frequent class: accuracy ${accuracyOf(correct)} against ${accuracyOf(correctByGuess)}`;
+  let text = `the most frequent class: ${measure} ${accuracyOf(correct)} against ${accuracyOf(correctByGuess)}`;
   if (correct > correctByGuess) text += ', which is within chance';
   // A high AUC means that the probabilities tell the classes apart, even if the largest class always wins.
   const auc = score.auc ?? 0;

@@ -1,6 +1,7 @@
 /** The buttons that download the files of a run: its model, its table of rounds and its report. */
 import type { JSX } from 'preact';
 import { useState } from 'preact/hooks';
+import { resultModel } from '../../runs/agreement';
 import { bestRound } from '../../runs/best';
 import { hasBestRound } from '../../runs/contents';
 import { roundsDone } from '../../runs/run_view';
@@ -26,8 +27,9 @@ function useDownloads(run: OpenRun) {
   // Offer only trained models: removing the base model's score keeps it from being chosen as the best.
   const best = hasBestRound(view.has) ? bestRound({ ...view, base: null }) : null;
   // A run that learns from a website's visitors gives one model to web pages (`shared_round`), so offer that one. Other
-  // runs offer the model with the best score, or the last one if their rounds do not compete.
-  const round = view.visitors?.shared_round ?? best?.round ?? roundsDone(view);
+  // runs offer their result or their best model, or the last one if their rounds do not compete.
+  const chosen = resultModel(view) ?? best;
+  const round = view.visitors?.shared_round ?? chosen?.round ?? roundsDone(view);
   // The gateway serves no files for a run that was opened from a file (it has no `feed`), nor to a token that is
   // limited to one run (`me.run`). Models and photos also need a token that may train.
   const isServed = run.feed !== null && dashboard.me?.run === null;

@@ -9,7 +9,7 @@ import { roundsDone, roundsNeeded, type RunView } from '../../runs/run_view';
 import { DEFAULT_KIND } from '../../schemas/generated/constants';
 import { DEFAULT_CRITERION } from '../../schemas/generated/results';
 import { capital } from '../format';
-import { criteriaOf, measuredOn, metricBy, reportedCriteria } from '../metric';
+import { criteriaOf, measuredOn, type Metric, metricBy, metricIn, reportedCriteria } from '../metric';
 import { thingsOf } from '../run_texts';
 import { type Curve, LineChart } from './charts';
 import { Choice } from './elements';
@@ -29,7 +29,7 @@ export function Curves({ view, baseName }: { view: RunView; baseName: string }):
   // Offer every measure that the run has. `criteriaOf` lists all but the loss, which `reportedCriteria` adds.
   const criteria = new Set([...criteriaOf([view]), ...reportedCriteria(view)]);
   const [criterion, criterionSelect] = useCriterion([view], [...criteria]);
-  const metric = metricBy(criterion, view.kind);
+  const metric = metricIn(view, criterion);
   // Leave room for coming rounds only if they arrive at a foreseeable pace. Rounds that wait for the visitors of a
   // website do not.
   const showsComingRounds = axis === 'round' && view.has.pace;
@@ -88,14 +88,14 @@ export function useCriterion(
   const isShared = (option: string): boolean => views.every(({ best_by }) => best_by === option);
   const byDefault = criteria.find(isShared) ?? criteria[0] ?? 'loss';
   const criterion = criteria.includes(chosen) ? chosen : byDefault;
-  // The task type (`kind`) decides what a metric is called. Several runs may differ in it, so they get the default
-  // names.
-  const kind = views.length === 1 ? views[0]!.kind : DEFAULT_KIND;
+  // Several runs may have different names for a metric, so they get the default ones.
+  const metricFor = (option: string): Metric =>
+    views.length === 1 ? metricIn(views[0]!, option) : metricBy(option, DEFAULT_KIND);
   const list = (
     <select aria-label="Metric" value={criterion} onChange={(event) => setChosen(event.currentTarget.value)}>
       {criteria.map((option) => (
         <option key={option} value={option}>
-          {capital(metricBy(option, kind).name)}
+          {capital(metricFor(option).name)}
         </option>
       ))}
     </select>

@@ -2,7 +2,7 @@
  * The card "Before and after training", which shows on the users' photos what a run has changed. The gateway chooses
  * the photos, or a report (the dashboard as a single file) contains them.
  *
- * A `Photo` has three class indices: its true `label`, the base model's prediction (`before`), and that of the trained
+ * A `Photo` has three class indices: its `label`, the base model's prediction (`before`), and that of the trained
  * model (`after`). The base model is the one from which the run started.
  */
 import type { JSX } from 'preact';
@@ -24,7 +24,17 @@ const SHOWN_FIRST = 3;
 const REFRESH_MS = 10_000;
 /** Users predict their photos with the model that a round starts from, so a trained model is first used in round 2. */
 const FEWEST_ROUNDS = 2;
-const OUTCOMES = { corrected: 'now right', wrong: 'still wrong', lost: 'lost', right: 'still right' };
+const WITH_TRUE_LABELS = {
+  outcomes: { corrected: 'now right', wrong: 'still wrong', lost: 'lost', right: 'still right' },
+  lost: 'right before, now wrong',
+  both: (count: string) => `of which both get ${count} right`,
+};
+/** A labeller makes mistakes too, so a prediction that differs from its label need not be wrong. */
+const WITH_LABELLER: typeof WITH_TRUE_LABELS = {
+  outcomes: { corrected: 'now agree', wrong: 'still differ', lost: 'now differ', right: 'still agree' },
+  lost: 'agreed before',
+  both: (count) => `on ${count} of which both agree with the labeller`,
+};
 
 /** Return true for a run of images whose clients report the predicted class of each one. */
 export const hasPhotos = ({ playback: { view } }: OpenRun): boolean => view.has.images && measuresOwn(view);
@@ -77,6 +87,7 @@ export function RunPhotos({ run }: { run: OpenRun }): JSX.Element | null {
 function Comparison({ run, photos }: { run: OpenRun; photos: Photos }): JSX.Element {
   const { round, total, groups, correction } = photos;
   const [isOpen, setOpen] = useState(false);
+  const words = run.playback.view.has.labeller ? WITH_LABELLER : WITH_TRUE_LABELS;
   const classes = useManifest(run).value?.model.classes;
   const nameOf = (index: number): string => displayName(classes?.[index] ?? `class ${index}`);
   // The groups leave out the photos that both models get right. Each has its full count, but only a sample of photos.
@@ -102,8 +113,8 @@ function Comparison({ run, photos }: { run: OpenRun; photos: Photos }): JSX.Elem
   return (
     <Card title="Before and after training" id="photos" aside={tools}>
       <p class="lead">
-        The base model and the model of round {round} on {counted(total)} of the users' training photos, of which both
-        get {counted(right)} right. Each photo's label is bold.
+        The base model and the model of round {round} on {counted(total)} of the users' training photos,{' '}
+        {words.both(counted(right))}. Each photo's label is bold.
         {round === roundsDone(run.playback.view) - 1 &&
           ` Round ${round + 1} is not shown, because users try a model only in the round after it.`}
       </p>
@@ -111,8 +122,8 @@ function Comparison({ run, photos }: { run: OpenRun; photos: Photos }): JSX.Elem
         {groups.map(({ outcome, count, photos: sample }) => (
           <div key={outcome} data-outcome={outcome}>
             <h3>
-              <b>{counted(count)}</b> {OUTCOMES[outcome]}
-              {outcome === 'lost' && <small> (right before, now wrong)</small>}
+              <b>{counted(count)}</b> {words.outcomes[outcome]}
+              {outcome === 'lost' && <small> ({words.lost})</small>}
             </h3>
             {count === 0 && <p class="lead">No such photos.</p>}
             <ol class="gallery">

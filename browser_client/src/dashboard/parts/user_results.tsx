@@ -8,13 +8,15 @@
 import type { JSX } from 'preact';
 import { useRef } from 'preact/hooks';
 import { sleep } from '../../objects/requests';
+import { resultModel } from '../../runs/agreement';
 import type { ClassResults } from '../../runs/details';
 import type { RunView } from '../../runs/run_view';
 import { needsMeasurement, summaryOf, userResults } from '../../runs/user_results';
 import type { Distribution, UserAccuracy, UserSummary } from '../../schemas/generated/results';
 import { useRunName } from '../context';
-import { counted, percent, quantity, signedPoints } from '../format';
+import { capital, counted, percent, quantity, signedPoints } from '../format';
 import { type Loadable, useLoaded } from '../loading';
+import { metricIn } from '../metric';
 import type { OpenRun } from '../model';
 import { AccuracyRow, GotBetter } from './accuracy_change';
 import { Card, ExternalText, Link, ReservedCards } from './elements';
@@ -51,7 +53,8 @@ function useSummary({ run, details, isLoading }: Props): Omit<Loadable<UserSumma
   // The playback applies the run's events (`entries`) up to a `position`. It is live unless a person has rewound it.
   // The report's summary (`run.measured`) is that of the run's end, so it does not apply to an earlier moment.
   const measured = playback.isLive ? run.measured : undefined;
-  const evaluated = details && measured === undefined ? playback.latest('model.evaluated') : null;
+  const round = resultModel(playback.view)?.round;
+  const evaluated = details && measured === undefined ? playback.latest('model.evaluated', round) : null;
   // `useLoaded` computes again whenever its key changes, and not at all for null. The key is the position of the latest
   // evaluation in the event stream. The ref keeps the previous key while that evaluation's `details` are loading,
   // because the summary would otherwise be computed from outdated ones.
@@ -63,7 +66,7 @@ function useSummary({ run, details, isLoading }: Props): Omit<Loadable<UserSumma
     async () => {
       const shownEvents = playback.entries.slice(0, playback.position);
       const letBrowserDraw = () => sleep(0);
-      const results = await userResults(shownEvents, details, letBrowserDraw);
+      const results = await userResults(shownEvents, details, letBrowserDraw, round);
       return results && summaryOf(results);
     },
     keepsPrevious,
@@ -74,23 +77,24 @@ function useSummary({ run, details, isLoading }: Props): Omit<Loadable<UserSumma
 export function UserResults(props: Props): JSX.Element | null {
   const { run } = props;
   const { value: summary, isLoading } = useSummary(props);
+  const measure = metricIn(run.playback.view).name;
   if (summary === null) {
     // This is true if users have personal models whose accuracy the events do not contain.
-    if (needsMeasurement(run.playback.entries)) return <NotMeasured />;
+    if (needsMeasurement(run.playback.entries)) return <NotMeasured measure={measure} />;
     // Only a classifier will get a summary. Empty cards reserve its room, so that the page does not jump.
     return isLoading && run.playback.view.has.classes ? <ReservedCards /> : null;
   }
   return (
     <div class="columns">
-      <Distributions summary={summary} />
+      <Distributions measure={measure} summary={summary} />
       <Lowest summary={summary} view={run.playback.view} />
     </div>
   );
 }
 
-function NotMeasured(): JSX.Element {
+function NotMeasured({ measure }: { measure: string }): JSX.Element {
   return (
-    <Card title="Accuracy by user" id="user-results">
+    <Card title={`${capital(measure)} by user`} id="user-results">
       <p class="lead">
         Each user has a personal model, which the events of a run do not measure. The command <code>fedbus users</code>{' '}
         does.
@@ -99,11 +103,11 @@ function NotMeasured(): JSX.Element {
   );
 }
 
-function Distributions({ summary }: { summary: UserSummary }): JSX.Element {
+function Distributions({ summary, measure }: { summary: UserSummary; measure: string }): JSX.Element {
   // `hostile` counts simulated attackers, who are left out. `wrong` is a share of the labels, and not a count.
   const { before, after, users, better, worse, hostile, unmeasured, wrong_labels: wrong } = summary;
   return (
-    <Card title="Accuracy by user" id="user-results">
+    <Card title={`${capital(measure)} by user`} id="user-results">
       <p class="lead">
         {counted(better)} of {quantity(users, 'users')} <GotBetter worse={worse} />. Measured on{' '}
         {MEASURED_ON[summary.measured_on]}.{summary.personal && ' After the run, each user has a personal model.'}
@@ -111,7 +115,7 @@ function Distributions({ summary }: { summary: UserSummary }): JSX.Element {
         {hostile > 0 && ` ${quantity(hostile, 'hostile users')} left out.`}
         {unmeasured > 0 && ` ${quantity(unmeasured, 'users')} without a result.`}
       </p>
-      <Histogram summary={summary} />
+      <Histogram measure={measure} summary={summary} />
       <Table label="Means and spread" head={[{ text: null }, 'Base', `Round ${summary.round}`, 'Points']}>
         {ROWS.map(([key, name]) => {
           const first = before[key] as number;
@@ -136,7 +140,7 @@ function Distributions({ summary }: { summary: UserSummary }): JSX.Element {
 }
 
 /** The number of users in each of ten ranges of accuracy, with a bar for the base model and one for the newest. */
-function Histogram({ summary }: { summary: UserSummary }): JSX.Element {
+function Histogram({ summary, measure }: { summary: UserSummary; measure: string }): JSX.Element {
   const before = summary.before.histogram;
   const after = summary.after.histogram;
   const most = Math.max(...before, ...after);
@@ -147,7 +151,7 @@ function Histogram({ summary }: { summary: UserSummary }): JSX.Element {
   );
   return (
     <figure class="accuracies">
-      <div class="histogram" role="img" aria-label="Number of users by accuracy; the table has the means">
+      <div class="histogram" role="img" aria-label={`Number of users by ${measure}; the table has the means`}>
         {after.map((count, index) => (
           <span
             key={index}
@@ -164,7 +168,7 @@ function Histogram({ summary }: { summary: UserSummary }): JSX.Element {
         ))}
       </div>
       <figcaption>
-        <span>Users by accuracy</span>
+        <span>Users by {measure}</span>
         <span class="names">
           <span class="before">base model</span>{' '}
           <span class="after">{summary.personal ? 'personal models' : `round ${summary.round}`}</span>
@@ -176,8 +180,9 @@ function Histogram({ summary }: { summary: UserSummary }): JSX.Element {
 
 function Lowest({ summary, view }: { summary: UserSummary; view: RunView }): JSX.Element {
   const { lowest } = summary;
+  const measure = metricIn(view).name;
   return (
-    <Card title="Users with the lowest accuracy" id="lowest-users">
+    <Card title={`Users with the lowest ${measure}`} id="lowest-users">
       <p class="lead">
         The ring marks the base model, the dot{' '}
         {summary.personal ? "the user's personal model" : `that of round ${summary.round}`}.
@@ -185,7 +190,7 @@ function Lowest({ summary, view }: { summary: UserSummary; view: RunView }): JSX
       <Table
         class="classes"
         isHeadUnseen
-        head={['User', 'Accuracy with the base model and the newest model', 'Change in percentage points']}
+        head={['User', `${capital(measure)} with the base model and the trained model`, 'Change in percentage points']}
       >
         {lowest.map((user) => (
           <UserRow key={user.user} result={user} view={view} />

@@ -6,7 +6,8 @@
  * examples, or else from the visitors of a website, who report how often the model was right.
  */
 import type { JSX } from 'preact';
-import { keptRounds, resultOf } from '../../runs/best';
+import { agreementOf, shownModel } from '../../runs/agreement';
+import { resultOf } from '../../runs/best';
 import { hasEvaluations } from '../../runs/contents';
 import type { ClassResults } from '../../runs/details';
 import { formatSeconds } from '../../runs/durations';
@@ -21,6 +22,7 @@ import { ExternalText, Figure } from '../parts/elements';
 import { Curves } from '../parts/learning_curves';
 import { VisitorCounts, VisitorCurve } from '../parts/visitors';
 import { wordingOf } from '../wording';
+import { AgreementFigures } from './agreement';
 import { useBaseName } from './base_name';
 import { roundsText } from './progress_text';
 import { type Reading, readingsOf } from './readings';
@@ -29,7 +31,9 @@ import { type Reading, readingsOf } from './readings';
 export function Quality({ run, details }: { run: OpenRun; details: ClassResults | null }): JSX.Element {
   const { view } = run.playback;
   const baseName = useBaseName(run);
-  const [first, ...others] = readingsOf(view, details, baseName);
+  // The figures of a completed run with a labeller replace all readings.
+  const agreement = agreementOf(view);
+  const [first, ...others] = agreement ? [] : readingsOf(view, details, baseName);
   // `base` is the score of the model before training. It is null as long as nothing has been evaluated.
   const isScored = view.base !== null;
   // Without interim models, rounds are iterations of a solver. Only the last model counts, so there is no curve.
@@ -38,7 +42,9 @@ export function Quality({ run, details }: { run: OpenRun; details: ClassResults 
   const awaitsFirstVisitor = view.visitors?.totals.size === 0;
   return (
     <section class="card quality" id="quality" aria-label="Quality of the model" data-curve={hasCurve}>
-      {first === undefined ? <NoScore run={run} /> : <Verdict view={view} reading={first} />}
+      {agreement && <AgreementFigures title={titleOf(view)} agreement={agreement} />}
+      {first && <Verdict view={view} reading={first} />}
+      {!agreement && !first && <NoScore run={run} />}
       {hasCurve && (isScored ? <Curves view={view} baseName={baseName} /> : <VisitorCurve view={view} />)}
       <dl class="figures">
         {others.map(({ metric, label, value, alternatives: [strongest] }) => (
@@ -87,11 +93,11 @@ function Verdict({ view, reading }: { view: RunView; reading: Reading }): JSX.El
 }
 
 /**
- * Name the model that the card is about, which is the last of `keptRounds`. That is normally the newest evaluated one.
+ * Name the model that the card is about. That is normally the newest evaluated one.
  * If a run gives an earlier model to web pages (`shared_round`), the later ones are left out.
  */
 function titleOf(view: RunView): string {
-  const round = keptRounds(view).at(-1)?.round;
+  const round = shownModel(view)?.round;
   // Without any evaluation, the figure comes from the visitors' reports.
   if (round === undefined) return 'The model, as visitors found it';
   if (round === view.visitors?.shared_round) return 'The model on your pages';
@@ -119,7 +125,7 @@ function Margin({ reading: { metric, value, alternatives } }: { reading: Reading
 
 /** The figures that say what the score rests on, and what it has cost. */
 function Counts({ view }: { view: RunView }): JSX.Element {
-  const shown = keptRounds(view).at(-1);
+  const shown = shownModel(view);
   // Sites are institutions that score models on their own data. `pooled` lists by round those in the overall score.
   const scoringSites = shown && view.pooled.get(shown.round);
   const rounds = [...view.rounds.values()];

@@ -34,7 +34,7 @@ import { sum } from '../../runs/statistics';
 import type { Pool } from '../../runs/visitors';
 import { DEFAULT_CRITERION } from '../../schemas/generated/results';
 import { counted, percent, quantity } from '../format';
-import { fitCriterion, measuredOn, type Metric, metricBy, metricOf, reportedCriteria } from '../metric';
+import { fitCriterion, measuredOn, type Metric, metricIn, reportedCriteria } from '../metric';
 import { poolText, roundName, roundRange, thingsOf } from '../run_texts';
 import { wordingOf } from '../wording';
 
@@ -139,7 +139,7 @@ function ofCriterion(evidence: Evidence, criterion: string): Reading[] {
   const valueOf = (model: ScoredRound): number | null => valueIn(resultOf(view, model), criterion, view.best_by);
   const value = valueOf(shown);
   if (value === null) return [];
-  const metric = metricBy(criterion, view.kind);
+  const metric = metricIn(view, criterion);
   // The pooled value is measured on all held-out examples together, even if they are at several sites.
   const pooled = { metric, value, label: metric.name + measuredOn(criterion, examplesText(evidence)) };
 
@@ -213,7 +213,7 @@ function ofClasses(evidence: Evidence): Reading[] {
     const examples = sum(group.map((member) => member.examples));
     const label = `${name} on ${measure === 'recall' ? quantity(examples, things) : `all ${things}`}`;
     const before = meansOf(rival.classes.filter(({ index }) => indices.has(index)))[measure];
-    const measured = { metric: metricBy(measure, view.kind), value: meansOf(group)[measure]!, label };
+    const measured = { metric: metricIn(view, measure), value: meansOf(group)[measure]!, label };
     return reading(evidence, measured, [{ name: rival.name, value: before }]);
   };
   const leading = leadingClasses(classes, view);
@@ -226,7 +226,7 @@ function ofClasses(evidence: Evidence): Reading[] {
     measures.flatMap((measure) => {
       const criterion = `${measure}:${leader.name}`;
       // `readingsOf` has already put the reading of `best_by` first.
-      return criterion === view.best_by ? [] : read(metricBy(criterion, view.kind).name, measure, [leader]);
+      return criterion === view.best_by ? [] : read(metricIn(view, criterion).name, measure, [leader]);
     }),
   );
 }
@@ -237,7 +237,7 @@ function ofEarlierBest(evidence: Evidence): Reading[] {
   const best = bestRound(view);
   if (best === null || best.round === shown.round || !hasBestRound(view.has)) return [];
   const value = valueIn(resultOf(view, best), view.best_by, view.best_by);
-  const metric = metricBy(view.best_by, view.kind);
+  const metric = metricIn(view, view.best_by);
   // One half of the examples has selected the round, so another round can look better on all examples or on the report
   // half. The label then avoids the word "best".
   const mayLookWorse = isOutdone(view, best) || isIndependent(view, best);
@@ -257,7 +257,7 @@ function ofVisitors(view: RunView): Reading[] {
   const first = pools[0]!;
   return [
     {
-      metric: { ...metricOf(view.kind), text: (share) => percent(share) },
+      metric: { ...metricIn(view), text: (share) => percent(share) },
       value: shareOf(latest),
       label: `right on ${poolText(view, latest)}, as visitors report`,
       model: roundRange(latest),

@@ -13,7 +13,7 @@ import { countedUpdates, rejectedTasks, type RoundView } from '../../runs/round_
 import { measuresOwn, ownAccuracyByRound, type RunView } from '../../runs/run_view';
 import { roundSeconds } from '../../runs/timing';
 import { capital, counted, NONE, quantity, toDecimals } from '../format';
-import { errorText, furtherCriterion, metricBy, metricOf, reportedCriteria } from '../metric';
+import { errorText, furtherCriterion, metricBy, metricIn, metricOf, reportedCriteria } from '../metric';
 import { epsilonText } from '../parts/privacy';
 import type { ColumnHeading } from '../parts/tables';
 import { thingsOf } from '../run_texts';
@@ -102,7 +102,7 @@ function* workColumns(view: RunView, shown: readonly RoundView[]): Generator<Rou
 }
 
 function accuracyColumn(view: RunView): RoundColumn {
-  const metric = metricOf(view.kind);
+  const metric = metricIn(view);
   const textOf = (round: RoundView): string => {
     // A dropped round is a failed one after which the run went on. The head of its row says so already.
     if (round.failed && !round.isDropped) return 'failed';
@@ -116,7 +116,7 @@ function accuracyColumn(view: RunView): RoundColumn {
       <span>Held-out</span> {things}
     </>
   );
-  return textColumn({ text, title: `Accuracy on held-out ${things}` }, textOf);
+  return textColumn({ text, title: `${capital(metric.name)} on held-out ${things}` }, textOf);
 }
 
 /** Return the column with the accuracy on the examples that the users train on. */
@@ -125,7 +125,7 @@ function ownAccuracyColumn(view: RunView): RoundColumn {
   const things = thingsOf(view.kind);
   const heading = {
     text: `Own ${things}`,
-    title: `Accuracy on the users' own ${things}. The next round measures it.`,
+    title: `${capital(metricIn(view).name)} on the users' own ${things}. The next round measures it.`,
   };
   return textColumn(heading, ({ round }) => metricOf(view.kind).text(accuracies.get(round) ?? null));
 }

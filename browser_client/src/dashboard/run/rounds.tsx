@@ -1,5 +1,6 @@
 /** The table of a run's rounds, newest first. round_columns.tsx chooses the columns with figures. */
 import type { JSX } from 'preact';
+import { resultModel } from '../../runs/agreement';
 import { bestRound, isOutdone, type ScoredRound } from '../../runs/best';
 import { hasBestRound } from '../../runs/contents';
 import { valueIn } from '../../runs/criterion';
@@ -8,7 +9,7 @@ import { ownAccuracyByRound, roundsNeeded, type RunView } from '../../runs/run_v
 import type { Score } from '../../schemas/generated/events';
 import { useRunName } from '../context';
 import { capital } from '../format';
-import { metricBy } from '../metric';
+import { metricIn } from '../metric';
 import type { OpenRun } from '../model';
 import { Card, Chip, Link } from '../parts/elements';
 import { Table, usePage } from '../parts/tables';
@@ -39,6 +40,10 @@ export function Rounds({ run }: { run: OpenRun }): JSX.Element | null {
   // The best round is selected on one half of the held-out examples, but the table shows scores on all of them. If
   // another round looks better there, the selected one is marked "chosen" instead of "best".
   const looksOutdone = best !== null && isOutdone(view, best);
+  // A run with a labeller passes over its best model if no user has measured that one.
+  const chosen = resultModel(view) ?? best;
+  const passesOverBest = chosen?.round !== best?.round;
+  const mark = looksOutdone || passesOverBest ? 'chosen' : 'best';
   // Rounds can be undone only in a run that gives its current model to websites (`shared_model`).
   const mayUndo = view.has.shared_model && commands.isAllowed;
   const things = thingsOf(view.kind);
@@ -50,7 +55,7 @@ export function Rounds({ run }: { run: OpenRun }): JSX.Element | null {
         <Link to={{ view: 'round', run: name, round: round.round }}>Round {round.round}</Link>{' '}
         {round.isDropped && <Chip kind="unfinished">dropped</Chip>}
         {view.has.shared_model && <RoundMarks view={view} round={round} />}
-        {round.round === best?.round && <Chip kind="best">{looksOutdone ? 'chosen' : 'best'}</Chip>}
+        {round.round === chosen?.round && <Chip kind="best">{mark}</Chip>}
       </th>
       {columns.map(({ cell }) => cell(round))}
       {mayUndo && (
@@ -66,10 +71,11 @@ export function Rounds({ run }: { run: OpenRun }): JSX.Element | null {
       <Table label="Rounds" class="rounds" head={head}>
         {shown.map(row)}
       </Table>
-      {looksOutdone && <ChoiceNote view={view} chosen={best} />}
+      {looksOutdone && !passesOverBest && <ChoiceNote view={view} chosen={best} />}
       {ownAccuracyByRound(view).size > 0 && (
         <p class="lead">
           Users measure a model on their own {things} in the next round, so the newest model has no such figure.
+          {passesOverBest && ' The chosen model is the nearest to the best trained one that has it.'}
         </p>
       )}
     </Card>
@@ -79,7 +85,7 @@ export function Rounds({ run }: { run: OpenRun }): JSX.Element | null {
 /** Explain why the chosen round is not the one with the best figure in the table. */
 function ChoiceNote({ view, chosen }: { view: RunView; chosen: ScoredRound }): JSX.Element {
   // `best_by` names the measure that selects the best round, such as `f1`, and `metric` formats its values.
-  const metric = metricBy(view.best_by, view.kind);
+  const metric = metricIn(view, view.best_by);
   const textOf = (half: Score): string => metric.text(valueIn(half, view.best_by, view.best_by));
   // The `selection` half of the held-out examples picks the round, and the `report` half checks it independently.
   const chosenAt = textOf(chosen.halves!.selection);

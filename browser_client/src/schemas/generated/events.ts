@@ -149,6 +149,10 @@ export type Score = Checked<typeof Score>;
 export const Halves = record({ selection: Score, report: Score });
 export type Halves = Checked<typeof Halves>;
 
+/** How two models do on the held-out photos of things that no user has. */
+export const UnseenCounts = record({ images: integer(1), base: integer(0), updated: integer(0) });
+export type UnseenCounts = Checked<typeof UnseenCounts>;
+
 /** Held-out rows with similar predictions. */
 export const CalibrationGroup = record({ outcome: integer(0), rows: integer(0), predicted: real, observed: real });
 export type CalibrationGroup = Checked<typeof CalibrationGroup>;
@@ -162,6 +166,7 @@ export const ModelEvaluated = record({
   updated: Score,
   base_halves: optional(Halves),
   updated_halves: optional(Halves),
+  unseen: optional(UnseenCounts),
   details: optional(Ref),
   best_by: withDefault(text(), 'accuracy'),
   users: withDefault(list(text()), []),

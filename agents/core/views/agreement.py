@@ -1,0 +1,91 @@
+"""Say what a model has learned from a labeller, which is another model that labels the users' photos.
+
+A labeller makes mistakes, so a prediction *agrees* with a label or *differs* from it. The result of such a run is one
+trained model, which is compared with the base model on up to three groups of photos. Summary, report and download all
+name this model.
+
+``browser_client/src/runs/agreement.ts`` does the same for the dashboard.
+"""
+
+from __future__ import annotations
+
+from typing import Literal
+
+from pydantic import Field
+
+from fedbus.agents.core.schemas.events import ModelEvaluated
+from fedbus.agents.core.views.best import best_round
+from fedbus.agents.core.views.predictions import predicted_rounds
+from fedbus.agents.core.views.run import RunView
+from fedbus.bus.schemas.values import Frozen
+
+Group = Literal["own", "held_out", "seen", "unseen"]
+"""The users' own photos, and the held-out ones. If the run knows which things these show, ``held_out`` is divided into
+new photos of things that the users have ``seen``, and photos of ``unseen`` things."""
+
+
+class GroupAgreement(Frozen):
+    """The fractions of some labelled photos on which the base model and the trained one agree with the labels."""
+
+    images: int
+    base: float
+    trained: float
+
+
+class Agreement(Frozen):
+    """The model that is the result of a run with a labeller, and its agreement on each group of photos."""
+
+    round: int
+    groups: dict[Group, GroupAgreement] = Field(description="own is missing if no user has measured the model")
+
+
+def agreement_of(view: RunView) -> Agreement | None:
+    """Return the result of a completed run with a labeller, or None for any other run."""
+    number = _result_round(view)
+    if number is None:
+        return None
+    groups: dict[Group, GroupAgreement] = {}
+    own = view.own_accuracy
+    if 0 in own and number in own:
+        # The users of the next round have measured this model.
+        images = view.rounds[number + 1].compared_images
+        groups["own"] = GroupAgreement(images=images, base=own[0], trained=own[number])
+    return Agreement(round=number, groups=groups | _held_out_groups(view.evaluations[number]))
+
+
+def _result_round(view: RunView) -> int | None:
+    """Return the round nearest to the best trained one whose model the users have measured, or else that best one.
+
+    Users measure a model before they train it, so nobody measures the last one.
+    """
+    if view.started is None or view.status != "completed" or not (view.has.labeller and view.has.images):
+        return None
+    # A run with a stop rule has its result on one half of the held-out photos.
+    if view.started.config.has_stop_rule:
+        return None
+    trained = [scored for scored in view.scored.values() if scored.round > 0]
+    best = best_round(trained)
+    if best is None:
+        return None
+    measured = view.own_accuracy.keys() & view.evaluations.keys()
+    nearest_first = predicted_rounds(view.rounds, trained)
+    return next((number for number in nearest_first if number in measured), best.round)
+
+
+def _held_out_groups(evaluated: ModelEvaluated) -> dict[Group, GroupAgreement]:
+    base = evaluated.base.accuracy or 0.0
+    trained = evaluated.updated.accuracy or 0.0
+    total = evaluated.images
+    unseen = evaluated.unseen
+    if unseen is None:
+        return {"held_out": GroupAgreement(images=total, base=base, trained=trained)}
+    base_on_seen = round(base * total) - unseen.base
+    trained_on_seen = round(trained * total) - unseen.updated
+    return {
+        "seen": _of_counts(total - unseen.images, base_on_seen, trained_on_seen),
+        "unseen": _of_counts(unseen.images, unseen.base, unseen.updated),
+    }
+
+
+def _of_counts(images: int, base: int, trained: int) -> GroupAgreement:
+    return GroupAgreement(images=images, base=base / images, trained=trained / images)
