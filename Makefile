@@ -28,8 +28,14 @@ demo:           ## Run one federated run of 100 users in two headless browsers, 
 		$(MAKE) --no-print-directory $(VENV)/installed; }
 	@$(VENV)/bin/fedbus demo $(ARGS)
 
+# The script gets the variables of the command line as they were typed. Make would otherwise expand each $ in them.
+ifneq ($(filter scenario,$(MAKECMDGOALS)),)
+export TYPED_VARIABLES := $(foreach name,$(.VARIABLES),$(if $(findstring command line,$(origin $(name))),$(name)))
+$(foreach name,$(TYPED_VARIABLES),$(eval override $(name) := $$(value $(name))))
+$(foreach name,$(TYPED_VARIABLES),$(eval export $(name)))
+endif
 scenario:       ## Run the main job with ViT-base, up to its report. Takes PHOTOS=folder, LABELLER=openai and USERS=10.
-	@sh .ci/scenario.sh $(ARGS)
+	@sh .ci/scenario.sh
 
 EXAMPLES := logistic_regression photos $(basename $(notdir $(wildcard docs/examples/*.md)))
 example: setup-dev  ## Run an example of the documentation: make example NAME=logistic_regression.

@@ -24,6 +24,7 @@ from fedbus.agents.labeller.settings import LabellerSettings
 from fedbus.agents.runtime.machine import cache_folder
 from fedbus.agents.runtime.run_control.pretrained_artifacts import DEFAULT_MODEL
 from fedbus.bus.errors import FedbusError
+from fedbus.data.formats.part_names import TEST, TRAIN
 from fedbus.data.images.decoding import image_suffixes, read_shape
 
 PER_USER = 25
@@ -35,35 +36,64 @@ LABELLER = f"model:{EXAMPLE_MODEL}"
 def own_photos(folder: Path, users: int, per_user: int = PER_USER) -> tuple[Path, int]:
     """Return a folder with links to a random choice of the photos, and the number of users for whom they suffice.
 
-    The demo would label a fifth of all photos, however few users it has.
+    The demo would label a fifth of all photos, however few users it has. If the folder has ``train/`` and ``test/``,
+    the links keep these and the folders in them.
     """
     root = folder.resolve()
+    if (root / TRAIN).is_dir() and (root / TEST).is_dir():
+        trained = per_user * 4 // 5
+        chosen, users = _choose(root / TRAIN, users, trained)
+        held_out = _random_photos(root / TEST, users * (per_user - trained))
+        if not held_out:
+            sys.exit(f"{folder / TEST} has no photos to hold out.")
+        by_name = {str(path.relative_to(root)): path for path in chosen + held_out}
+    else:
+        chosen, users = _choose(root, users, per_user)
+        by_name = _by_unique_name(chosen)
+    print(f"using {len(by_name)} of the photos in {folder}")
+    # The same photos get the same folder, so that an interrupted demo continues.
+    links = cache_folder() / "photos" / hashlib.sha256(repr([*by_name.values()]).encode()).hexdigest()[:12]
+    for name, path in by_name.items():
+        link = links / name
+        link.parent.mkdir(parents=True, exist_ok=True)
+        if not link.is_symlink():
+            link.symlink_to(path)
+    return links, users
+
+
+def _choose(folder: Path, users: int, per_user: int) -> tuple[list[Path], int]:
+    """Return photos for as many of the users as possible, and the number of these users."""
+    chosen = _random_photos(folder, users * per_user)
+    if len(chosen) < users * per_user:
+        users = len(chosen) // per_user
+        lack = f"{folder} has {number_of(len(chosen), 'photos')}. Each user needs {per_user} of them"
+        if not users:
+            sys.exit(f"{lack}. Without PHOTOS=, you get examples.")
+        print(f"{lack}, so the run has only {number_of(users, 'users')}.")
+    return sorted(chosen[: users * per_user]), users
+
+
+def _random_photos(folder: Path, most: int) -> list[Path]:
+    """Return readable photos below a folder, in a random order that is always the same."""
     suffixes = image_suffixes()
     found = []
-    for path in root.rglob("*"):
-        is_hidden = any(part.startswith(".") for part in path.relative_to(root).parts)
+    for path in folder.rglob("*"):
+        is_hidden = any(part.startswith(".") for part in path.relative_to(folder).parts)
         if path.suffix.lower() in suffixes and path.is_file() and not is_hidden:
             found.append(path)
     found.sort()
     random.Random(0).shuffle(found)
-    chosen = list(islice(filter(_is_image, found), users * per_user))
-    if len(chosen) < users * per_user:
-        users = len(chosen) // per_user
-        lack = f"{folder} has {number_of(len(chosen), 'photos')}. A user needs {per_user}, of which a fifth is held out"
-        if not users:
-            sys.exit(f"{lack}. Without PHOTOS=, you get examples.")
-        print(f"{lack}, so the run has only {number_of(users, 'users')}.")
-    chosen = sorted(chosen[: users * per_user])
-    print(f"using {len(chosen)} of the photos in {folder}")
-    # The same photos get the same folder, so that an interrupted demo continues.
-    links = cache_folder() / "photos" / hashlib.sha256(repr(chosen).encode()).hexdigest()[:12]
-    links.mkdir(parents=True, exist_ok=True)
-    names = Counter(path.name.casefold() for path in chosen)
-    for number, path in enumerate(chosen):
-        link = links / (path.name if names[path.name.casefold()] == 1 else f"{number}-{path.name[-60:]}")
-        if not link.is_symlink():
-            link.symlink_to(path)
-    return links, users
+    return list(islice(filter(_is_image, found), most))
+
+
+def _by_unique_name(photos: list[Path]) -> dict[str, Path]:
+    """Name photos for a single folder. Those that share their name get a number."""
+    uses = Counter(path.name.casefold() for path in photos)
+    by_name = {}
+    for number, path in enumerate(photos):
+        name = path.name if uses[path.name.casefold()] == 1 else f"{number}-{path.name[-60:]}"
+        by_name[name] = path
+    return by_name
 
 
 def _is_image(path: Path) -> bool:
@@ -87,7 +117,10 @@ def main() -> None:
     parser.add_argument("--labeller", default="")
     parser.add_argument("--users", type=int, default=100)
     parser.add_argument("--examples", "--images", type=int)
-    arguments, further = parser.parse_known_args()
+    parser.add_argument("--options", default="", help="further options in one text, with quotes as in a shell")
+    arguments, _ = parser.parse_known_args()
+    options = map(os.path.expanduser, shlex.split(arguments.options))
+    arguments, further = parser.parse_known_args([*sys.argv[1:], *options])
     per_user = PER_USER
     if arguments.examples is not None:
         if not 1 <= arguments.examples <= MOST_EXAMPLES:

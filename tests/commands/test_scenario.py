@@ -11,18 +11,31 @@ import pytest
 
 from benchmarks.scenario.run import own_photos
 from tests.commands.conftest import ROOT
-from tests.commands.test_main_job import BELIEVED, KNOWN, write_classifier, write_photos
+from tests.commands.test_main_job import BELIEVED, KNOWN, write_classifier, write_photos, write_things
 
 
 def make_scenario(*variables: str, **environment: str) -> tuple[int, str]:
-    kept = {name: value for name, value in os.environ.items() if not name.startswith(("OPENAI_", "MAKE"))}
+    kept = {name: value for name, value in os.environ.items() if not name.startswith(("OPENAI_", "MAKE", "ARGS"))}
     # Other tests use the environment and the page, so nothing may be installed or built.
     command = ["make", "scenario", "MAKE=true", *variables]
     done = subprocess.run(command, cwd=ROOT, env=kept | environment, capture_output=True, text=True, check=False)
     return done.returncode, done.stdout + done.stderr
 
 
-@pytest.mark.parametrize("variable", ["USERS=ten", "USERS=0", "USERS=1001", "LABELLER=gpt", "PHOTOS=no such; folder"])
+@pytest.mark.parametrize(
+    "variable",
+    [
+        "USERS=ten",
+        "USERS=0",
+        "USERS=1001",
+        "LABELLER=gpt",
+        "PHOTOS=no such; folder",
+        "PHOTOS=$HOME's \"$(x `y` #",
+        "PHOTOS=bus",
+        "LABELLER=model:./$none",
+        "ARGS=--out Anna's",
+    ],
+)
 def test_a_wrong_variable_is_refused_at_once(variable: str) -> None:
     code, said = make_scenario(variable)
     assert code != 0
@@ -55,27 +68,48 @@ def test_it_says_why_there_are_fewer_users(tmp_path: Path, monkeypatch: pytest.M
     assert f"skipped '{photos}/notes.jpg'" in said
 
 
-def test_a_missing_key_is_named() -> None:
-    code, said = make_scenario("LABELLER=openai")
+@pytest.mark.parametrize("key", ["", "two words", "line\n"])
+def test_a_missing_or_broken_key_is_named_before_the_setup(key: str) -> None:
+    code, said = make_scenario("LABELLER=openai", OPENAI_API_KEY=key)
     assert code != 0
-    assert "OPENAI_API_KEY" in said
+    assert "OPENAI_API_KEY" in said.splitlines()[0]
+
+
+@pytest.mark.parametrize("name", ["USER", "photos", "LABELER"])
+def test_a_misspelt_variable_is_refused_at_once(name: str) -> None:
+    code, said = make_scenario(f"{name}=10")
+    assert code != 0
+    assert said.startswith(f"{name} is not a variable")
+
+
+def test_photos_keep_their_parts_and_things(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path / "cache"))
+    write_things(tmp_path / "photos")
+    links, users = own_photos(tmp_path / "photos", 100)
+    assert users == 1
+    assert [len(list(links.glob(f"{part}/*/*"))) for part in ("train", "test")] == [20, 5]
+    for link in links.glob("*/*/*"):
+        assert link.resolve() == tmp_path / "photos" / link.relative_to(links)
 
 
 @pytest.mark.large
 @pytest.mark.timeout(360)
 @pytest.mark.usefixtures("programs_with_torch")
 def test_it_runs_the_demo_on_a_folder_of_photos(tmp_path: Path) -> None:
-    write_photos(tmp_path / "my photos")
+    photos = tmp_path / 'Anna\'s "$5" photos'
+    out = tmp_path / "Anna's $out"
+    write_photos(photos)
     write_classifier(tmp_path / "vit", BELIEVED)
     write_classifier(tmp_path / "teacher", KNOWN)
     code, said = make_scenario(
-        f"PHOTOS={tmp_path}/my photos",
+        f"PHOTOS={photos}",
         f"LABELLER=model:{tmp_path}/teacher",
-        f"ARGS=--model {tmp_path}/vit --clients native:1 --rounds 2 --examples 8 --no-photos --out {tmp_path}/out",
+        f'ARGS=--model {tmp_path}/vit --clients native:1 --rounds 2 --examples 8 --no-photos --out "{out}"',
         XDG_CACHE_HOME=str(tmp_path / "cache"),
     )
     assert code == 0, said
     assert said.index("downloads") < said.index("disk:") < said.index("time on") < said.index("fedbus demo --model")
-    report = json.loads((tmp_path / "out" / "report.json").read_text())
+    report = json.loads((out / "report.json").read_text())
     assert (report["users"], report["images_per_user"], report["held_out_images"]) == (3, 8, 6)
-    assert 'type="application/fedbus-photos">' not in (tmp_path / "out" / "report.html").read_text()
+    assert list(report["agreement"]["groups"]) == ["own", "held_out"]
+    assert 'type="application/fedbus-photos">' not in (out / "report.html").read_text()
