@@ -170,7 +170,14 @@ class EngineLearner(SimulatedLearner):
         classes = self._manifest.model.classes
         target = self._data.dataset.backdoor  # The target class of a simulated backdoor attack, or None.
         return HeldOutScorer(
-            self._model, self._task_type, examples, labels, classes=classes, backdoor=target, values=self.scored_values
+            self._model,
+            self._task_type,
+            examples,
+            labels,
+            classes=classes,
+            backdoor=target,
+            unseen=self._data.dataset.unseen,
+            values=self.scored_values,
         )
 
     def train(self, tasks: Sequence[TaskAssigned], shared: RoundInputs) -> Iterator[TrainedUpdate]:
