@@ -1,7 +1,4 @@
-"""Classify images with a model of transformers on this machine. Import this module only for such a labeller.
-
-Its packages are large: importing them takes seconds.
-"""
+"""Label images with a classifier on this machine: match its classes to those of a run, and choose the likeliest."""
 
 from __future__ import annotations
 
@@ -11,22 +8,19 @@ import logging
 from collections.abc import Sequence
 
 import numpy as np
-import torch
 from numpy.typing import NDArray
 from PIL import Image
-from transformers import AutoImageProcessor, AutoModelForImageClassification
+from scipy.special import softmax
 
 from fedbus.agents.core.labels.errors import LabelModelError
 from fedbus.agents.core.labels.labels import Answer
 from fedbus.agents.core.labels.matching import match_classes
-from fedbus.agents.labeller.forward_pass import ForwardPass
+from fedbus.agents.core.schemas.run_config import CONVNEXT
+from fedbus.agents.labeller.vision_model import VisionModel
 from fedbus.artifacts.errors import ExportError
-from fedbus.artifacts.sources.hub import loading
-from fedbus.data.wording import listed, short, some_of
+from fedbus.data.wording import listed, short
 
 log = logging.getLogger(__name__)
-_MODES = {1: "L", 3: "RGB"}
-"""Pillow's names for images with these numbers of channels."""
 
 
 class ImageClassifier:
@@ -49,19 +43,10 @@ class ImageClassifier:
 
     def __init__(self, source: str, classes: Sequence[str], min_probability: float) -> None:
         try:
-            with loading(source):
-                self._processor = AutoImageProcessor.from_pretrained(source)
-                model, loaded = AutoModelForImageClassification.from_pretrained(
-                    source, dtype=torch.float32, output_loading_info=True
-                )
+            self._model = open_model(source)
         except ExportError as error:
             raise LabelModelError(error.message, hint=error.hint) from None
-        if loaded["missing_keys"]:
-            raise LabelModelError(
-                f"{source} lacks the weights {some_of(sorted(loaded['missing_keys']))}",
-                hint="use a model that was trained to classify images, such as microsoft/resnet-50",
-            )
-        names = [model.config.id2label[index] for index in range(model.config.num_labels)]
+        names = self._model.classes
         class_by_output = match_classes(names, classes)
         if not class_by_output:
             raise LabelModelError(
@@ -76,16 +61,13 @@ class ImageClassifier:
                 f"these labels: {short(listed(unknown), 300)}. Rename the classes, or use a model that has them"
             )
             log.warning(self.notice)
-        self._model = model.eval()
         self._min_probability = min_probability
-        self._mode = _MODES.get(getattr(model.config, "num_channels", 3), "RGB")
         place = {name: index for index, name in enumerate(self._names)}
         # These are the model's outputs that match a class, and the place of each one's class in `_names`.
         self._outputs = list(class_by_output)
-        self._places = torch.tensor([place[classes[index]] for index in class_by_output.values()])
+        self._places = [place[classes[index]] for index in class_by_output.values()]
         self._is_one_to_one = len(self._names) == len(names)
         self.version = self._digest()
-        self._forward = ForwardPass(self._model, self._inputs([Image.new(self._mode, (224, 224))]))
 
     def classify(self, images: Sequence[NDArray[np.uint8]]) -> list[Answer]:
         """Return the most probable class of each image, uint8 [height, width, channels].
@@ -94,32 +76,40 @@ class ImageClassifier:
 
         This uses one core. Several threads may call it at the same time.
         """
-        # Threads that share the work on one batch wait for each other, which takes long if other processes are busy.
-        torch.set_num_threads(1)
         is_grey = images[0].shape[-1] == 1
-        pictures = [Image.fromarray(image[..., 0] if is_grey else image).convert(self._mode) for image in images]
-        logits = self._forward(self._inputs(pictures))
+        pictures = [Image.fromarray(image[..., 0] if is_grey else image) for image in images]
+        logits = self._model.logits(pictures).astype(np.float64)
         # Take the softmax over all of the model's classes before selecting those that the dataset shares. Over two
         # shared classes alone, one would always get 50 % or more, even for an image of something else.
-        shared = logits.double().softmax(dim=1)[:, self._outputs]
+        shared = softmax(logits, axis=1)[:, self._outputs]
         # Several classes of the model can match the same class, which gets the sum of their probabilities.
-        summed = shared.new_zeros(len(images), len(self._names)).index_add(1, self._places, shared)
-        probabilities, indices = summed.max(dim=1)
-        return [
-            Answer(self._names[index], "" if probability >= self._min_probability else "unknown")
-            for probability, index in zip(probabilities.tolist(), indices.tolist(), strict=True)
-        ]
+        summed = np.zeros((len(images), len(self._names)))
+        np.add.at(summed.T, self._places, shared.T)
+        return [self._answer(probabilities) for probabilities in summed]
 
-    def _inputs(self, pictures: list[Image.Image]) -> dict[str, torch.Tensor]:
-        return dict(self._processor(pictures, return_tensors="pt"))
+    def _answer(self, probabilities: NDArray[np.float64]) -> Answer:
+        best = int(probabilities.argmax())
+        is_sure = probabilities[best] >= self._min_probability
+        return Answer(self._names[best], "" if is_sure else "unknown")
 
     def _digest(self) -> str:
-        settings = [self._processor.to_json_string(), self._outputs, self._names, self._min_probability]
+        settings = [self._model.preprocessing, self._outputs, self._names, self._min_probability]
         if not self._is_one_to_one:
             # Earlier versions took the softmax over the shared classes only. Their cached answers are still right if
             # each output of the model has its own class. Otherwise this entry changes the digest, which discards them.
-            settings.append(self._places.tolist())
+            settings.append(self._places)
         digest = hashlib.sha256(json.dumps(settings).encode())
-        for tensor in self._model.state_dict().values():
-            digest.update(tensor.contiguous().numpy())
+        for tensor in self._model.weights():
+            digest.update(tensor.data)
         return digest.hexdigest()
+
+
+def open_model(source: str) -> VisionModel:
+    """Load a classifier, and import only the libraries that it needs. Raise ExportError or LabelModelError."""
+    if source == CONVNEXT:
+        from fedbus.agents.labeller.convnext import ConvNext
+
+        return ConvNext()
+    from fedbus.agents.labeller.transformers_model import TransformersModel
+
+    return TransformersModel(source)

@@ -11,6 +11,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import math
 from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Sequence
 from dataclasses import dataclass
 from importlib.util import find_spec
@@ -174,9 +175,11 @@ class ModelLabeller:
         at_once = _BATCH_SIZE * available_cores()
         for start in range(0, len(new), at_once):
             group = new[start : start + at_once]
+            # The last group can be smaller. Smaller batches then still give each core some work.
+            batch_size = math.ceil(len(group) / available_cores())
             batches = [
-                [by_digest[digest] for digest in group[first : first + _BATCH_SIZE]]
-                for first in range(0, len(group), _BATCH_SIZE)
+                [by_digest[digest] for digest in group[first : first + batch_size]]
+                for first in range(0, len(group), batch_size)
             ]
             batch_answers = await asyncio.gather(
                 *(asyncio.to_thread(self._classifier.classify, batch) for batch in batches)

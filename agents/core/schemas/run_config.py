@@ -60,6 +60,8 @@ LEARNING_RATE_DECAY = 0.85
 DEFAULT_LABEL_MODEL = "gpt-6-luna"
 """Model that labels images by default. Events and exported settings name their model, so a new default changes no old
 run."""
+CONVNEXT = "timm/convnext_tiny.fb_in22k_ft_in1k"
+"""The image classifier that labels the photos of the main job."""
 EXAMPLE_MODEL = "microsoft/resnet-50"
 """Image classifier that messages suggest. It has 26 million parameters and knows the classes of ImageNet."""
 MAX_LABEL_MODEL = 1_000

@@ -1,0 +1,91 @@
+"""Run ConvNeXt-tiny, which labels the photos of the main job, in int8 and without torch.
+
+A labeller has to be about as accurate as the model that learns from it. ResNet-50 is not, so ViT-base learns its
+mistakes. ConvNeXt-tiny takes no longer, and was pretrained on the 22,000 classes of ImageNet (docs/examples/vit.md).
+"""
+
+from __future__ import annotations
+
+import hashlib
+from collections.abc import Sequence
+from pathlib import Path
+from typing import Any
+
+import numpy as np
+from numpy.typing import NDArray
+from PIL import Image
+from safetensors.numpy import load_file
+from transformers.utils import cached_file
+
+from fedbus.agents.core.schemas.run_config import CONVNEXT, EXAMPLE_MODEL
+from fedbus.agents.labeller.convnext_graph import PIXELS, convnext_graph
+from fedbus.agents.runtime.machine import cache_folder
+from fedbus.artifacts.building.step.quantize import write_quantized
+from fedbus.artifacts.engines.sessions import InferenceSession, session_options
+from fedbus.artifacts.sources.hub import fetch_json, loading
+from fedbus.bus.process.files import write_atomically
+from fedbus.bus.process.temporary_folders import temporary_folder
+
+SIDE = 224
+"""Height and width of the model's images, in pixels."""
+_BUILD = 1
+"""Version of the int8 file, which is part of its name. Increase it to make cached files outdated."""
+
+
+class ConvNext:
+    """The ``VisionModel`` for ``CONVNEXT``. Opening it raises ExportError if it cannot be downloaded.
+
+    Args:
+        graph: an ONNX model to run instead of the int8 one, such as ``float32_graph()`` for a comparison.
+    """
+
+    def __init__(self, graph: bytes | None = None) -> None:
+        # The model's own files do not name ImageNet's classes, so the names come from those of ResNet-50.
+        with loading(EXAMPLE_MODEL):
+            names = fetch_json(EXAMPLE_MODEL, "config.json")["id2label"]
+        with loading(CONVNEXT):
+            settings = fetch_json(CONVNEXT, "config.json")["pretrained_cfg"]
+            self._graph = graph or _int8_graph()
+        self.classes: list[str] = [names[str(index)] for index in range(len(names))]
+        self.preprocessing = f"whole picture, {SIDE} pixels"
+        self._mean = np.array(settings["mean"], np.float32)
+        self._std = np.array(settings["std"], np.float32)
+        self._session = InferenceSession(self._graph, session_options(1))
+
+    def weights(self) -> list[NDArray[Any]]:
+        """Return the bytes of the ONNX model."""
+        return [np.frombuffer(self._graph, np.uint8)]
+
+    def logits(self, pictures: Sequence[Image.Image]) -> NDArray[np.float32]:
+        """Return the logits [n, classes]."""
+        return np.concatenate([self._session.run(None, {PIXELS: self._pixels(picture)})[0] for picture in pictures])
+
+    def _pixels(self, picture: Image.Image) -> NDArray[np.float32]:
+        # The picture is not cropped, so that the labeller sees all that the trained model sees.
+        resized = picture.convert("RGB").resize((SIDE, SIDE), Image.Resampling.BICUBIC)
+        values = np.asarray(resized, np.float32)[None] / np.float32(255)
+        return (values - self._mean) / self._std
+
+
+def float32_graph() -> bytes:
+    """Return the ONNX model with the published weights."""
+    graph = convnext_graph(load_file(_weights_file()), SIDE)
+    return bytes(graph.SerializeToString())
+
+
+def _weights_file() -> Path:
+    """Return the file with the weights, which the hub's client downloads once. Its path includes their revision."""
+    return Path(str(cached_file(CONVNEXT, "model.safetensors")))
+
+
+def _int8_graph() -> bytes:
+    """Return the ONNX model with its matrix products in int8. It takes seconds to write, so it is cached."""
+    key = hashlib.sha256(f"{_BUILD} {_weights_file()}".encode()).hexdigest()
+    cached = cache_folder() / "models" / f"convnext-{key[:12]}.onnx"
+    if not cached.exists():
+        cached.parent.mkdir(parents=True, exist_ok=True)
+        with temporary_folder("labeller") as folder:
+            (folder / "float32.onnx").write_bytes(float32_graph())
+            write_quantized(folder / "float32.onnx", folder / "int8.onnx", "int8")
+            write_atomically(cached, (folder / "int8.onnx").read_bytes())
+    return cached.read_bytes()

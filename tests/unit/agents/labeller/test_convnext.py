@@ -1,0 +1,76 @@
+"""The labeller of the main job, with its real weights."""
+
+import re
+import subprocess
+import sys
+
+import numpy as np
+import pytest
+import torch
+from matplotlib.cbook import get_sample_data
+from PIL import Image
+from safetensors.torch import load_file
+from transformers import ConvNextConfig, ConvNextForImageClassification
+from transformers.utils import cached_file
+
+from fedbus.agents.core.labels.labels import Answer
+from fedbus.agents.core.schemas.run_config import CONVNEXT
+from fedbus.agents.labeller.convnext import ConvNext, float32_graph
+from fedbus.agents.labeller.image_classifier import ImageClassifier
+
+pytestmark = pytest.mark.large
+
+NAMES_IN_TRANSFORMERS = {
+    r"^stem\.0": "convnext.embeddings.patch_embeddings",
+    r"^stem\.1": "convnext.embeddings.layernorm",
+    r"^head\.norm": "convnext.layernorm",
+    r"^head\.fc": "classifier",
+    "^stages": "convnext.encoder.stages",
+    "downsample": "downsampling_layer",
+    "blocks": "layers",
+    "conv_dw": "dwconv",
+    r"\bnorm": "layernorm",
+    r"mlp\.fc": "pwconv",
+    "gamma": "layer_scale_parameter",
+}
+
+
+@pytest.fixture
+def officer():
+    with Image.open(get_sample_data("grace_hopper.jpg", asfileobj=False)) as photo:
+        return photo.copy()
+
+
+def renamed(name):
+    for pattern, replacement in NAMES_IN_TRANSFORMERS.items():
+        name = re.sub(pattern, replacement, name)
+    return name
+
+
+def test_the_graph_computes_what_transformers_computes_and_int8_stays_near_it(officer):
+    weights = load_file(cached_file(CONVNEXT, "model.safetensors"))
+    reference = ConvNextForImageClassification(ConvNextConfig(num_labels=1000, layer_norm_eps=1e-6)).eval()
+    reference.load_state_dict({renamed(name): value for name, value in weights.items()})
+    photo = officer.resize((224, 224))
+    pixels = (np.asarray(photo) / 255 - [0.485, 0.456, 0.406]) / [0.229, 0.224, 0.225]
+    with torch.inference_mode():
+        expected = reference(torch.tensor(pixels).float().permute(2, 0, 1)[None]).logits.numpy()
+    np.testing.assert_allclose(ConvNext(float32_graph()).logits([photo]), expected, atol=1e-3)
+    assert np.std(ConvNext().logits([photo]) - expected) < 0.15 * np.std(expected)
+
+
+def test_a_photo_gets_its_class_also_in_grey_and_an_empty_picture_gets_none(officer):
+    classifier = ImageClassifier(CONVNEXT, ("zebra", "military uniform"), 0.2)
+    assert classifier.classify([np.asarray(officer)]) == [Answer("military uniform", "")]
+    assert classifier.classify([np.asarray(officer.convert("L"))[..., None]]) == [Answer("military uniform", "")]
+    (empty,) = classifier.classify([np.zeros((8, 8, 3), np.uint8)])
+    assert empty.failure == "unknown"
+
+
+def test_opening_it_does_not_import_torch():
+    program = f"""
+import sys
+from fedbus.agents.labeller.image_classifier import open_model
+print(len(open_model({CONVNEXT!r}).classes), "torch" in sys.modules)
+"""
+    assert subprocess.check_output([sys.executable, "-c", program], text=True).split() == ["1000", "False"]
