@@ -28,6 +28,12 @@ function largestOf(v: v128): f32 {
   return f32x4.extract_lane(f32x4.pmax(pairs, v128.shuffle<f32>(pairs, pairs, 2, 3, 0, 1)), 0);
 }
 
+/** Return a square root. V8 compiles the scalar one without AVX, which stalls the processor after 256-bit vectors. */
+@inline
+function rootOf(value: f32): f32 {
+  return f32x4.extract_lane(f32x4.sqrt(f32x4.splat(value)), 0);
+}
+
 @inline
 function storePair(to: usize, first: v128, second: v128): void {
   v128.store(to, first);
@@ -92,7 +98,7 @@ export function normalize(from: usize, width: usize, gains: usize, epsilon: f32,
     left = f32x4.relaxed_madd(first, first, left);
     right = f32x4.relaxed_madd(second, second, right);
   }
-  const factor = f32x4.splat(1 / sqrt<f32>(sumOf(f32x4.add(left, right)) / count + epsilon));
+  const factor = f32x4.splat(1 / rootOf(sumOf(f32x4.add(left, right)) / count + epsilon));
   for (let at: usize = 0; at < width; at += 16) {
     const standard = f32x4.mul(f32x4.sub(v128.load(from + at), mean), factor);
     v128.store(to + at, f32x4.relaxed_madd(standard, v128.load(gains + at), v128.load(offsets + at)));
@@ -119,7 +125,7 @@ export function quantize(from: usize, blocks: i32, to: usize, stride: usize): vo
       right = f32x4.relaxed_madd(second, second, right);
     }
     const squares = f32x4.add(left, right);
-    const length = sqrt<f32>(largestOf(f32x4.add(squares, swapped(squares))));
+    const length = rootOf(largestOf(f32x4.add(squares, swapped(squares))));
     const scale = max<f32>(largestOf(largest) / 127, length / LONGEST), factor = f32x4.splat(1 / scale);
     // 2. Round the values, and add them up.
     let sums = i16x8.splat(0);

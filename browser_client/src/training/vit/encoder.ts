@@ -11,8 +11,9 @@
  * In the methods, `first` and `count` select rows. `width` is the number of values in a token, and `patch` the side of
  * a patch in pixels. `Rows` are the address of a first row and the bytes from one row to the next (the stride).
  *
- * In `shared`, `tokens`, `qkv` and `attended` (the output of the attention) are `Rows`, as is `scratch.classToken`. A
- * `Linear` has the addresses of its `panels` and `bias`, and the numbers of its `outputs` and of its input `blocks`.
+ * In `shared`, `tokens` and `attended` (the output of the attention) are `Rows`, as is `scratch.classToken`. The shared
+ * `queries`, `keys` and `values` have `Rows` for each attention head.
+ * A `Linear` has the addresses of its `panels` and `bias`, and the numbers of its `outputs` and of its input `blocks`.
  * Every other number in `shared`, `scratch` and `weights` is an address. The kernels take these arguments, in which
  * `bytes` is the size of one row:
  * - `copyRows(from, fromStride, count, bytes, to, toStride)` copies rows.
@@ -22,10 +23,10 @@
  * - `transposeToPanels(from, fromStride, count, bytes, to)` makes rows the columns of panels.
  * - `exponentials(rows, count, bytes, usedValues, scale, factors)` and `gelu(values, totalBytes)` work in place.
  * - `scaleRows(from, factors, count, bytes, to, toStride)` copies rows, each multiplied by its factor.
- * - The product of integers `(rows, tiles, blocks, panel, to, toStride)` adds to its output, and that of floats
- *   `(rows, stride, tiles, inputs, panel, to, toStride)` overwrites it.
+ * - The product of integers `(rows, tiles, blocks, panel, to, toStride, bias)` and that of floats
+ *   `(rows, stride, tiles, inputs, panel, to, toStride)` overwrite their output. With `NO_BIAS`, the first adds to it.
  */
-import { BLOCK, type Kernels, PANEL, PANEL_BLOCK, type Products, ROW_BLOCK, TILE } from './kernels';
+import { BLOCK, type Kernels, NO_BIAS, PANEL, PANEL_BLOCK, type Products, ROW_BLOCK, TILE } from './kernels';
 import { type Layout, type Linear, MAX_ROWS, roundedUp, type Rows } from './layout';
 
 /** Work whose parts can run at the same time, after all parts of the stage before it. */
@@ -100,8 +101,7 @@ export class Encoder {
         const first = part * groupRows;
         const count = Math.min(groupRows, rows - part * groupRows);
         work(first, count);
-        this.#quantize(rowsFrom(shared.tokens, first), count, next.attentionNorm);
-        this.#writeLinear(next.qkv, /* start */ 0, 3 * width, count, rowsFrom(shared.qkv, first));
+        this.#prepareAttention(next, first, count);
       },
     });
     yield stageBefore(weights.layers[0]!, (first, count) => this.#embed(first, count));
@@ -175,47 +175,56 @@ export class Encoder {
     }
   }
 
+  /** Compute the queries, keys and values of rows. The last layer needs only the queries of class tokens. */
+  #prepareAttention(layer: Layer, first: number, count: number): void {
+    const { sizes, shared, weights } = this.layout;
+    const headWidth = sizes.width / sizes.heads;
+    /** Write the outputs of `layer.qkv` from `start` on to their heads, for the rows that were quantized last. */
+    const write = (heads: Rows[], start: number, row: number, rows: number): void => {
+      for (const [head, to] of heads.entries()) {
+        this.#writeLinear(layer.qkv, start + head * headWidth, headWidth, rows, rowsFrom(to, row));
+      }
+    };
+    this.#quantize(rowsFrom(shared.tokens, first), count, layer.attentionNorm);
+    write([...shared.keys, ...shared.values], sizes.width, first, count);
+    if (layer !== weights.layers.at(-1)) return write(shared.queries, 0, first, count);
+    const tokensPerImage = this.#keptTokens.length;
+    for (let row = roundedUp(first, tokensPerImage); row < first + count; row += tokensPerImage) {
+      // A tile that began at the class token could reach into the rows of another thread.
+      const tileStart = row - (row % TILE);
+      this.#quantize(rowsFrom(shared.tokens, tileStart), TILE, layer.attentionNorm);
+      write(shared.queries, 0, tileStart, TILE);
+    }
+  }
+
   /** Compute one head of attention for the first `queries` tokens of an image. */
   #attend(image: number, head: number, queries: number): void {
-    const { kernels, layout } = this;
-    const { width, heads } = layout.sizes;
+    const { kernels } = this;
+    const { sizes, shared } = this.layout;
     const tokensPerImage = this.#keptTokens.length;
     const { keys, values, factors } = this.#scratch;
-    const headWidth = width / heads;
-    const ofHead = ({ address, stride }: Rows): Rows =>
-      rowsFrom({ address: address + FLOAT_BYTES * headWidth * head, stride }, image * tokensPerImage);
-    const qkv = ofHead(layout.shared.qkv);
-    const attended = ofHead(layout.shared.attended);
+    const headWidth = sizes.width / sizes.heads;
+    const headBytes = FLOAT_BYTES * headWidth;
+    const ofHead = (heads: Rows[]): Rows => rowsFrom(heads[head]!, image * tokensPerImage);
+    const attended = rowsFrom(shared.attended, image * tokensPerImage);
     const scores = { address: this.#scratch.scores, stride: FLOAT_BYTES * roundedUp(tokensPerImage, PANEL) };
-    const mixed = { address: this.#scratch.mixed, stride: FLOAT_BYTES * headWidth };
-    // A row of `qkv` holds the queries, then the keys, then the values. Keys and values are rearranged as panels.
-    kernels.transposeToPanels(
-      qkv.address + FLOAT_BYTES * width,
-      qkv.stride,
-      tokensPerImage,
-      FLOAT_BYTES * headWidth,
-      keys,
-    );
+    const mixed = { address: this.#scratch.mixed, stride: headBytes };
+    // Keys and values are rearranged as panels.
+    kernels.transposeToPanels(ofHead(shared.keys).address, headBytes, tokensPerImage, headBytes, keys);
     for (let column = 0; column < headWidth; column += PANEL) {
-      const source = qkv.address + FLOAT_BYTES * (2 * width + column);
+      const source = ofHead(shared.values).address + FLOAT_BYTES * column;
       const panel = values + FLOAT_BYTES * column * tokensPerImage;
-      kernels.copyRows(source, qkv.stride, tokensPerImage, FLOAT_BYTES * PANEL, panel, FLOAT_BYTES * PANEL);
+      kernels.copyRows(source, headBytes, tokensPerImage, FLOAT_BYTES * PANEL, panel, FLOAT_BYTES * PANEL);
     }
     // Compute softmax(Q Kᵀ / √headWidth) V. `exponentials` leaves out the division of the softmax, and writes the
     // inverse of each row's sum into `factors`. `scaleRows` applies those after the product with V.
     for (let first = 0; first < queries; first += MAX_ROWS) {
       const count = Math.min(MAX_ROWS, queries - first);
-      this.#multiplyFloats(rowsFrom(qkv, first), count, headWidth, keys, tokensPerImage, scores);
+      this.#multiplyFloats(rowsFrom(ofHead(shared.queries), first), count, headWidth, keys, tokensPerImage, scores);
       kernels.exponentials(scores.address, count, scores.stride, tokensPerImage, 1 / Math.sqrt(headWidth), factors);
       this.#multiplyFloats(scores, count, tokensPerImage, values, headWidth, mixed);
-      kernels.scaleRows(
-        mixed.address,
-        factors,
-        count,
-        mixed.stride,
-        rowsFrom(attended, first).address,
-        attended.stride,
-      );
+      const to = rowsFrom(attended, first).address + head * headBytes;
+      kernels.scaleRows(mixed.address, factors, count, headBytes, to, attended.stride);
     }
   }
 
@@ -255,27 +264,20 @@ export class Encoder {
 
   /** Write so many `outputs` of a linear layer, from `start` on, for the rows in `scratch.quantized`. */
   #writeLinear({ panels, blocks, bias }: Linear, start: number, outputs: number, count: number, to: Rows): void {
+    const multiply = this.kernels[this.pass.products.integers];
     for (let column = start; column < start + outputs; column += PANEL) {
       const panel = panels + (column / PANEL) * blocks * PANEL_BLOCK;
       const out = to.address + FLOAT_BYTES * (column - start);
-      // The integer product adds to its output, so the output starts as the bias.
-      this.kernels.copyRows(bias + FLOAT_BYTES * column, SAME_ROW, count, FLOAT_BYTES * PANEL, out, to.stride);
-      this.kernels[this.pass.products.integers](this.#scratch.quantized, tilesOf(count), blocks, panel, out, to.stride);
+      multiply(this.#scratch.quantized, tilesOf(count), blocks, panel, out, to.stride, bias + FLOAT_BYTES * column);
     }
   }
 
   /** Apply a linear layer to the quantized rows at the address `rows`, and add the result to `to` as a residual. */
   #addLinear({ panels, blocks, bias, outputs }: Linear, rows: number, count: number, to: Rows): void {
+    const multiply = this.kernels[this.pass.products.integers];
     this.kernels.addRows(bias, count, FLOAT_BYTES * outputs, to.address, to.stride);
     for (let column = 0; column < outputs; column += PANEL, panels += blocks * PANEL_BLOCK) {
-      this.kernels[this.pass.products.integers](
-        rows,
-        tilesOf(count),
-        blocks,
-        panels,
-        to.address + FLOAT_BYTES * column,
-        to.stride,
-      );
+      multiply(rows, tilesOf(count), blocks, panels, to.address + FLOAT_BYTES * column, to.stride, NO_BIAS);
     }
   }
 

@@ -24,7 +24,7 @@ export const ROW_BLOCK = BLOCK + 16;
 export const PANEL_BLOCK = PANEL * (BLOCK + 4);
 
 /**
- * The names of the products' variants. 8 or 16 is the number of columns whose sums stay in registers. Integers are
+ * The names of the products' variants. 8 or 16 is the number of vectors of sums that stay in registers. Integers are
  * added in 16 bits, unless the name ends in `In32Bits`. Which variant is the fastest depends on the processor.
  */
 export const INTEGER_PRODUCTS = ['integers8', 'integers16', 'integers8In32Bits', 'integers16In32Bits'] as const;
@@ -42,11 +42,23 @@ export interface Variants {
   readonly floats: readonly Products['floats'][];
 }
 
+/** In place of the address of a bias, this makes a product of integers add to its output. */
+export const NO_BIAS = 0;
+
 /**
- * Add the product of quantized rows and a panel of weights to float32 rows that are `stride` bytes apart. `rows`,
- * `panel` and `out` are addresses. There are `tiles * TILE` rows of `blocks` blocks, stored as [blocks, rows].
+ * Write the product of quantized rows and a panel of weights, plus a bias, to float32 rows that are `stride` bytes
+ * apart. `rows`, `panel`, `out` and `bias` are addresses. There are `tiles * TILE` rows of `blocks` blocks, stored as
+ * [blocks, rows]. An omitted `bias` arrives as `NO_BIAS`.
  */
-type Integers = (rows: number, tiles: number, blocks: number, panel: number, out: number, stride: number) => void;
+type Integers = (
+  rows: number,
+  tiles: number,
+  blocks: number,
+  panel: number,
+  out: number,
+  stride: number,
+  bias?: number,
+) => void;
 /**
  * Write the product of `tiles * TILE` float32 rows with `inputs` values and a float32 panel [inputs, PANEL] to the rows
  * at `out`. `rows`, `panel` and `out` are addresses.

@@ -14,8 +14,11 @@ import { locateTensors } from '../safetensors';
 import { BLOCK, PANEL, PANEL_BLOCK, ROW_BLOCK, TILE } from './kernels';
 import { TIMER_BYTES } from './product_timer';
 
-/** Largest number of tokens that a thread passes through a layer at a time. Their activations stay in its cache. */
-export const MAX_ROWS = 64;
+/**
+ * Largest number of tokens that a thread passes through a layer at a time. It reads all of the layer's weights for each
+ * such group, so 64 rows are a tenth slower. Larger groups would leave too few parts for the threads to share.
+ */
+export const MAX_ROWS = 200;
 /**
  * Bytes of a cache line. Arrays are aligned to it. Rows are padded by one line, so that they map to different cache
  * sets.
@@ -120,16 +123,22 @@ export function planMemory(manifest: Manifest, file: Uint8Array<ArrayBuffer>, th
 
   // Reserve a row for each token of each image. Kernels read whole blocks and write whole tiles, so rows are padded
   // with zeros, and a spare tile follows the last one.
+  const rowCount = images * tokens + TILE;
   const rows = (values: number): Rows => {
     const stride = FLOAT_BYTES * roundedUp(values, BLOCK) + LINE;
-    return { address: reserve((images * tokens + TILE) * stride), stride };
+    return { address: reserve(rowCount * stride), stride };
   };
-  // All threads work on these arrays, on different rows. `qkv` has a token's query, key and value side by side,
-  // `attended` the output of the attention, and `features` the result for each image.
+  const rowsOfHeads = (): Rows[] =>
+    Array.from({ length: heads }, () => ({ address: reserve(rowCount * headBytes), stride: headBytes }));
+  // All threads work on these arrays, on different rows. Each attention head has its own queries, keys and values, so
+  // that it reads consecutive memory. `attended` is the output of the attention, and `features` the result for each
+  // image.
   const shared = {
     pixels: reserve(FLOAT_BYTES * images * channels * sizes.imageHeight * sizes.imageWidth),
     tokens: rows(width),
-    qkv: rows(3 * width),
+    queries: rowsOfHeads(),
+    keys: rowsOfHeads(),
+    values: rowsOfHeads(),
     attended: rows(width),
     features: reserve(FLOAT_BYTES * images * width),
   };

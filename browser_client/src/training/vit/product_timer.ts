@@ -7,10 +7,12 @@ import type { Kernels, Products, Variants } from './kernels';
 
 /** Bytes of zeros that `ProductTimer` needs at the start of the memory. */
 export const TIMER_BYTES = 2 ** 14;
-/** Milliseconds of one measurement. Some browsers round their clock to one. */
-const TRIAL_MS = 2;
-/** Number of measurements of each variant. Browsers optimize a function only after it has run for some time. */
-const TRIALS = 24;
+/** Milliseconds of one measurement. Some browsers round their clock to one, and other programs interrupt longer ones. */
+const TRIAL_MS = 1;
+/** Measurements of each variant before a pass. On a busy machine, one of them should be undisturbed. */
+const TRIALS = 6;
+/** Passes before which the variants are measured. Browsers optimize a function only after it has run for some time. */
+const TIMED_PASSES = 8;
 const CALLS_PER_CLOCK_READING = 16;
 
 /**
@@ -29,7 +31,7 @@ export class ProductTimer {
    * The most calls per millisecond of each variant. The best trial counts, because other programs can only slow one.
    */
   readonly #rates = new Map<string, number>();
-  #trials = 0;
+  #passes = 0;
 
   constructor(
     private readonly kernels: Kernels,
@@ -37,11 +39,11 @@ export class ProductTimer {
   ) {}
 
   /**
-   * Return the fastest variants so far, for quantized and for float32 values. Each of the first `TRIALS` calls measures
-   * all variants again, for `TRIAL_MS` each.
+   * Return the fastest variants so far, for quantized and for float32 values. Each of the first `TIMED_PASSES` calls
+   * measures all variants again.
    */
   fastest(): Products {
-    this.#trials += 1;
+    this.#passes += 1;
     // The two zeros in each call are the addresses of the left and the right factor.
     return {
       integers: this.#fastestOf(this.variants.integers, (name) =>
@@ -54,7 +56,8 @@ export class ProductTimer {
   }
 
   #fastestOf<Name extends string>(names: readonly Name[], call: (name: Name) => void): Name {
-    if (this.#trials <= TRIALS) {
+    const trials = this.#passes <= TIMED_PASSES ? TRIALS : 0;
+    for (let trial = 0; trial < trials; trial++) {
       for (const name of names) this.#time(name, call);
     }
     return names.reduce((best, name) => (this.#rates.get(name)! > this.#rates.get(best)! ? name : best));
