@@ -6,13 +6,18 @@ All take turns on the same photos, with and without the flag that the demo's Chr
 
 The processor's limit is the time for the multiplications of a pass at the rate that one core reaches on registers of
 128 bits. The flag halves it on a processor with 256-bit units.
+
+The native engine predicts the same photos, one at a time on one thread, as a client does.
+For a short run, pass ``--contenders "fedbus vit-wasm"``.
 """
 
 from __future__ import annotations
 
 import argparse
+import random
 import subprocess
 import tempfile
+import time
 from pathlib import Path
 from statistics import median
 
@@ -31,6 +36,8 @@ from benchmarks.scenario.photos import example_photos
 from benchmarks.steps.browser import PROGRAMS, tab
 from fedbus.agents.runtime.machine import available_cores
 from fedbus.agents.runtime.run_control.pretrained_artifacts import DEFAULT_MODEL, build_pretrained
+from fedbus.artifacts.engines.step import StepEngine
+from fedbus.artifacts.manifest import artifact_paths, load_manifest
 
 TAB = Path(__file__).parent / "tab"
 OURS = "fedbus vit-wasm"
@@ -46,14 +53,13 @@ _LIMIT = """async () => {
 
 
 def write_files(folder: Path, model: ViTForImageClassification, photos: list[Path]) -> NDArray[np.int64]:
-    """Write all that the page loads. Return the classes that torch predicts for the photos in float32."""
+    """Write what the page loads for fedbus. Return the classes that torch predicts for the photos in float32."""
     if not (TAB / "node_modules").exists():
         subprocess.run(["npm", "ci", "--silent", "--ignore-scripts", "--no-audit", "--no-fund"], cwd=TAB, check=True)
     options = ["-O3", "--runtime", "stub", "--enable", "simd,relaxed-simd", "-o", str(folder / "limit.wasm")]
     subprocess.run([PROGRAMS / "asc", "limit.as.ts", *options], cwd=TAB, check=True)
     (folder / "artifacts").symlink_to(build_pretrained(DEFAULT_MODEL, report=print))
     (folder / "runtime").symlink_to(TAB / "node_modules" / "onnxruntime-web" / "dist")
-    (folder / "stock").symlink_to(stock_model(model))
     processor = AutoImageProcessor.from_pretrained(DEFAULT_MODEL)
     classes = []
     for batch in range(len(photos) // BATCH):
@@ -89,6 +95,30 @@ def predict(page: Page, contender: str, threads: int, batch: int) -> tuple[float
     return answer["milliseconds"], np.reshape(answer["logits"], (BATCH, -1)).argmax(1)
 
 
+def predict_natively(folder: Path, batches: int) -> tuple[float, NDArray[np.int64]]:
+    """Return the native engine's median milliseconds for a photo, and the predicted classes."""
+    artifacts = (folder / "artifacts").resolve()
+    manifest = load_manifest(artifacts)
+    paths = artifact_paths(manifest, artifacts)
+    engine = StepEngine(manifest, paths)
+    engine.begin(np.fromfile(paths["trainable"], "<f4"), None)
+    seconds = []
+    classes = []
+    for batch in range(batches):
+        pixels = np.fromfile(folder / f"{batch}.f32", np.float32)
+        for photo in pixels.reshape(BATCH, 1, *manifest.model.input_shape):
+            started = time.perf_counter()
+            classes.append(engine.predict(engine.features(photo)).argmax(1))
+            seconds.append(time.perf_counter() - started)
+    return 1000 * median(seconds), np.concatenate(classes)
+
+
+def sample_photos(folder: Path, count: int) -> list[Path]:
+    """Return at most so many photos from a folder and those below it, and always the same ones."""
+    photos = sorted(path for path in folder.rglob("*") if path.suffix.lower() in Image.registered_extensions())
+    return random.Random(0).sample(photos, min(count, len(photos)))
+
+
 def take_turns(page: Page, contenders: list[str], threads: int, turns: int) -> dict[str, float]:
     """Return each contender's median milliseconds for a photo. An additional first turn compiles the WebAssembly."""
     page.reload()
@@ -108,7 +138,7 @@ def limit_ms(page: Page, config: ViTConfig) -> float:
 
 
 def main() -> None:
-    """Print the times, and how often the own kernels predict the same class as float32."""
+    """Print the times, and how often the own kernels and the native engine predict the same class as float32."""
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--photos", type=Path, help="folder of photos; default: those of make scenario")
     parser.add_argument("--compared", type=int, default=300, help="photos whose predictions are compared")
@@ -116,12 +146,15 @@ def main() -> None:
     parser.add_argument("--contenders", nargs="+", choices=CONTENDERS, default=list(CONTENDERS))
     arguments = parser.parse_args()
     count = max(arguments.compared, BATCH * (1 + arguments.turns))
-    photos = sorted((arguments.photos or example_photos()).iterdir())[:count]
+    photos = sample_photos(arguments.photos or example_photos(), count)
     model = ViTForImageClassification.from_pretrained(DEFAULT_MODEL, attn_implementation="eager").eval()
     times = {}
     cores = available_cores()
     with tempfile.TemporaryDirectory(prefix="fedbus-bench-") as folder:
         expected = write_files(Path(folder), model, photos)
+        batches = len(expected) // BATCH
+        if not all(name.startswith("fedbus") for name in arguments.contenders):
+            Path(folder, "stock").symlink_to(stock_model(model))
         for has_flag in (False, True):
             with tab(Path(folder), source=TAB, wide_vectors=has_flag) as page:
                 for threads in sorted({1, cores}):
@@ -130,15 +163,21 @@ def main() -> None:
                     times[column] = take_turns(page, arguments.contenders, threads, arguments.turns)
                 if has_flag:
                     limit = limit_ms(page, model.config)
-                    ours = [predict(page, OURS, cores, batch)[1] for batch in range(len(expected) // BATCH)]
+                    ours = [predict(page, OURS, cores, batch)[1] for batch in range(batches)]
+        native_ms, native = predict_natively(Path(folder), batches)
     table = Table("ms a photo", *times)
     for name in arguments.contenders:
         table.add_row(name, *(f"{column[name]:.0f}" for column in times.values()))
     same = int((np.concatenate(ours) == expected).sum())
     Console().print(table)
     print(f"limit of one core without the flag: {limit:.0f} ms")
+    if OURS in arguments.contenders:
+        print(f"{OURS} takes {times['threads: 1'][OURS] / limit:.2f} times the limit")
     print(f"{OURS} predicts the same class as float32 for {same} of {len(expected)} photos")
-    write("passes", {"milliseconds": times, "limit": limit, "same": same, "photos": len(expected)})
+    same_natively = int((native == expected).sum())
+    print(f"the native engine does so for {same_natively}, and takes {native_ms:.0f} ms a photo on one thread")
+    results = {"milliseconds": times, "limit": limit, "same": same, "photos": len(expected)}
+    write("passes", results | {"native": {"milliseconds": native_ms, "same": same_natively}})
 
 
 if __name__ == "__main__":
