@@ -6,6 +6,7 @@ values are named after the one that they derive from, such as `NAME.scales`, and
 
 from __future__ import annotations
 
+from copy import deepcopy
 from pathlib import Path
 from typing import Any
 
@@ -15,6 +16,7 @@ from numpy.typing import NDArray
 from onnx import TensorProto, numpy_helper
 from onnx.helper import make_node
 
+from fedbus.artifacts.building.step.vit_operators import is_vit, with_faster_operators
 from fedbus.artifacts.graphs import attributes_of, replace_all
 from fedbus.artifacts.manifest import ReducedAs
 
@@ -58,19 +60,27 @@ def write_quantized(exact: Path, path: Path, stored: ReducedAs) -> None:
     "int8" also quantizes both factors of products with a weight matrix. onnxruntime recognises them by their operators
     DequantizeLinear and multiplies bytes. Each column of the matrix has its own scale. Each row of activations gets its
     scale at runtime, so an example does not depend on the others in its batch. Large tables of embeddings become bytes
-    too, with a scale for each row.
+    too, with a scale for each row. A Vision Transformer also gets faster operators between its products.
     """
-    model = onnx.load(exact)
+    model = onnx.load(exact, load_external_data=False)
     graph = model.graph
-    constants: _Arrays = {tensor.name: numpy_helper.to_array(tensor) for tensor in graph.initializer}
+    constants = {tensor.name: _values_of(tensor, exact.parent) for tensor in graph.initializer}
     nodes = list(graph.node)
     if stored == "int8":
+        if is_vit(constants):
+            nodes = with_faster_operators(nodes, constants, [output.name for output in graph.output])
         nodes = _convert_tables(_convert_to_int8(nodes, constants), constants)
     used = _inputs(nodes)
     constants = {name: value for name, value in constants.items() if name in used}
     replace_all(graph.node, [*_convert_to_float16(constants), *nodes])
     replace_all(graph.initializer, (numpy_helper.from_array(value, name) for name, value in constants.items()))
     onnx.save(model, path)
+
+
+def _values_of(tensor: TensorProto, folder: Path) -> NDArray[Any]:
+    """Return the values of a constant, which may be in a file of weights in the folder."""
+    # onnx reads the bytes into the tensor. A copy frees them at once, whereas the model would keep all weights twice.
+    return numpy_helper.to_array(deepcopy(tensor), str(folder))
 
 
 def _inputs(nodes: list[Any]) -> set[str]:
@@ -122,8 +132,8 @@ def _convert_to_int8(nodes: list[Any], constants: _Arrays) -> list[Any]:
         optional_bias = node.input[2:]
         new_nodes += _int8_matmul(source, result, *optional_bias)
     used = _inputs(new_nodes)
-    unused = [node for node in transposes if node.output[0] not in used]
-    return [node for node in new_nodes if node not in unused]
+    unused = {node.output[0] for node in transposes} - used
+    return [node for node in new_nodes if node.output[0] not in unused]
 
 
 def _convert_tables(nodes: list[Any], constants: _Arrays) -> list[Any]:
@@ -174,7 +184,8 @@ def _quantize_block(columns: NDArray[np.float32]) -> tuple[NDArray[np.int8], NDA
         scale = largest / np.float32(levels)
         scaled = columns / scale[:, None]
         rounded = np.rint(scaled)
-        _limit_pairs(rounded)
+        if 2 * levels > _MAX_PAIR_SUM:
+            _limit_pairs(rounded)
         # The scaled weights are no longer needed, so their memory takes the rounding errors.
         scaled -= rounded
         error = np.einsum("ij,ij->i", scaled, scaled) * scale**2
@@ -190,7 +201,10 @@ def _limit_pairs(rounded: NDArray[np.float32]) -> None:
     paired = rounded.shape[1] // 2 * 2
     first = rounded[:, 0:paired:2]
     second = rounded[:, 1:paired:2]
-    too_large = np.nonzero((np.abs(first + second) > _MAX_PAIR_SUM) & (first * second > 0))
+    # No single weight exceeds the limit, so the two of such a pair have the same sign.
+    is_too_large = np.abs(first + second) > _MAX_PAIR_SUM
+    # np.nonzero is much slower with two axes.
+    too_large = np.unravel_index(np.flatnonzero(is_too_large), first.shape)
     excess = np.abs(first[too_large] + second[too_large]) - _MAX_PAIR_SUM
     first[too_large] -= np.copysign(np.floor(excess / 2), first[too_large])
     second[too_large] -= np.copysign(np.ceil(excess / 2), second[too_large])
