@@ -37,11 +37,12 @@ def small_vit_artifacts(built_once: BuiltOnce) -> Path:
     return built_once("small-vit", lambda folder: build_artifacts(base, options, folder, command="test"))
 
 
-def error_of(features: NDArray[np.float32] | list[float], *, is_thinned: bool) -> float:
+def error_of(features: NDArray[np.float32] | list[float], *, thinning: int) -> float:
     """Return the largest relative difference between features of ``PIXELS`` and those of transformers in float32."""
     model = small_vit()
-    if is_thinned:
-        is_kept = torch.tensor([True, *(np.indices((PATCHES, PATCHES)).sum(0).ravel() % 2 == 0).tolist()])
+    if thinning > 1:
+        square = {2: [[True, False], [False, True]], 4: [[True, False], [False, False]]}[thinning]
+        is_kept = torch.tensor([True, *np.tile(square, (PATCHES // 2, PATCHES // 2)).ravel().tolist()])
         model.vit.embeddings.register_forward_hook(lambda module, inputs, tokens: tokens[:, is_kept])
     with torch.no_grad():
         expected = model.vit(torch.from_numpy(PIXELS)).last_hidden_state[:, 0].numpy()

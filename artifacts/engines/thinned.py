@@ -1,11 +1,13 @@
-"""Make the frozen layers of a Vision Transformer skip half of an image's patches, which saves about half their work.
+"""Make the frozen layers of a Vision Transformer skip patches of an image, which saves that share of their work.
 
-Clients train on several augmented copies of each misclassified image. With the run setting ``corrections`` at "fast",
-they may pass these copies through the thinned layers. The ONNX file of the frozen layers is called the prefix.
+Clients train on several augmented copies of each misclassified image. The run setting ``corrections`` may let them
+pass these copies through the thinned layers. A *thinning* of 2 or 4 keeps one patch in so many. The ONNX file of the
+frozen layers is called the prefix.
 """
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from pathlib import Path
 
 import numpy as np
@@ -15,18 +17,25 @@ from onnx import helper, numpy_helper
 from fedbus.artifacts.graphs import attributes_of, needed_nodes, replace_all
 from fedbus.artifacts.model_specs import ImageSpec
 
+_KEEPS_PATCH: dict[int, Callable[[int, int], bool]] = {
+    # These are the white squares of a chessboard.
+    2: lambda row, column: (row + column) % 2 == 0,
+    4: lambda row, column: row % 2 == 0 and column % 2 == 0,
+}
+"""For each thinning, whether it keeps the patch in a row and column."""
 
-def kept_tokens(rows: int, columns: int) -> list[int]:
-    """Return the class token, and the tokens of every second patch, like the white squares of a chessboard."""
+
+def kept_tokens(rows: int, columns: int, thinning: int = 2) -> list[int]:
+    """Return the class token, and the tokens of the patches that a thinning keeps."""
     tokens = [0]
     for patch in range(rows * columns):
         row, column = divmod(patch, columns)
-        if (row + column) % 2 == 0:
+        if _KEEPS_PATCH[thinning](row, column):
             tokens.append(1 + patch)
     return tokens
 
 
-def thinned_prefix(prefix: Path, images: ImageSpec) -> bytes:
+def thinned_prefix(prefix: Path, images: ImageSpec, thinning: int = 2) -> bytes:
     """Return the ONNX model ``prefix`` of a ViT, changed so that its encoder gets only the ``kept_tokens``."""
     model = onnx.load(prefix)
     graph = model.graph
@@ -36,7 +45,7 @@ def thinned_prefix(prefix: Path, images: ImageSpec) -> bytes:
     constants |= {node.output[0]: node.attribute[0].t for node in nodes if node.op_type == "Constant"}
     patch_embedding = next(node for node in nodes if node.op_type == "Conv")
     patch_side, _ = attributes_of(patch_embedding)["strides"]
-    new_constants = {"thinned.kept": kept_tokens(images.height // patch_side, images.width // patch_side)}
+    new_constants = {"thinned.kept": kept_tokens(images.height // patch_side, images.width // patch_side, thinning)}
 
     # The encoder begins at the first layer norm. From there on, no node may depend on the number of tokens.
     start = next(index for index, node in enumerate(nodes) if node.op_type == "LayerNormalization")
@@ -51,7 +60,7 @@ def thinned_prefix(prefix: Path, images: ImageSpec) -> bytes:
             new_constants[node.input[1]] = shape
             del node.attribute[:]
         elif node.op_type == "Softmax" and makers[node.input[0]].op_type == "Add":
-            # Bypass the attention mask. It is sized for all tokens, and masks nothing in an image.
+            # Bypass the attention mask of earlier builds. It is sized for all tokens, and masks nothing in an image.
             add_mask = makers[node.input[0]]
             node.input[0] = add_mask.input[0]
     nodes.insert(start, helper.make_node("Gather", [tokens, "thinned.kept"], ["thinned.tokens"], axis=1))
@@ -59,7 +68,10 @@ def thinned_prefix(prefix: Path, images: ImageSpec) -> bytes:
     # Drop what is no longer used, and the recorded shapes, which are wrong now.
     replace_all(graph.node, needed_nodes(nodes, [graph.output[0].name]))
     used = {name for node in graph.node for name in node.input}
-    replace_all(graph.initializer, (tensor for tensor in graph.initializer if tensor.name in used))
+    # `replace_all` would copy the weights.
+    for index in reversed(range(len(graph.initializer))):
+        if graph.initializer[index].name not in used:
+            del graph.initializer[index]
     for name, integers in new_constants.items():
         graph.initializer.append(numpy_helper.from_array(np.array(integers, np.int64), name))
     del graph.value_info[:]

@@ -73,12 +73,12 @@ export async function runVit(objects: ObjectStore, command: VitCommand): Promise
   const threaded = await openVit(manifest, file, 3);
   while (answers < 2) await new Promise((resolve) => setTimeout(resolve, 10));
   const features = [];
-  for (const isThinned of [false, true]) {
+  for (const thinning of [1, 2, 4] as const) {
     const alone: number[] = [];
     for (let index = 0; index < pixels.length; index += size) {
-      alone.push(...(await single.run(pixels.subarray(index, index + size), 1, isThinned)));
+      alone.push(...(await single.run(pixels.subarray(index, index + size), 1, thinning)));
     }
-    features.push({ alone, together: [...(await threaded.run(pixels, count, isThinned))] });
+    features.push({ alone, together: [...(await threaded.run(pixels, count, thinning))] });
   }
   await threaded.release();
   const rows = await objects.get(command.rows);

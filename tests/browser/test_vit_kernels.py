@@ -39,6 +39,7 @@ _HALF_WEIGHTS = [20 * _ONES, 20 * _SIGNS, 63 * (_PLACE < 12), 0 * _ONES, *_rando
 WEIGHTS = np.array([sign * column for column in _HALF_WEIGHTS for sign in (1, -1)], np.int64)
 """Columns with the largest length, with the largest values, and random ones."""
 PANEL = (WEIGHTS + 64).astype(np.uint8).reshape(16, 32, 4).transpose(1, 0, 2).tobytes() + np.ones(16, "<f4").tobytes()
+THINNINGS = (1, 2, 4)
 BROWSERS = [pytest.param("chromium", marks=pytest.mark.full), "chromium with the flag", "firefox"]
 
 
@@ -95,12 +96,12 @@ async def test_both_variants_of_the_float_product_give_the_same_bits(answer: dic
     assert (np.abs(np.reshape(wide, (-1, 16)) - rows @ panel) <= 1e-5 * np.abs(rows) @ np.abs(panel)).all()
 
 
-@pytest.mark.parametrize("is_thinned", [False, True])
-async def test_features_agree_with_torch_for_any_threads_and_batch(answer: dict[str, Any], is_thinned: bool) -> None:
-    features = answer["features"][is_thinned]
-    assert error_of(features["alone"], is_thinned=is_thinned) < 0.04
+@pytest.mark.parametrize("thinning", THINNINGS)
+async def test_features_agree_with_torch_for_any_threads_and_batch(answer: dict[str, Any], thinning: int) -> None:
+    features = answer["features"][THINNINGS.index(thinning)]
+    assert error_of(features["alone"], thinning=thinning) < 0.04
     assert features["together"] == features["alone"]
-    assert answer["answers"] == 6, "two further threads load, and take part in two passes"
+    assert answer["answers"] == 8, "two further threads load, and take part in three passes"
 
 
 async def test_a_tab_without_isolation_makes_fast_corrections_as_a_native_client_does(

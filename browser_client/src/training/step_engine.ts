@@ -10,6 +10,7 @@ import { WEIGHTS_FILE } from '../schemas/generated/constants';
 import type { Manifest, StepSpec } from '../schemas/generated/manifest';
 import { checkBase, type Engine, EngineError, type EngineFiles, fileOf, messageOf, runInParts } from './engine';
 import { inputShape, sizeOf } from './manifest';
+import type { Thinning } from './vit/encoder';
 
 /** Results that stay in GPU memory until the next step. artifacts/graph_names.py describes all inputs and outputs. */
 const KEPT_ON_GPU = { new_parameters: 'gpu-buffer', new_state: 'gpu-buffer' } as const;
@@ -18,8 +19,8 @@ type Feeds = Record<string, Ort.Tensor>;
 
 /** Frozen layers that something else than onnxruntime-web computes. */
 export interface Prefix {
-  /** Return the features of one batch. With `isThinned`, a Vision Transformer may skip every second patch. */
-  run(inputs: Float32Array, count: number, isThinned: boolean): Promise<Float32Array>;
+  /** Return the features of one batch. A Vision Transformer keeps one patch in `thinning`. */
+  run(inputs: Float32Array, count: number, thinning: Thinning): Promise<Float32Array>;
   release(): Promise<void>;
 }
 
@@ -121,7 +122,7 @@ class StepEngine implements Engine {
     const shape = inputShape(this.manifest.model);
     const isOrtSession = 'inputNames' in prefix;
     return runInParts(this.manifest, inputs, count, this.spec.features, (part, examples) => {
-      if (!isOrtSession) return prefix.run(part, examples, isThinned);
+      if (!isOrtSession) return prefix.run(part, examples, isThinned ? 2 : 1);
       return this.#run(prefix, { inputs: this.#tensor(part, [examples, ...shape]) }, 'features');
     });
   }

@@ -6,12 +6,17 @@ from pathlib import Path
 from typing import Any
 
 import numpy as np
+import onnx
 import pytest
 import torch
 from safetensors.torch import load_file
 
 from fedbus.artifacts.building.step.vit import features_of, from_panels, to_panels, write_vit
+from fedbus.artifacts.building.step.vit_operators import with_faster_operators
+from fedbus.artifacts.engines.sessions import InferenceSession
 from fedbus.artifacts.engines.step import StepEngine
+from fedbus.artifacts.engines.thinned import thinned_prefix
+from fedbus.artifacts.graph_names import INPUTS
 from fedbus.artifacts.manifest import STEP_VIT, VIT_PREFIX, artifact_paths, load_manifest
 from tests.conftest import BuiltOnce
 from tests.small_vit import PIXELS, error_of, small_vit, small_vit_artifacts
@@ -37,7 +42,7 @@ def test_the_file_has_the_frozen_layers(folder: Path) -> None:
     assert manifest.offered[STEP_VIT] == (VIT_PREFIX, "predict", "step")
     tensors = load_file(artifact_paths(manifest, folder)[VIT_PREFIX])
     features = features_of(tensors, manifest.base["config"], torch.from_numpy(PIXELS))
-    assert error_of(features.numpy(), is_thinned=False) < 0.04
+    assert error_of(features.numpy(), thinning=1) < 0.04
 
 
 @pytest.mark.parametrize(
@@ -60,11 +65,40 @@ def test_only_layers_that_the_kernels_compute_get_a_file(folder: Path, tmp_path:
     assert (tmp_path / "vit_prefix.safetensors").exists() == (not change)
 
 
+def test_the_int8_graph_has_the_faster_operators_and_the_features_of_torch(folder: Path) -> None:
+    manifest = load_manifest(folder)
+    paths = artifact_paths(manifest, folder)
+    operators = [node.op_type for node in onnx.load(paths["prefix"]).graph.node]
+    norms = [name.removesuffix("Normalization") for name in operators if name.endswith("Normalization")]
+    # Released clients thin the tokens before the first layer norm.
+    assert norms == ["Layer", "Instance", "Instance", "Instance", "Layer"]
+    assert "Where" not in operators
+    assert error_of(StepEngine(manifest, paths).features(PIXELS), thinning=1) < 0.04
+
+
+@pytest.mark.parametrize("sees_all", [False, True])
+def test_only_a_mask_that_hides_nothing_is_dropped(sees_all: bool) -> None:
+    nodes = [
+        onnx.helper.make_node("Where", ["visible", "zero", "least"], ["mask"]),
+        onnx.helper.make_node("Add", ["scores", "mask"], ["masked"]),
+    ]
+    constants = {"visible": np.array([True, sees_all]), "zero": np.zeros(())}
+    assert (with_faster_operators(nodes, constants, ["masked"]) != nodes) == sees_all
+
+
 def test_the_native_engine_skips_the_black_squares_of_a_chessboard(folder: Path) -> None:
     manifest = load_manifest(folder)
     features = StepEngine(manifest, artifact_paths(manifest, folder)).thinned_features(PIXELS)
-    assert error_of(features, is_thinned=True) < 0.04
-    assert error_of(features, is_thinned=False) > 0.1
+    assert error_of(features, thinning=2) < 0.04
+    assert error_of(features, thinning=1) > 0.1
+
+
+def test_a_thinning_of_four_keeps_the_even_rows_and_columns(folder: Path) -> None:
+    manifest = load_manifest(folder)
+    model = thinned_prefix(artifact_paths(manifest, folder)["prefix"], manifest.images, thinning=4)
+    (features,) = InferenceSession(model).run(None, {INPUTS: PIXELS})
+    assert error_of(features, thinning=4) < 0.04
+    assert error_of(features, thinning=2) > 0.1
 
 
 def test_a_summed_step_goes_as_far_as_single_small_steps(folder: Path) -> None:

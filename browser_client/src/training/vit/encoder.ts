@@ -35,10 +35,21 @@ export interface Stage {
   run(part: number): void;
 }
 
-/** A forward pass over so many images. If it `isThinned`, it skips every second patch. */
+/** A pass keeps one of so many patches of an image. */
+export type Thinning = 1 | 2 | 4;
+
+/** For each thinning, whether it keeps the patch in a row and column. */
+const KEEPS_PATCH: Record<Thinning, (row: number, column: number) => boolean> = {
+  1: () => true,
+  // These are the white squares of a chessboard.
+  2: (row, column) => (row + column) % 2 === 0,
+  4: (row, column) => row % 2 === 0 && column % 2 === 0,
+};
+
+/** A forward pass over so many images. */
 export interface Pass {
   readonly images: number;
-  readonly isThinned: boolean;
+  readonly thinning: Thinning;
   /** The names of the kernels that multiply fastest on this device, for quantized and for float32 values. */
   readonly products: Products;
 }
@@ -73,9 +84,8 @@ export class Encoder {
     this.#scratch = layout.scratch[thread]!;
     const { tokens, columns } = layout.sizes;
     for (let patch = 0; patch < tokens - 1; patch++) {
-      // A thinned pass keeps the patches on one colour of a chessboard.
-      const isOnKeptColour = (Math.floor(patch / columns) + (patch % columns)) % 2 === 0;
-      if (!pass.isThinned || isOnKeptColour) this.#keptTokens.push(1 + patch);
+      const row = Math.floor(patch / columns);
+      if (KEEPS_PATCH[pass.thinning](row, patch % columns)) this.#keptTokens.push(1 + patch);
     }
   }
 

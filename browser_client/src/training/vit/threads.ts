@@ -110,11 +110,11 @@ export async function openVit(manifest: Manifest, file: Uint8Array<ArrayBuffer>,
     return worker;
   });
   return {
-    /** Return the features of so many images. A thinned pass skips every second patch, to save time. */
-    async run(pixels, images, isThinned) {
+    /** Return the features of so many images. A thinned pass skips patches, to save time. */
+    async run(pixels, images, thinning) {
       new Float32Array(memory.buffer, layout.shared.pixels).set(pixels);
       counters.fill(0);
-      const pass = { images, isThinned, products: timer.fastest() };
+      const pass = { images, thinning, products: timer.fastest() };
       const others = Promise.all(ready.map((worker) => ask(worker, pass)));
       work(new Encoder(layout, memory, kernels, pass, /* thread */ 0).stages(), counters);
       await others;
