@@ -38,7 +38,8 @@ def _write(rows: tuple[tuple[int, ...], ...]) -> Any:
         return rows
     cells = []
     for true, row in enumerate(rows):
-        cells += [(true, predicted, count) for predicted, count in enumerate(row) if count]
+        if any(row):
+            cells += [(true, predicted, count) for predicted, count in enumerate(row) if count]
     return _Sparse(classes=len(rows), cells=tuple(cells))
 
 

@@ -15,6 +15,7 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field, replace
 from functools import lru_cache
+from itertools import compress
 from typing import Annotated, NamedTuple
 
 import numpy as np
@@ -95,7 +96,10 @@ class ClassScores(Frozen):
     def counts(self) -> Counts:
         """The diagonal of the confusion matrix, and the sums of its rows and of its columns."""
         correct = [row[label] for label, row in enumerate(self.confusion)]
-        return Counts(correct, self.examples, list(map(sum, zip(*self.confusion, strict=True))))
+        examples = self.examples
+        # Of a thousand classes, most have no examples. Skipping their rows saves most of the time.
+        filled = list(compress(self.confusion, examples)) or self.confusion
+        return Counts(correct, examples, list(map(sum, zip(*filled, strict=True))))
 
     @property
     def measures(self) -> ClassMeasures:
