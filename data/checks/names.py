@@ -115,7 +115,7 @@ def _are_persons(survey: Survey, groups: Indices) -> bool:
     # The groups may merely be the classes. A numeric label (a quantity) has none.
     if not survey.is_quantity and len(counts) < _GROUPS_PER_CLASS * len(survey.classes):
         return False
-    # They may also be the folders within train/ and test/, which are no classes of a model that keeps its own.
+    # They may also be the folders within train/ and test/, if the model has no classes of those names.
     things = {thing_of(survey.entries[index]) for index in survey.sample if survey.entries[index].label is None}
     if len(counts) < _GROUPS_PER_CLASS * len(things):
         return False

@@ -15,11 +15,13 @@ import numpy as np
 import onnx
 import pytest
 from PIL import Image
+from playwright.async_api import async_playwright
 
 import fedbus
 from fedbus.agents.core.schemas.events import ImagesLabelled, ModelPublished, RunStarted, UpdateSubmitted
 from fedbus.agents.tools.cli.run_source import RECORDING
 from fedbus.agents.tools.starting.recommended import ENCODING
+from fedbus.agents.tools.system.chromium import find_chromium
 from fedbus.artifacts.manifest import STEP, artifact_paths, load_manifest
 from fedbus.data.dataset import HELD_OUT, USERS, load_dataset
 from tests.commands.conftest import Shell
@@ -83,6 +85,17 @@ def write_classifier(folder: Path, classes: dict[str, int]) -> None:
 def true_labels(dataset: Path) -> list[int]:
     """Return the class of each prepared photo, by its strongest colour channel."""
     return [[*KNOWN.values()][image.mean((0, 1)).argmax()] for image in load_dataset(dataset).images]
+
+
+async def text_of(report: Path) -> str:
+    """Return what a report shows once its last cards are drawn."""
+    async with async_playwright() as playwright:
+        browser = await playwright.chromium.launch(executable_path=find_chromium(), args=["--no-sandbox"])
+        page = await browser.new_page()
+        await page.goto(report.as_uri())
+        for card in ("#agreement", "#user-results", "#downloads"):
+            await page.wait_for_selector(card, timeout=120_000)
+        return await page.inner_text("body")
 
 
 @pytest.mark.timeout(360)
@@ -157,6 +170,13 @@ async def test_a_browser_corrects_a_vit_in_int8_up_to_the_report_and_a_replay(sh
     assert not re.search(r"\b(accuracy|right|wrong|warning)\b", demo.said)
     assert "mistakes of teacher" in (out / "README.md").read_text()
     assert "of the users' photos" in summary
+
+    # The page describes the same model, in the same words.
+    shown = await text_of(out / "report.html")
+    assert set(re.findall(r"(?:model after |of |--)round (\d)", shown)) == {"1"}
+    assert re.findall(r"of (\d+) photos; base model: ([\d.]+%)", shown) == [row[:2] for row in rows]
+    assert not re.search(r"\b(accuracy|right|wrong)\b", shown, re.IGNORECASE)
+
     again = await shell.run(*re.findall(r"fedbus (report .*)", summary)[0].split())
     assert re.search("things that no user had +2 +50.0% +100.0%", again)
     assert "accuracy" not in again

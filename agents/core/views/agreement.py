@@ -56,7 +56,7 @@ def agreement_of(view: RunView) -> Agreement | None:
 def _result_round(view: RunView) -> int | None:
     """Return the round nearest to the best trained one whose model the users have measured, or else that best one.
 
-    Users measure a model before they train it, so nobody measures the last one.
+    Users measure a model before they train it, so the last model has no such figure.
     """
     if view.started is None or view.status != "completed" or not (view.has.labeller and view.has.images):
         return None

@@ -24,6 +24,8 @@ def describe_best(model: RunModel) -> str:
     assert model.best is not None
     name = "the base model, since no round is better" if model.round == 0 else f"the model of round {model.round}"
     quality = criterion_text(model.best.criterion, model.best.score, is_named=True)
+    if model.labeller and model.best.criterion == Criterion():
+        quality = AGREEMENT.named(model.best.score.value)
     return f"{name}, {quality} on held-out {noun_for_examples(model.manifest.kind)}"
 
 

@@ -146,7 +146,8 @@ def _print_training(saved: SavedReport, note: str) -> None:
     # This line shows which classes have gained and lost against the base model, which is round 0. ``compared`` means
     # that a trained model was evaluated. ``merits`` has the rounds that were scored on the same examples as the newest.
     if result.compared and result.per_class and 0 in view.merits:
-        console.print(sides_in_a_line(result.per_class, result.accuracy_name))
+        whose = "the newest model's " if result.agreement else ""
+        console.print(sides_in_a_line(result.per_class, whose + result.accuracy_name))
     baseline = baseline_in_words(result.per_class, result.accuracy_name)
     # The baseline always predicts the most frequent class. The caption of the rare classes states it already.
     if baseline and not has_rare_classes:

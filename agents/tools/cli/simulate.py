@@ -20,7 +20,8 @@ from typing import Annotated, Any, cast, get_args
 
 import typer
 
-from fedbus.agents.core.schemas.events import ModelEvaluated, RoundPlanned, TaskAssigned, UpdateSubmitted
+from fedbus.agents.core.schemas.events import ModelEvaluated, RoundPlanned, RunStarted, TaskAssigned, UpdateSubmitted
+from fedbus.agents.core.views.contents import BEFORE_START, contents_of
 from fedbus.agents.core.views.user_results import NoUserResultsError
 from fedbus.agents.core.views.user_statistics import UserResults
 from fedbus.agents.runtime.driver import without_waiting
@@ -290,6 +291,7 @@ async def _held_back_results(simulated: SimulatedBus, workers: int) -> UserResul
 def _progress(rounds: int | None, first: str) -> Iterator[Any]:
     """Show how far a run is, or ``first`` until a model has scores. Yield a function that takes its events."""
     done = 0
+    has = BEFORE_START
     # This counts the events of the present round by their type.
     counts = Counter[type]()
 
@@ -305,13 +307,15 @@ def _progress(rounds: int | None, first: str) -> Iterator[Any]:
         begin(first)
 
         def watch(stored: Stored) -> None:
-            nonlocal done
+            nonlocal done, has
             data = stored.event.data
             counts[type(data)] += 1
-            if isinstance(data, RoundPlanned):
+            if isinstance(data, RunStarted):
+                has = contents_of(data)
+            elif isinstance(data, RoundPlanned):
                 counts.clear()
             elif isinstance(data, ModelEvaluated):
-                metric = data.updated.metric
+                metric = has.worded(data.updated.metric)
                 done = data.round
                 begin(f"round {data.round}: {metric.name} {metric.text(data.updated.value)}")
 

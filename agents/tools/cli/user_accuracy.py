@@ -12,6 +12,7 @@ from typing import Annotated
 
 import typer
 
+from fedbus.agents.core.schemas.measures import ACCURACY
 from fedbus.agents.core.views.contents import contents_of
 from fedbus.agents.core.views.run import RunView
 from fedbus.agents.core.views.user_statistics import UserResults, summary_of
@@ -56,7 +57,7 @@ def users(
         # Refuse to overwrite a file that does not begin with this command's header.
         check_output(out, "user,examples,before,after")
         out.parent.mkdir(parents=True, exist_ok=True)
-    results = asyncio.run(_measure(run, alone, workers))
+    results, measure = asyncio.run(_measure(run, alone, workers))
     if isinstance(results, RunView):
         # The users are sites, and the run's state has their scores.
         print_sites(build_report(results, None), results)
@@ -64,32 +65,35 @@ def users(
     else:
         summary = summary_of(results)
         table = results_table(results)
-        console.print(users_table(summary))
+        console.print(users_table(summary, measure))
         console.print(users_caption(summary), soft_wrap=True)
-        console.print(lowest_users_table(summary))
+        console.print(lowest_users_table(summary, measure))
     if out is not None:
         write_atomically(out, as_csv(table).encode(), durable=False)
         console.print(str(out), soft_wrap=True)
 
 
-async def _measure(run: str, alone: bool, workers: int | None) -> UserResults | RunView:
-    """Measure the accuracy for each simulated user. For a run at sites, return its state, which has their scores."""
+async def _measure(run: str, alone: bool, workers: int | None) -> tuple[UserResults | RunView, str]:
+    """Return the accuracy for each user, and the run's word for it. At sites, the run's state has their scores."""
     # Imported here, because the engines load slowly, and fedbus --help imports this module.
     from fedbus.agents.runtime.machine import available_cores
     from fedbus.agents.tools.analysis.users import measure_users, results_from_events
 
     async with opened_run(run, command="users") as source:
         events = await events_so_far(source.bus, source.started.run)
-        users_are_sites = contents_of(source.started).named_users
+        has = contents_of(source.started)
+        measure = has.worded(ACCURACY).name
+        users_are_sites = has.named_users
         if users_are_sites:
-            return RunView.of(events)
+            return RunView.of(events), measure
         try:
             with progress_bar("users") as progress:
-                return await measure_users(
+                results = await measure_users(
                     source.bus, events, alone=alone, workers=workers or available_cores(), progress=progress
                 )
         except ObjectMissingError:
             if alone:
                 raise
             # A recording may lack the examples. Fall back on the predictions that clients reported during the run.
-            return await results_from_events(source.bus, events)
+            results = await results_from_events(source.bus, events)
+        return results, measure

@@ -28,7 +28,7 @@ export interface Agreement {
 
 /**
  * Return the result of a completed run with a labeller, or null for any other run. It is the model nearest to the best
- * trained one that the users have measured, or else that best one. Nobody measures the last model.
+ * trained one that the users have measured, or else that best one. Users never get the last model.
  */
 export function resultModel(view: RunView): ScoredRound | null {
   if (view.status !== 'completed' || !view.has.labeller || !view.has.images) return null;

@@ -14,6 +14,7 @@ import pytest
 from PIL import Image, ImageDraw
 from typer.testing import CliRunner
 
+from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS
 from fedbus.agents.tools.cli.data import app
 from fedbus.bus.errors import FedbusError
 from fedbus.data.dataset import load_dataset
@@ -421,6 +422,17 @@ def test_persons_at_the_beginning_of_file_names(r):
         run("scans", "--user-pattern patient")
     with pytest.raises(FedbusError, match="not a valid regular expression"):
         run("scans", "--user-pattern '('")
+
+
+@pytest.mark.parametrize(("folder", "warns"), [("", True), ("{}", False)])
+def test_file_names_may_repeat_the_folders_of_things(folder, warns, r):
+    for thing in "abcdefghijklmnop":
+        look = r.integers(0, 200, (28, 28), np.uint8)
+        for number, part in enumerate(["train"] * 5 + ["test"]):
+            path = Path("things", part, folder.format(thing), f"{thing}-{number}.png")
+            path.parent.mkdir(parents=True, exist_ok=True)
+            Image.fromarray(look + r.integers(0, 56, look.shape, np.uint8)).save(path)
+    assert ("share the beginning" in run("things", f"--artifacts {DEFAULT_ARTIFACTS}").output) == warns
 
 
 def test_a_strong_input_is_named_without_a_finding(r):

@@ -40,9 +40,9 @@ def users_table(summary: UserSummary, measure: str = ACCURACY.name) -> Table:
     return table
 
 
-def lowest_users_table(summary: UserSummary) -> Table:
+def lowest_users_table(summary: UserSummary, measure: str = ACCURACY.name) -> Table:
     """Return a table of the users with the lowest accuracy after the run."""
-    table = _users_table(summary, "lowest accuracy", "examples")
+    table = _users_table(summary, f"lowest {measure}", "examples")
     for user in summary.lowest:
         table.add_row(escape(user.user), str(user.examples), *_before_and_after(user.before, user.after, user.alone))
     return table
