@@ -51,7 +51,7 @@ case $labeller in
 openai) check_key ;;
 model:[./]*) [ -d "${labeller#model:}" ] || refuse "LABELLER=$labeller is not a folder with a model." ;;
 "" | model:?*) ;;
-*) refuse "LABELLER=$labeller is neither openai nor model:NAME. Without it, ResNet-50 labels on this machine." ;;
+*) refuse "LABELLER=$labeller is neither openai nor model:NAME. Without it, ConvNeXt-tiny labels on this machine." ;;
 esac
 # Some shells leave the ~ after PHOTOS= as it is.
 case $photos in "~/"*) photos=$HOME/${photos#"~/"} ;; esac
@@ -63,11 +63,11 @@ fi
 
 echo "The main job: ViT-base learns from the photos of $users simulated user$([ "$users" = 1 ] || echo s)."
 printf '  downloads, once: PyTorch and other packages (1 GB, or 4 GB if pip chooses CUDA), ViT-base (350 MB)'
-[ -n "$labeller" ] || printf ', ResNet-50 (100 MB)'
+[ -n "$labeller" ] || printf ', ConvNeXt-tiny (115 MB)'
 [ -n "$photos" ] || printf ', pictures from Debian (335 MB)'
 echo
 echo "  disk: about $((7 + users / 50)) GB, here and in ${XDG_CACHE_HOME:-~/.cache}"
-echo "  time on two cores: about $((3 + users * 12 / 100)) minutes, after up to 10 for the first setup"
+echo "  time on two cores: about $((1 + (users * 7 + 99) / 100)) minutes, after up to 10 for the first setup"
 [ "$labeller" != openai ] || echo "  OpenAI receives up to $((25 * users)) photos, and charges for them (docs/guides/labels.md)"
 [ "$users" -le 10 ] || echo "make scenario USERS=10 is shorter. After Ctrl-C, the same command continues."
 

@@ -18,7 +18,7 @@ from pathlib import Path
 
 from benchmarks.scenario.photos import example_photos
 from fedbus.agents.core.schemas.counting import number_of
-from fedbus.agents.core.schemas.run_config import EXAMPLE_MODEL
+from fedbus.agents.core.schemas.run_config import CONVNEXT
 from fedbus.agents.labeller.providers import check_provider
 from fedbus.agents.labeller.settings import LabellerSettings
 from fedbus.agents.runtime.machine import cache_folder
@@ -30,7 +30,7 @@ from fedbus.data.images.decoding import image_suffixes, read_shape
 PER_USER = 25
 """A user gets 20 photos, and 5 more are held out."""
 MOST_EXAMPLES = 1_000
-LABELLER = f"model:{EXAMPLE_MODEL}"
+LABELLER = f"model:{CONVNEXT}"
 
 
 def own_photos(folder: Path, users: int, per_user: int = PER_USER) -> tuple[Path, int]:
