@@ -31,7 +31,19 @@ def inference_model(
     scaling: Scaling | None = None,
     **properties: str,
 ) -> bytes:
-    """Return a serialised ONNX model that contains all its weights.
+    """Return the result of `inference_pieces` in one piece."""
+    return b"".join(inference_pieces(manifest, files, weights, scaling=scaling, **properties))
+
+
+def inference_pieces(
+    manifest: ArtifactManifest,
+    files: Mapping[str, Path],
+    weights: Weights,
+    *,
+    scaling: Scaling | None = None,
+    **properties: str,
+) -> list[bytes | memoryview]:
+    """Return a serialised ONNX model that contains all its weights, in pieces that share their memory.
 
     The input of an image model is named PIXELS: float32 [n, C, H, W], computed as (uint8/255 - mean) / std. That of
     other models is named INPUTS. The output is LOGITS float32 [n, ...], or QUANTITY for a regression model.
@@ -52,6 +64,7 @@ def inference_model(
     import onnx
 
     from fedbus.artifacts.exported import whole_graph
+    from fedbus.artifacts.exported.serialising import serialise
 
     source = PIXELS if isinstance(manifest.model, ImageSpec) else INPUTS
     # Only artifacts for the package onnxruntime-training have an `eval_model`. Others have a `predict` graph.
@@ -69,4 +82,4 @@ def inference_model(
     onnx.helper.set_model_props(
         model, {TASK_TYPE_KEY: manifest.kind, MODEL_SPEC_KEY: manifest.model.model_dump_json(), **properties}
     )
-    return bytes(model.SerializeToString())
+    return serialise(model, weights)

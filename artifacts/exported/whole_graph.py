@@ -18,6 +18,7 @@ from onnx import TensorProto, compose, helper, numpy_helper
 
 from fedbus.artifacts import graph_names as names
 from fedbus.artifacts.errors import ModelExportError
+from fedbus.artifacts.exported.serialising import refer_to_weight
 from fedbus.artifacts.graph_names import LOGITS, QUANTITY
 from fedbus.artifacts.graphs import rename_values, replace_all
 from fedbus.artifacts.manifest import ArtifactManifest
@@ -87,10 +88,17 @@ def add_standardisation(model: Any, source: str, scaling: Scaling) -> None:
 
 
 def _with_weights(path: Path, weights: Weights) -> Any:
-    """Load a model and replace its initializers by the weights of the same names."""
+    """Load a model and replace its initializers by the weights of the same names.
+
+    The large ones, which the artifacts store in another file, only refer to their weights. `serialise` adds them.
+    """
     model = onnx.load(path, load_external_data=False)
     for tensor in model.graph.initializer:
-        if tensor.name in weights:
+        if tensor.data_location == TensorProto.EXTERNAL:
+            if tensor.name not in weights:
+                raise ModelExportError(f"the graph needs weights that are missing: {tensor.name}")
+            refer_to_weight(tensor)
+        elif tensor.name in weights:
             tensor.CopyFrom(numpy_helper.from_array(weights[tensor.name], tensor.name))
     return model
 

@@ -21,7 +21,7 @@ from fedbus.agents.tools.analysis.run_model import ExportFormat, RunModel
 from fedbus.artifacts.code_manifest import CodeManifest
 from fedbus.artifacts.errors import ModelExportError
 from fedbus.artifacts.exported.code_model import ENCODED, USAGE, write_tensors
-from fedbus.artifacts.exported.inference import inference_model
+from fedbus.artifacts.exported.inference import inference_pieces
 from fedbus.artifacts.exported.model_info import MODEL_INFO, MODEL_INFO_START, describe_info, model_info
 from fedbus.artifacts.exported.pretrained import (
     CARD,
@@ -37,7 +37,7 @@ from fedbus.artifacts.exported.pretrained import (
 from fedbus.artifacts.exported.usage import usage_section
 from fedbus.artifacts.fit_manifest import FitManifest
 from fedbus.bus.errors import FedbusError
-from fedbus.bus.process.files import write_atomically
+from fedbus.bus.process.files import replacing, write_atomically
 from fedbus.bus.process.outputs import check_output
 from fedbus.data.dataset import SCHEMA_NAME
 from fedbus.data.tables.schema import schema_file
@@ -152,7 +152,7 @@ def write_model(
             paths += write_pretrained(out, model.manifest, model.weights, config)
     out.mkdir(parents=True, exist_ok=True)
     if ExportFormat.ONNX in forms:
-        content = inference_model(
+        pieces = inference_pieces(
             model.manifest,
             model.files,
             model.weights,
@@ -161,7 +161,8 @@ def write_model(
             round=str(model.round),
             sha256=model.sha256,
         )
-        write_atomically(out / INFERENCE, content)
+        with replacing(out / INFERENCE) as file:
+            file.writelines(pieces)
         paths.append(out / INFERENCE)
     paths += write_tokenizer(out, model.files)
     if ExportFormat.ADAPTER in forms:
