@@ -25,6 +25,7 @@ import torch
 from numpy.typing import NDArray
 
 from fedbus.artifacts.building.folder import FILES, describe_files, path_of, staging
+from fedbus.artifacts.building.frozen_body import remembering_body
 from fedbus.artifacts.building.layer_counts import count_dropouts, count_fixed_norms
 from fedbus.artifacts.building.losses import Loss, cross_entropy, prepare_loss
 from fedbus.artifacts.building.model_checks import check_module, check_outputs
@@ -70,6 +71,10 @@ _RECORDED_PACKAGES = ("torch", "transformers", "peft", "onnx", "onnxruntime", "o
 _PARITY_EXAMPLES = 5
 # Number of random examples on which a float16 or int8 backbone is compared with the float32 one.
 _COMPARED_EXAMPLES = 32
+# Number of parameters from which on that comparison would take seconds. It then reuses the examples of the comparison
+# with torch. Such a model has so many features that a few examples measure their error well.
+_MANY_PARAMETERS = 20_000_000
+_PROGRESS = "building the model"
 # Number of trained operators from which on a build announces that it takes minutes.
 _MANY_OPERATORS = 1000
 
@@ -118,8 +123,7 @@ def build_artifacts(
         options: the parameters to train and the optimizer settings.
         directory: the target folder, which is created if necessary.
         command: the command line that the manifest records.
-        stage: called with a short text before each slow part of the build, and then every few seconds from another
-            thread, to show progress.
+        stage: called with a line of progress at the start, and then every few seconds from another thread.
 
     Raises:
         TrainModeError: the training mode is unknown or does not fit the model.
@@ -129,6 +133,7 @@ def build_artifacts(
         SelfCheckError: the exported files compute other results than torch, or results are not finite.
     """
     with repeating(stage) as progress:
+        progress(_PROGRESS)
         try:
             return _build(base, options, directory, command, progress)
         except MaskedGradientError:
@@ -154,10 +159,12 @@ def _build(base: Buildable, options: BuildOptions, directory: Path, command: str
     spec = base.describe(sum(parameter.numel() for _, parameter in model.plain_parameters()))
     # A regression model estimates a quantity, such as a price. For a classifier, this is None.
     quantity = quantity_in(spec)
-    if quantity is None:
-        # Make the model return logits, even if it ends with a softmax or a sigmoid.
-        model.read_form(example, len(spec.classes))
-    check_outputs(model, example, spec)
+    trained = {name: value.detach().numpy() for name, value in model.plain_parameters() if value.requires_grad}
+    with remembering_body(model, trained):
+        if quantity is None:
+            # Make the model return logits, even if it ends with a softmax or a sigmoid.
+            model.read_form(example, len(spec.classes))
+        check_outputs(model, example, spec)
     # For a quantity, this refuses label smoothing, and drops the engine for float16, which would be too inexact.
     options = options_for(spec, options)
     if quantity is not None:
@@ -168,16 +175,13 @@ def _build(base: Buildable, options: BuildOptions, directory: Path, command: str
     with staging(directory) as folder:
         # 2. Write the files for onnxruntime's training build. They come first, because that build decides in which
         # order the trained parameters are stored. The files of the other engines use the same order.
-        trained = {name: value.detach().numpy() for name, value in model.plain_parameters() if value.requires_grad}
         # These files exist only for vision transformers. `backbone` describes the frozen layers in them.
         backbone = None
         if wants_training_files(base.module, options, base.loss):
-            stage("deriving the gradient for onnxruntime's training build")
             paths = {role: path_of(folder, role) for role in FILES}
             trained, backbone = write_training_files(paths, model, dict(model.plain_parameters()), example, options)
 
         # 3. Write the files of the other engines.
-        stage("exporting the model's graph")
         # Trace the model into two graphs: the frozen `prefix`, which computes `features`, and the `trained` rest.
         parts = split_model(model, list(trained), example)
         if parts.statistics:
@@ -188,7 +192,8 @@ def _build(base: Buildable, options: BuildOptions, directory: Path, command: str
         loss: Loss = cross_entropy
         if base.loss is not None:
             loss = prepare_loss(base.loss, parts.outputs, smoothing=options.label_smoothing, form=model.form)
-        stage(f"writing the graphs of the frozen layers and of one training step{_size_note(parts)}")
+        if note := _size_note(parts):
+            stage(_PROGRESS + note)
         step = _write_step_engines(folder, base, parts, loss, options)
         initial = np.concatenate([values.reshape(-1) for values in trained.values()])
         path_of(folder, TRAINABLE).write_bytes(initial.astype("<f4").tobytes())
@@ -220,16 +225,16 @@ def _build(base: Buildable, options: BuildOptions, directory: Path, command: str
         )
 
         # 5. Compare the files with torch, and record the differences.
-        stage("comparing with torch")
         verification = check_against_torch(draft, folder, model, inputs, loss, options)
         manifest = _with_verification(draft, verification)
         if STEP_HALF in manifest.engines and not verification.float16_works:
             manifest = _remove_float16(manifest, folder)
         # `reduced` is "float16" or "int8" if the backbone is stored in such a smaller type.
         if step and options.reduced:
-            stage(f"comparing {options.reduced} with float32")
-            examples = _random_examples(spec, options.seed, _COMPARED_EXAMPLES)
-            difference = check_reduced_backbone(manifest, folder, options.reduced, initial, examples)
+            assert verification.exact is not None
+            if spec.parameters_total < _MANY_PARAMETERS:
+                inputs = _random_examples(spec, options.seed, _COMPARED_EXAMPLES)
+            difference = check_reduced_backbone(verification.exact, folder, options.reduced, initial, inputs)
             step = step.model_copy(update={"reduced": difference})
             manifest = manifest.model_copy(update={"step": step})
         (folder / MANIFEST_NAME).write_text(manifest.model_dump_json(indent=1) + "\n", encoding="utf-8")

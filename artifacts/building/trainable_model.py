@@ -52,7 +52,7 @@ class TrainableModel(torch.nn.Module):
     ) -> None:
         super().__init__()
         self._tokens = tokens
-        model = copy.deepcopy(model)
+        model = _copy_of(model)
         self.wrapped = model
         _make_exportable(model)
         names_in_order_of_use = []
@@ -63,6 +63,9 @@ class TrainableModel(torch.nn.Module):
             self.wrapped = add_lora(model, mode, seed, unshared_head(model, names_in_order_of_use))
         for name, parameter in self.plain_parameters():
             parameter.requires_grad_(name in trained or ".lora_" in name)
+            if parameter.requires_grad:
+                # Only frozen parameters may share their memory with the original.
+                parameter.data = parameter.data.clone()
 
     def forward(self, inputs: torch.Tensor) -> torch.Tensor:
         """Return the outputs, such as logits float32 [n, classes]."""
@@ -117,6 +120,17 @@ class TrainableModel(torch.nn.Module):
         for name, parameter in self.wrapped.named_parameters():
             if ".original_module." not in name:
                 yield plain_name(name), parameter
+
+
+def _copy_of(model: torch.nn.Module) -> torch.nn.Module:
+    """Copy a model. The copy of a Hugging Face model, which can be large, shares the memory of its parameters.
+
+    Other modules may change their weights in a forward pass, as an embedding with `max_norm` does.
+    """
+    if not outside_base(model):
+        return copy.deepcopy(model)
+    shared = {id(value): torch.nn.Parameter(value.data, value.requires_grad) for value in model.parameters()}
+    return copy.deepcopy(model, shared)
 
 
 def _logits_of(outputs: Any) -> torch.Tensor:

@@ -11,6 +11,7 @@ This module opens the files of each engine and collects the results for the mani
 from __future__ import annotations
 
 import os
+from collections.abc import Mapping
 from contextlib import suppress
 from pathlib import Path
 from typing import NamedTuple
@@ -19,6 +20,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from fedbus.artifacts.building.folder import path_of
+from fedbus.artifacts.building.frozen_body import remembering_body
 from fedbus.artifacts.building.losses import Loss
 from fedbus.artifacts.building.step.parity_check import (
     FLOAT16_TOLERANCE,
@@ -50,10 +52,12 @@ class Verification(NamedTuple):
     Attributes:
         errors: the largest differences from torch, by the names of the fields of `BuildInfo`.
         weak_spots: warnings on unusual batches with which training fails.
+        exact: the engine `STEP` with its backbone in float32, if the build has this engine.
     """
 
     errors: dict[str, float]
     weak_spots: list[str]
+    exact: StepEngine | None = None
 
     @property
     def float16_works(self) -> bool:
@@ -79,8 +83,10 @@ def check_against_torch(
 
     order = [tensor.name for tensor in manifest.trainable]
     # torch takes three training steps once, as the reference for both precisions.
-    steps = TorchSteps(model, order, loss, options, inputs)
-    engine = _open_engine(manifest, folder, STEP)
+    with remembering_body(model, order):
+        steps = TorchSteps(model, order, loss, options, inputs)
+    backbone = "exact_prefix" if options.reduced else "prefix"
+    engine = _open_engine(manifest, folder, STEP, backbone)
     features = engine.features(inputs)
     # The first check demands a finite step from the model's own parameters. The second repeats torch's steps, and
     # returns the largest differences in the outputs, the loss and the update.
@@ -93,36 +99,50 @@ def check_against_torch(
     if STEP_HALF in manifest.engines:
         # Values of some models exceed the range of float16. The build then leaves out the files for float16.
         with suppress(SelfCheckError, EngineError):
-            engine = _open_engine(manifest, folder, STEP_HALF)
+            half = _open_engine(manifest, folder, STEP_HALF, "half_prefix")
             # Without a float16 backbone of its own, this engine gets the features from above.
             if "half_prefix" in manifest.files:
-                features = engine.features(inputs)
-            check_first_step(engine, steps, features)
-            errors["half_update_error"] = check_parity(engine, steps, features, tolerance=FLOAT16_TOLERANCE).update
-    return Verification(errors, weak_spots)
+                features = half.features(inputs)
+            check_first_step(half, steps, features)
+            errors["half_update_error"] = check_parity(half, steps, features, tolerance=FLOAT16_TOLERANCE).update
+    return Verification(errors, weak_spots, engine)
 
 
 def check_reduced_backbone(
-    manifest: ArtifactManifest,
+    exact: StepEngine,
     folder: Path,
     stored: ReducedAs,
     parameters: NDArray[np.float32],
     inputs: NDArray[np.float32],
 ) -> ReducedPrefix:
     """Compare frozen layers that are stored as float16 or int8 with the float32 ones, or raise SelfCheckError."""
-    exact = _open_engine(manifest, folder, STEP)
-    reduced = _open_engine(manifest, folder, STEP, exact=False)
+    reduced = _open_engine(exact.manifest, folder, STEP, "prefix")
     for engine in (exact, reduced):
         # Load the parameters. No learning rate is needed, because the engines only predict.
         engine.begin(parameters, None)
     return compare_reduced(exact, reduced, stored, inputs)
 
 
-def _open_engine(manifest: ArtifactManifest, folder: Path, engine: str, *, exact: bool = True) -> StepEngine:
-    """Open the files of an engine. With `exact`, use the float32 backbone if its own is stored as float16 or int8."""
+def _open_engine(manifest: ArtifactManifest, folder: Path, engine: str, backbone: str) -> StepEngine:
+    """Open the files of an engine. Its backbone is the file with the role `backbone`, or none without that file."""
     # `StepEngine` expects the float16 files under the same roles as the float32 ones.
     files = {role.removeprefix("half_"): path_of(folder, role) for role in manifest.engines[engine]}
-    if exact and "exact_prefix" in manifest.files:
-        files["prefix"] = path_of(folder, "exact_prefix")
+    files.pop("prefix", None)
+    if backbone in manifest.files:
+        files["prefix"] = path_of(folder, backbone)
     # Use all cores, because the frozen layers of large models take seconds.
-    return StepEngine(manifest, files, threads=os.cpu_count() or 1)
+    return _CheckedEngine(manifest, files, threads=os.cpu_count() or 1)
+
+
+class _CheckedEngine(StepEngine):
+    """An engine that runs its backbone only once for a batch that several checks use."""
+
+    def __init__(self, manifest: ArtifactManifest, files: Mapping[str, Path], *, threads: int) -> None:
+        super().__init__(manifest, files, threads=threads)
+        self._features_by_batch: dict[bytes, NDArray[np.float32]] = {}
+
+    def features(self, inputs: NDArray[np.float32]) -> NDArray[np.float32]:
+        batch = inputs.tobytes()
+        if batch not in self._features_by_batch:
+            self._features_by_batch[batch] = super().features(inputs)
+        return self._features_by_batch[batch]

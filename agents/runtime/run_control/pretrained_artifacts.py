@@ -46,7 +46,7 @@ def build_pretrained(
         model: name of a model on the Hugging Face hub, or a folder that ``save_pretrained`` wrote.
         classes: the classes of a new head. By default, the model keeps its own head.
         report: called with a line for the operator if the model has to be built.
-        stage: called with a short text before each slow part of the build.
+        stage: called with a line of progress every few seconds.
         takes_texts: whether the model may be a text encoder.
 
     Raises:

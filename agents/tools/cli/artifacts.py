@@ -18,9 +18,9 @@ from typing import TYPE_CHECKING, Annotated, Any, get_args, get_type_hints
 import typer
 
 from fedbus.agents.runtime.machine import cache_folder
-from fedbus.agents.tools.cli.console import console, errors
+from fedbus.agents.tools.cli.console import console, errors, print_progress
 from fedbus.agents.tools.cli.manifest_table import print_manifest
-from fedbus.agents.tools.cli.progress_bar import stages
+from fedbus.agents.tools.cli.progress_bar import build_progress
 from fedbus.artifacts.errors import ExportError
 from fedbus.artifacts.label_scale import quantity_of
 from fedbus.artifacts.manifest import (
@@ -127,7 +127,7 @@ def build(
     base: Buildable
     if model is not None:
         options = BuildOptions(train or "full", **chosen)
-        with stages() as stage:
+        with build_progress() as stage:
             base = _load_model(model, labels or data, window, options, stage)
     else:
         assert data is not None
@@ -137,7 +137,9 @@ def build(
             chosen.setdefault("weight_decay", 0.0)
         options = replace(suggested.options, mode=train or suggested.options.mode, **chosen)
     command = f"fedbus {shlex.join(sys.argv[1:])}"
-    with stages() as stage:
+    if not errors.is_terminal:
+        print_progress(f"building {base.name}")
+    with build_progress() as stage:
         manifest = build_artifacts(base, options, directory, command=command, stage=stage)
     print_manifest(manifest, directory)
     if model is None and data is not None:

@@ -13,6 +13,8 @@ from fedbus.artifacts.progress import repeating
 
 LINE_EVERY_S = 5.0
 """Seconds between two lines in a log: often enough to show that a command is running, without flooding the log."""
+BUILD_LINE_EVERY_S = 60.0
+"""Seconds between two lines in a log while a model is built. Most builds end before their first one."""
 
 
 class ShownProgress:
@@ -53,6 +55,21 @@ def stages() -> Iterator[Callable[[str], None]]:
     """Yield a function that names the current part of some work: beside a spinner, or as a line in a log."""
     with errors.status("loading", spinner="line" if errors.options.ascii_only else "dots") as status:
         yield status.update if errors.is_terminal else print_progress
+
+
+@contextmanager
+def build_progress() -> Iterator[Callable[[str], None]]:
+    """Yield a function that shows the progress of a build, in one line beside a spinner. A log gets a line a minute."""
+    last = time.monotonic()
+
+    def show(text: str) -> None:
+        nonlocal last
+        if errors.is_terminal or time.monotonic() - last >= BUILD_LINE_EVERY_S:
+            last = time.monotonic()
+            stage(text)
+
+    with stages() as stage:
+        yield show
 
 
 @contextmanager

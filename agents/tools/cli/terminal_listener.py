@@ -24,7 +24,7 @@ from fedbus.agents.tools.cli.data_messages import print_line, print_prepared, pr
 from fedbus.agents.tools.cli.data_suggestions import prepare_command
 from fedbus.agents.tools.cli.interruption import INTERRUPTED, until_interrupted
 from fedbus.agents.tools.cli.preparation_progress import progress_of_steps
-from fedbus.agents.tools.cli.progress_bar import stages
+from fedbus.agents.tools.cli.progress_bar import build_progress
 from fedbus.agents.tools.starting.listener import PreparationListener
 from fedbus.bus.errors import FedbusError
 from fedbus.data.dataset import HELD_OUT, USERS
@@ -49,8 +49,8 @@ class TerminalListener(PreparationListener):
         print_notice(spelled(line))
 
     def building(self) -> AbstractContextManager[Callable[[str], None]]:
-        """Enclose the build of a model, and show each stage beside a spinner."""
-        return stages()
+        """Enclose the build of a model, and show its progress beside a spinner."""
+        return build_progress()
 
     @contextmanager
     def reading(self, preparation: Preparation) -> Iterator[Progress]:

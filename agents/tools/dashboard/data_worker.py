@@ -131,7 +131,7 @@ def _choose_model(dataset: Path, request: JobRequest, report: Callable[[JobStatu
         artifacts = ensure_artifacts(
             dataset,
             report=lambda line: None,
-            stage=lambda text: report(JobStatus(is_prepared=True, stage=f"building a model: {text}")),
+            stage=lambda text: report(JobStatus(is_prepared=True, stage=text)),
         )
     except FedbusError as error:
         # The dashboard shows a command with which the operator can build a model by hand.

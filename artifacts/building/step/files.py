@@ -139,9 +139,22 @@ def _unused_weights(parts: SplitModel) -> dict[str, torch.Tensor]:
 def _write_weights(folder: Path, role: str, tensors: Mapping[str, torch.Tensor]) -> None:
     """Write the models' shared constants, if there are any, as a safetensors file with their names in the model."""
     if tensors:
-        save_file({name: value.contiguous().clone() for name, value in tensors.items()}, path_of(folder, role))
+        save_file(_unshared(tensors), path_of(folder, role))
         # safetensors creates files that only their owner can read.
         path_of(folder, role).chmod(0o644)
+
+
+def _unshared(tensors: Mapping[str, torch.Tensor]) -> dict[str, torch.Tensor]:
+    """Return contiguous tensors. Copy those that share their memory with an earlier one, which safetensors refuses."""
+    unshared = {}
+    addresses = set()
+    for name, value in tensors.items():
+        address = value.untyped_storage().data_ptr()
+        if address in addresses:
+            value = value.clone()
+        addresses.add(address)
+        unshared[name] = value.contiguous()
+    return unshared
 
 
 def _write_onnx(folder: Path, role: str, traced: Traced, weights: str = "weights") -> None:

@@ -70,7 +70,8 @@ def split_model(model: TrainableModel, order: Sequence[str], example: torch.Tens
     prefix, trained = split_frozen_prefix(whole, shapes.keys()) or (None, whole)
     with torch.no_grad():
         features = prefix(example) if prefix else example
-        outputs = model(example)
+        # The trained part may change its input in place.
+        outputs = trained(features.clone()) if prefix else model(example)
     statistics = untrained_statistics(trained)
     if statistics:
         # The server's optimizer or its noise could make a running variance negative.
