@@ -38,6 +38,7 @@ from fedbus.data.errors import ImageFileError, PreparationError
 from fedbus.data.image_format import GreyRange, ImageFormat, Resizing
 from fedbus.data.images.decoding import Levels, read_image, read_levels
 from fedbus.data.images.image_sources import ImageSource
+from fedbus.data.images.reading_ahead import reading_ahead
 from fedbus.data.wording import OTHER_DATA, Progress, some_of
 
 FLUSH_BYTES = 16 * 1024 * 1024
@@ -95,9 +96,10 @@ def prepare(
     if start is not None:
         writer.continue_from(start, by_name)
     try:
-        for done, source in enumerate(sources, 1):
-            writer.add(source)
-            writer.report(done)
+        with reading_ahead(writer.read_ordinary, sources, target.image) as images:
+            for done, source in enumerate(sources, 1):
+                writer.add(source, next(images))
+                writer.report(done)
     except BaseException:
         # Keep the images that were decoded before an interruption.
         writer.flush(last=True)
@@ -250,8 +252,21 @@ class _DatasetWriter:
         self.parts = list(earlier.parts)
         self.grey_range = earlier.grey_range or self.grey_range
 
-    def add(self, source: ImageSource) -> None:
-        """Decode the image of a source if it is new, or list the source as skipped."""
+    def read_ordinary(self, source: ImageSource) -> NDArray[np.uint8] | None:
+        """Decode a new image of 8 bits, in any thread. Return None for other sources, which are left to `add`."""
+
+        def refuse_deep_image() -> GreyRange:
+            raise ImageFileError("needs the grey range of all images")
+
+        if source.name in self.names or self.grey_range is not None:
+            return None
+        try:
+            return read_image(source.open(), self.target.image, self.target.resizing, grey_range=refuse_deep_image)
+        except ImageFileError:
+            return None
+
+    def add(self, source: ImageSource, image: NDArray[np.uint8] | None) -> None:
+        """Add the image of a source if it is new, or list the source as skipped. Without `image`, decode it here."""
         if source.name in self.names:
             return
         try:
@@ -259,7 +274,8 @@ class _DatasetWriter:
                 raise ImageFileError(f"its name has {len(source.name)} characters; 1 to {MAX_ID} are allowed")
             if source.label is not None and len(source.label) > MAX_CLASS_NAME:
                 raise ImageFileError(f"its class name has {len(source.label)} characters; {MAX_CLASS_NAME} are allowed")
-            image = read_image(source.open(), self.target.image, self.target.resizing, grey_range=self.common_range)
+            if image is None:
+                image = read_image(source.open(), self.target.image, self.target.resizing, grey_range=self.common_range)
         except ImageFileError as error:
             self.skipped.append(SkippedEntry(source=source.name[:MAX_SOURCE], reason=error.message))
             return
