@@ -322,6 +322,7 @@ UNUSED = {
     "RoundClosed": "accepted rejected",
     "RoundExtended": "deadline progress",
     "RoundPlanned": "deadline deadline_s largest_value",
+    "RoundStarted": "while_labelling",
     "RunFinished": "rounds final_model",
     "RunLine": "best_accuracy best_is_independent",
     "RunStarted": "config_digest classes batch_norms findings",

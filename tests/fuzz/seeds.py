@@ -40,6 +40,7 @@ from fedbus.agents.core.schemas.events import (
     RoundFailed,
     RoundStarted,
     RunFinished,
+    TaskDropped,
     UpdateRejected,
 )
 from fedbus.agents.core.schemas.results import DroppedImage, Score, UpdateMetrics
@@ -86,6 +87,7 @@ def payloads() -> tuple[Payload, ...]:
         assigned("u1"),
         submitted("u1"),
         UpdateRejected(run=RUN, round=1, user="u1", attempt="a-1", code="norm", reason="too large", client="c"),
+        TaskDropped(run=RUN, round=1, user="u2"),
         RoundExtended(run=RUN, round=1, extension=1, deadline=START),
         RoundClosed(run=RUN, round=1, reason="quorum", accepted=2, missing=0, rejected=0, through=9),
         RoundFailed(run=RUN, round=1, reason="nobody came"),

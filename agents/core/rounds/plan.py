@@ -5,7 +5,7 @@ This module does no I/O. ``RunState.fold`` applies events, and ``RunState.decide
 
 1. ``round.started`` requests it. Any program can publish that without knowing the users or the base model.
 2. ``round.planned`` fixes the users and the base model. It is written once, so two dispatchers cannot plan differently.
-3. The dispatcher assigns a task to each of these users.
+3. The dispatcher assigns a task to each of these users. ``early_start.py`` lets this begin during the labelling.
 4. The aggregator closes the round and publishes its model, or the round fails.
 5. The model is evaluated. The dispatcher waits for that only after the last round, or if the run can stop early.
 
@@ -28,6 +28,7 @@ from pydantic import ValidationError
 
 from fedbus.agents.core.learning.limits import value_bound
 from fedbus.agents.core.rounds.busy_users import BusyUsers
+from fedbus.agents.core.rounds.early_start import starts_early
 from fedbus.agents.core.rounds.further_places import FurtherPlaces
 from fedbus.agents.core.rounds.intents import AssignTasks, Intent, PlanRound, ReadDataset
 from fedbus.agents.core.rounds.privacy_budget import RoundTerms
@@ -61,6 +62,7 @@ from fedbus.agents.core.schemas.events import (
     RunFinished,
     RunStarted,
     TaskAssigned,
+    TaskDropped,
     UserJoined,
 )
 from fedbus.agents.core.schemas.fits import FitProgress
@@ -72,7 +74,7 @@ from fedbus.agents.core.schemas.visitors import SURVIVED_FAILURES, place_name
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.problems import describe_error
-from fedbus.bus.schemas.values import MAX_SHORT_TEXT, Ref
+from fedbus.bus.schemas.values import MAX_IMAGES_PER_USER, MAX_SHORT_TEXT, Ref
 
 _ROUNDING = 1e-9
 """Subtracted before rounding up, because a product such as 0.07 * 100 is slightly above 7 in floating point."""
@@ -322,7 +324,21 @@ class RunState:
         usable = (*filter(self._usable, picked), *further)
         waiting = (user for user in usable if self.name_in_round(user, number) not in progress.assigned)
         tasks = tuple(self._task(user, planned, epochs.get(user)) for user in waiting)
-        return AssignTasks(tasks) if tasks else None
+        if tasks:
+            return AssignTasks(tasks)
+        return next(self.tasks_to_drop(number), None)
+
+    def tasks_to_drop(self, number: int) -> Iterator[TaskDropped]:
+        """Yield the missing events for users who got no label, if the round's plan has counted them in advance."""
+        progress = self.rounds.get(number)
+        if not (progress and progress.started and progress.planned):
+            return
+        if not starts_early(self.started.config, progress.started):
+            return
+        for user in self.picked(number, progress.started.fraction):
+            got_no_label = user in self.labelled and not self._usable(user)
+            if got_no_label and user not in progress.dropped:
+                yield TaskDropped(run=self.run, round=number, user=user)
 
     def name_in_round(self, user: str, number: int) -> str:
         """Return a user's name in a round's events. A place gets a new one in each round, such as ``place-1-r7``."""
@@ -331,13 +347,19 @@ class RunState:
     def _plan(self, number: int, started: RoundStarted, picked: tuple[str, ...]) -> Intent | None:
         """Return the plan or the failure of a round.
 
-        Return None while a picked user lacks labels, or a helper of secure aggregation has not joined the run.
+        Return None while the plan waits for labels, or a helper of secure aggregation has not joined the run.
         """
         config = self.started.config
         budget = self.budget
-        if budget.awaited or any(map(self._awaits_labels, picked)):
+        if budget.awaited:
             return None
-        users = tuple(user for user in picked if self._usable(user))
+        is_early = starts_early(config, started) and any(map(self._usable, picked))
+        if is_early:
+            users = picked
+        elif any(map(self._awaits_labels, picked)):
+            return None
+        else:
+            users = tuple(filter(self._usable, picked))
         busy = self._busy_at(number)
         tasks = len(users) + len(busy)
         # These are the round's settings for secure aggregation, or the failure if the budget does not allow the round.
@@ -350,6 +372,12 @@ class RunState:
             # Each Newton step continues the previous one, and needs the same rows.
             reason = "a round of a fit cannot have another base model or a fraction of the users"
             return RoundFailed(run=self.run, round=number, reason=reason)
+        if is_early:
+            largest_value = value_bound(len(users), MAX_IMAGES_PER_USER)
+        elif self._busy is None:
+            largest_value = self._largest_value(users)
+        else:
+            largest_value = self._largest_value_of_all
         plan = PlanRound(
             started=started,
             base_model=base,
@@ -359,7 +387,7 @@ class RunState:
             learning_rate=learning_rate_of(config, round_since_origin(self.started, number)),
             deadline_s=started.deadline_s or config.quorum.deadline_s,
             server_state=self._server_state(number) if base == newest else self._state_for(base, number),
-            largest_value=self._largest_value(users) if self._busy is None else self._largest_value_of_all,
+            largest_value=largest_value,
             terms=privacy_terms,
             sums=self._fit.sums if self._fit else 0,
         )

@@ -18,12 +18,14 @@ from fedbus.agents.core.schemas.events import (
     RoundPlanned,
     RoundStarted,
     TaskAssigned,
+    TaskDropped,
 )
 
 PROGRESS_EVENTS = (
     RoundStarted,
     RoundPlanned,
     TaskAssigned,
+    TaskDropped,
     RoundClosed,
     RoundFailed,
     ModelPublished,
@@ -42,6 +44,7 @@ class RoundProgress:
         started: the request for the round. The dispatcher, the agent that hands out tasks, answers it with a plan.
         planned: the plan, which fixes the base model, the quorum and the deadline.
         assigned: the users whose tasks have been published.
+        dropped: the users whom the plan counts, but who got no labels and so no task.
         closed: whether the round has stopped taking updates.
         failed, published: the round's end, either without a model or with one. At most one of them is set.
         evaluated, evaluation_failed: whether that model has scores, or else why it could not get any.
@@ -51,6 +54,7 @@ class RoundProgress:
     started: RoundStarted | None = None
     planned: RoundPlanned | None = None
     assigned: set[str] = field(default_factory=set)
+    dropped: set[str] = field(default_factory=set)
     closed: bool = False
     failed: RoundFailed | None = None
     published: ModelPublished | None = None
@@ -69,6 +73,8 @@ class RoundProgress:
                 self.planned = self.planned or data
             case TaskAssigned():
                 self.assigned.add(data.user)
+            case TaskDropped():
+                self.dropped.add(data.user)
             case RoundClosed():
                 self.closed = True
             case RoundFailed():

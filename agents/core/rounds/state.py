@@ -37,8 +37,10 @@ from fedbus.agents.core.schemas.events import (
     RoundFailed,
     RoundPayload,
     RoundPlanned,
+    RoundStarted,
     SealsChecked,
     TaskAssigned,
+    TaskDropped,
     UpdateRejected,
     UpdateSubmitted,
 )
@@ -74,6 +76,8 @@ class RoundState:
         waits_for_all: whether the round has no deadline, because nobody can stand in for its users. The gateway
             abandons the tasks of absent ones.
         tasks: users who were assigned a task.
+        while_labelling: whether tasks may follow long after the plan, as their users are labelled.
+        dropped: users of such a round who got no labels. ``plan`` no longer counts them.
         counted: the update of each user that counts so far.
         refused: submitted updates that do not count, by stream sequence. An upload that the gateway rejects is never
             submitted to the stream, and so is not listed. This field is unrelated to the rejection code "refused".
@@ -118,6 +122,8 @@ class RoundState:
     answers: HelperAnswers | None = None
     rejects_outliers: bool = False
     waits_for_all: bool = False
+    while_labelling: bool = False
+    dropped: set[str] = field(default_factory=set)
 
     @property
     def open(self) -> bool:
@@ -154,12 +160,19 @@ class RoundState:
             return None
         verdict: PendingUpdate | Rejection | None = None
         match data:
+            case RoundStarted(while_labelling=True):
+                self.while_labelling = True
             case RoundPlanned():
                 if self.plan is None:
                     self.plan = data
                     self.deadline = data.deadline
             case TaskAssigned():
+                if self._awaits_labels:
+                    # Clients get a whole period for a task that comes just before a deadline.
+                    self.has_progress = True
                 self.tasks.add(data.user)
+            case TaskDropped():
+                self._drop_task(data.user)
             case UpdateSubmitted():
                 verdict = self._fold_update(stored, data)
             case UpdateRejected():
@@ -183,6 +196,19 @@ class RoundState:
     def _concerns(self, data: RoundPayload) -> bool:
         """Return whether an event of the run can change the state of this round."""
         return data.round == self.round
+
+    @property
+    def _awaits_labels(self) -> bool:
+        """Whether some of the planned users still wait for the labeller, and so have no task yet."""
+        return self.while_labelling and self.plan is not None and len(self.tasks) < self.plan.users
+
+    def _drop_task(self, user: str) -> None:
+        """Change the plan to what it would have been without a user. Such a round needs the updates of all others."""
+        if self.plan is None or not self._awaits_labels or user in self.dropped | self.tasks:
+            return
+        self.dropped.add(user)
+        users = self.plan.users - 1
+        self.plan = self.plan.model_copy(update={"users": users, "quorum": max(1, users)})
 
     def _fold_extension(self, extended: RoundExtended) -> None:
         """Move the deadline. Extensions are numbered, so that a repeated event does not move it again."""
@@ -345,8 +371,8 @@ class RoundState:
 
     @property
     def _may_continue(self) -> bool:
-        """Whether the progress of the clients alone extends the deadline."""
-        return self.has_progress
+        """Whether the deadline is extended without a limit: clients make progress, or labels are still to come."""
+        return self.has_progress or self._awaits_labels
 
     def _extended(self, now: datetime) -> RoundExtended | None:
         """Return the event that extends the deadline, which has passed, or None after the last extension."""

@@ -261,6 +261,11 @@ class RoundStarted(RoundPayload):
     without: Removal | None = optional(
         None, "only with class sums of visitors: answers to take out; the round before ends, and this one has no places"
     )
+    while_labelling: bool = optional(
+        False,
+        "assign each task as soon as its user is labelled; only in synchronous, unprotected runs that train with up "
+        "to 1,000 simulated users and need all updates",
+    )
 
 
 class RoundPlanned(RoundPayload):
@@ -349,6 +354,16 @@ class TaskAssigned(UserPayload):
         None,
         "ID of the token whose client has the user's examples, or site-NAME; only it gets the task; null: any client",
     )
+
+
+class TaskDropped(UserPayload):
+    """A round was planned during the labelling, and none of this user's examples got a label.
+
+    The user gets no task, and the round needs one update fewer.
+    """
+
+    TYPE = "task.dropped"
+    PUBLISHERS = (DISPATCHER,)
 
 
 class UpdateSubmitted(UserPayload):

@@ -10,11 +10,13 @@ end, and writes the results.
 from __future__ import annotations
 
 import asyncio
+from contextlib import ExitStack, suppress
 from pathlib import Path
 from typing import Annotated, Any
 
 import typer
 
+from fedbus.agents.core.rounds.early_start import starts_early
 from fedbus.agents.core.schemas.events import RoundStarted, RunStarted
 from fedbus.agents.core.schemas.run_config import RunConfig
 from fedbus.agents.labeller.providers import check_provider
@@ -49,6 +51,7 @@ from fedbus.agents.tools.cli.shared_options import Threads
 from fedbus.agents.tools.cli.started_clients import StartedClients
 from fedbus.agents.tools.cli.terminal_listener import TerminalListener
 from fedbus.agents.tools.cli.watch import follow_to_the_end, run_display
+from fedbus.agents.tools.starting.held_out_features import computing_features
 from fedbus.agents.tools.starting.preparer import RunPreparer
 from fedbus.agents.tools.starting.raw_sources import is_raw
 from fedbus.agents.tools.starting.recommended import ENCODING
@@ -59,7 +62,7 @@ from fedbus.agents.tools.system.client_mix import ClientMix
 from fedbus.agents.tools.system.local_system import running_system
 from fedbus.artifacts.exported.pretrained import CARD
 from fedbus.bus.client import Bus
-from fedbus.bus.errors import FedbusError
+from fedbus.bus.errors import ConflictingEventError, FedbusError
 from fedbus.bus.process.logs import configure
 from fedbus.bus.process.tasks import background
 from fedbus.bus.recording.files import check_recording_output
@@ -68,6 +71,8 @@ from fedbus.data.errors import PreparationError
 
 NO_CLIENT = "no client is connected; open the dashboard at the address above and let the tab train"
 """This message names no command, because other commands do not find the gateway of a demo."""
+_REMOTE_LABELLER = "openai"
+"""The labeller that leaves this machine's cores free for other work."""
 
 
 # ``with_settings`` adds an option for each setting of a run. Their values arrive in ``options``.
@@ -138,7 +143,7 @@ def demo(
         labels_held_out = is_raw(data) and labelling.provider != "truth"
 
         def announce(prepared: PreparedRun) -> None:
-            """Print defaults, notices and the expected time. ``prepare`` calls this once the settings are complete."""
+            """Print defaults, notices and the expected time."""
             print_defaults(prepared)
             # ``without_waiting`` runs the coroutine without an event loop.
             print_notices(without_waiting(start_notices(prepared)))
@@ -147,7 +152,13 @@ def demo(
             if expected := expected_time(prepared.config, prepared.files, mix, labels_held_out=labels_held_out):
                 _print(expected)
 
-        prepared = RunPreparer(TerminalListener(), out / DATA_FOLDER).prepare(request, announce)
+        def before_labels(prepared: PreparedRun) -> None:
+            announce(prepared)
+            if model and labelling.provider == _REMOTE_LABELLER:
+                during_labels.enter_context(computing_features(prepared.files))
+
+        with ExitStack() as during_labels:
+            prepared = RunPreparer(TerminalListener(), out / DATA_FOLDER).prepare(request, before_labels)
         config = prepared.config
         sources = prepared.files
         # Find errors in the data before anything is started.
@@ -228,8 +239,12 @@ async def _start_once(bus: Bus, run: str, config: RunConfig, sources: RunSources
     else:
         with busy_with("storing data and model"):
             started = await start_run(bus, run, config, sources)
-    # The broker stores this event only once, so a continued demo can publish it again.
-    await bus.publish(RoundStarted(run=run, round=1))
+    request = RoundStarted(run=run, round=1, while_labelling=config.labelling.provider == _REMOTE_LABELLER)
+    if starts_early(config, request):
+        _print("the demo trains each user as soon as their labels arrive")
+    # A continued demo may have requested the round already. The first request counts.
+    with suppress(ConflictingEventError):
+        await bus.publish(request)
     return started
 
 

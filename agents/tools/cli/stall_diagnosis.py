@@ -83,6 +83,9 @@ def awaited(view: RunView) -> tuple[str, ...]:
             # The round is requested, but not planned yet.
             evaluator = ("evaluator",) if _waits_for_scores(view, max(view.rounds) - 1) else ()
             return (*labeller, "dispatcher", *evaluator)
+        case "open" if labeller and view.rounds[max(view.rounds)].rules.while_labelling:
+            # Further tasks follow as their users are labelled.
+            return (*labeller, "dispatcher", "gateway", "aggregator")
         case "open":
             # The gateway publishes the clients' updates, and the aggregator closes the round.
             return ("gateway", "aggregator")

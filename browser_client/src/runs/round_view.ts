@@ -260,6 +260,11 @@ export function foldRound(view: RoundView, event: RoundEvent, sequence: number, 
     case 'fedbus.task.assigned':
       taskOf(view, event.data.user).assigned_at ??= time;
       break;
+    case 'fedbus.task.dropped':
+      // The plan has counted a user who then got no labels. The round needs the updates of all others.
+      view.users -= 1;
+      view.quorum = view.users;
+      break;
     case 'fedbus.update.submitted':
       applySubmitted(view, event.data, sequence, time);
       break;

@@ -11,6 +11,7 @@ from pydantic import ValidationError
 from fedbus.agents.core.rounds.plan import RunState
 from fedbus.agents.core.schemas.events import (
     DISPATCHER,
+    ImagesLabelled,
     OpenRunsCheckpoint,
     RoundFailed,
     RoundPlanned,
@@ -18,6 +19,7 @@ from fedbus.agents.core.schemas.events import (
     RunFinished,
     RunStarted,
     TaskAssigned,
+    TaskDropped,
     UpdateSubmitted,
 )
 from fedbus.agents.core.schemas.task_spec import TaskSpec
@@ -77,6 +79,9 @@ class DispatcherReplay:
             self.state.fold(stored)
         if isinstance(data, RoundPlanned):
             self._assign()
+        elif isinstance(data, ImagesLabelled) and self._tasks:
+            # The round has begun during the labelling. It can fail before this user's task is published.
+            self._assign()
         elif isinstance(data, UpdateSubmitted) and self.state.further_places.of_round(data.round):
             # If a website's visitor sends several updates in a round, the dispatcher adds a task (a further place) for
             # each extra one. Compute it now, because the round can end before that task is published.
@@ -127,6 +132,9 @@ class DispatcherReplay:
     def _expected(self, stored: Stored, outcome: Replay) -> Payload | None:
         """Return the dispatcher's next event, with the recorded values of what the events do not determine."""
         data = stored.event.data
+        if isinstance(data, TaskDropped):
+            # Labels that have arrived since the decision may have put other actions before this one.
+            return data if data in self.state.tasks_to_drop(data.round) else None
         expected = next(iter(self._decide()), None)
         if isinstance(expected, RoundPlanned) and isinstance(data, RoundFailed):
             # Planning failed because of an object in the store. The events do not show that.

@@ -400,6 +400,10 @@ export type SealsChecked = Checked<typeof SealsChecked>;
 export const SiteWithdrawn = record({ run: text(), user: text(), first_round: withDefault(integer(0), 0) });
 export type SiteWithdrawn = Checked<typeof SiteWithdrawn>;
 
+/** A round was planned during the labelling, and none of this user's examples got a label. */
+export const TaskDropped = record({ run: text(), round: integer(0), user: text() });
+export type TaskDropped = Checked<typeof TaskDropped>;
+
 /** An update does not count, or no client could do the task. */
 export const UpdateRejected = record({
   run: text(),
@@ -501,6 +505,7 @@ export const EVENTS = {
   'fedbus.seals.checked': SealsChecked,
   'fedbus.site.withdrawn': SiteWithdrawn,
   'fedbus.task.assigned': Task,
+  'fedbus.task.dropped': TaskDropped,
   'fedbus.update.rejected': UpdateRejected,
   'fedbus.update.submitted': UpdateSubmitted,
   'fedbus.user.evaluated': UserEvaluated,

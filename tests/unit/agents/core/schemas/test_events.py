@@ -16,6 +16,7 @@ ADDRESSES = {
     "ev.{run}.round.started.{round}",
     "ev.{run}.round.planned.{round}",
     "ev.{run}.task.assigned.{round}.{user}",
+    "ev.{run}.task.dropped.{round}.{user}",
     "ev.{run}.update.submitted.{round}.{user}",
     "ev.{run}.update.rejected.{round}.{user}.{attempt}",
     "ev.{run}.round.extended.{round}.{extension}",
