@@ -64,11 +64,14 @@ class ReadSources(ReadData):
     manifest: ArtifactManifest
 
 
-def read_sources(config: RunConfig, sources: RunSources, manifest: ArtifactManifest | None = None) -> ReadSources:
+def read_sources(
+    config: RunConfig, sources: RunSources, manifest: ArtifactManifest | None = None, *, verify_model: bool = True
+) -> ReadSources:
     """Read data and model, and check that they match. This raises the same errors as ``start_run``.
 
     Args:
         manifest: the manifest of a model that another run trained. By default, the model in ``sources.artifacts``.
+        verify_model: whether to check the digests of that folder's files.
     """
     # Invited institutions (sites, which are not edge sites) and a website's visitors keep all their data themselves.
     if config.sites:
@@ -79,7 +82,7 @@ def read_sources(config: RunConfig, sources: RunSources, manifest: ArtifactManif
     # already: one that another run has trained, or a pretrained one with its original classifier.
     knows_classes = manifest is not None
     if manifest is None:
-        manifest = load_manifest(sources.artifacts)
+        manifest = load_manifest(sources.artifacts, verify=verify_model)
         # ``base`` has free-form facts on the model's origin. "fresh_head" means that its classifier was replaced.
         is_pretrained = "source" in manifest.base
         knows_classes = is_pretrained and not manifest.base.get("fresh_head")

@@ -161,8 +161,8 @@ def demo(
             prepared = RunPreparer(TerminalListener(), out / DATA_FOLDER).prepare(request, before_labels)
         config = prepared.config
         sources = prepared.files
-        # Find errors in the data before anything is started.
-        read_sources(config, sources)
+        # Find errors in the data before anything is started. ``start_run`` hashes the model's large files.
+        read_sources(config, sources, verify_model=False)
         work = _demo(
             run, config, sources, mix, out, threads=threads, port=port, photos=photos, is_pretrained=bool(model)
         )
