@@ -7,6 +7,7 @@ arrive, or ``task.dropped`` if there are none. So the round has the same tasks a
 
 from __future__ import annotations
 
+from fedbus.agents.core.rounds.run_protection import protection_of
 from fedbus.agents.core.schemas.events import RoundStarted
 from fedbus.agents.core.schemas.run_config import RunConfig
 
@@ -22,5 +23,6 @@ def starts_early(config: RunConfig, request: RoundStarted) -> bool:
     # Any other round would prefer the users who are labelled first.
     waits_for_all = config.asynchronous is None and (request.quorum or config.quorum.fraction) == 1
     # Masks, noise and sums are planned for a known number of users.
-    has_plain_updates = not (config.protection or config.fit or config.has_class_sums)
+    is_masked = bool(protection_of(config).helpers)
+    has_plain_updates = not (is_masked or config.fit or config.has_class_sums)
     return waits_for_all and has_plain_updates and not config.has_real_users

@@ -92,6 +92,7 @@ FIELDS: dict[str, Any] = {
     "fit": fits.FitProgress(sums=fits.MAX_SUMS, result=REF, begins_again=True),
     "sums": fits.MAX_SUMS,
     "head": class_sums.HeadCounts(**HEAD),
+    "while_labelling": True,
     "without": class_sums.Removal(
         rounds=(1_000_000,) * class_sums.MAX_REMOVED, visitors=(NAME,) * class_sums.MAX_REMOVED
     ),
