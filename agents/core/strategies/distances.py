@@ -7,6 +7,7 @@ relative to its largest value. Products and sums of them are exact in float64, i
 
 from __future__ import annotations
 
+import math
 from collections.abc import Iterable, Iterator
 
 import numpy as np
@@ -52,6 +53,17 @@ def distances_to(centre: Vector, updates: StoredUpdates) -> NDArray[np.float64]:
             squares += np.vecdot(integers, integers).astype(np.int64)
     distances: NDArray[np.float64] = np.sqrt(squares.astype(np.float64)) / scales
     return distances
+
+
+def norm_of(values: NDArray[np.float32], parameters: int) -> float:
+    """Return an update's distance to 0 as ``distances_to`` does. ``values`` may leave out its zeros."""
+    bits = _bits_of(parameters)
+    scale = scale_of(float(np.abs(values).max(initial=0.0)), bits)
+    square = 0
+    for (part,) in _parts(values.reshape(1, -1), bits):
+        integers = np.rint(part * np.float64(scale))
+        square += int(np.vecdot(integers, integers))
+    return math.sqrt(square) / scale
 
 
 def _products(rows: NDArray[np.float64]) -> NDArray[np.float64]:

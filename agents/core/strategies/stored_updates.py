@@ -5,10 +5,12 @@ The updates can exceed the memory, so they are in a temporary file. It has no na
 
 from __future__ import annotations
 
+import math
 import os
 import tempfile
 import weakref
 from collections.abc import Iterator, Sequence
+from itertools import pairwise
 
 import numpy as np
 from numpy.typing import NDArray
@@ -18,6 +20,8 @@ from fedbus.agents.core.strategies.strategy import Parts
 
 BLOCK_BYTES = 16 << 20
 """Bytes of one block of coordinates over all updates: bounds the memory of a strategy that reads stored updates."""
+_MAX_RUNS = 256
+"""Most runs of consecutive coordinates in a part that are written one by one. For more, mapping the file is faster."""
 
 
 class StoredUpdates:
@@ -37,6 +41,8 @@ class StoredUpdates:
         self.largest: dict[str, float] = {}
         self._row_bytes = 4 * parameters
         self._rows: dict[str, int] = {}
+        self._spans: dict[str, list[range]] = {}
+        """The coordinates that were written for each user. All others are 0."""
         self._file = tempfile.TemporaryFile(prefix="fedbus-updates-")  # noqa: SIM115 - closed with this object
         weakref.finalize(self, self._file.close)
 
@@ -54,7 +60,7 @@ class StoredUpdates:
         """
         start = len(self._rows) * self._row_bytes
         try:
-            largest = self._write(start, parts)
+            largest, spans = self._write(start, parts)
         except BaseException:
             self._file.truncate(start)
             raise
@@ -62,6 +68,7 @@ class StoredUpdates:
             self._file.truncate(start)
             return
         self._rows[user] = len(self._rows)
+        self._spans[user] = spans
         self.weights[user], self.largest[user] = weight, largest
 
     @property
@@ -87,13 +94,47 @@ class StoredUpdates:
                 os.preadv(self._file.fileno(), [buffer.data], row * self._row_bytes + 4 * start)
             yield slice(start, stop), values
 
-    def _write(self, start: int, parts: Parts) -> float:
-        """Write an update to the file, and return the largest magnitude of its values."""
+    def changed_rows(self, user: str, width: int) -> tuple[NDArray[np.intp], NDArray[np.float32]]:
+        """Cut a user's update into rows, and return the numbers and the values [rows, width] of those that are not 0.
+
+        The last row is filled up with zeros. Of a sparse update with whole rows, only these are read.
+        """
+        is_written = np.zeros(math.ceil(self.parameters / width), np.bool_)
+        for span in self._spans[user]:
+            is_written[span.start // width : math.ceil(span.stop / width)] = True
+        numbers = np.flatnonzero(is_written)
+        values = np.zeros((len(numbers), width), "<f4")
+        for first, end in pairwise(_borders_of_runs(numbers)):
+            start = int(numbers[first]) * width
+            buffer = values[first:end].ravel()[: self.parameters - start]
+            os.preadv(self._file.fileno(), [buffer.data], self._rows[user] * self._row_bytes + 4 * start)
+        is_changed = (values != 0).any(axis=1)
+        return numbers[is_changed], values[is_changed]
+
+    def _write(self, start: int, parts: Parts) -> tuple[float, list[range]]:
+        """Write an update to the file. Return the largest magnitude of its values, and spans that contain them all."""
         # Growing the file fills it with zeros, which are the values of coordinates that an encoding leaves out.
         self._file.truncate(start + self._row_bytes)
         row = np.memmap(self._file, "<f4", "r+", start, (self._row_bytes // 4,)) if self._row_bytes else np.empty(0)
         largest = 0.0
+        spans = []
         for coordinates, values in parts:
             largest = max(largest, finite_largest(values))
-            row[coordinates] = values
-        return largest
+            if isinstance(coordinates, slice) or len(borders := _borders_of_runs(coordinates)) > 1 + _MAX_RUNS:
+                row[coordinates] = values
+                spans.append(range(self.parameters))
+                continue
+            for first, end in pairwise(borders):
+                span = range(coordinates[first], coordinates[end - 1] + 1)
+                self._file.seek(start + 4 * span.start)
+                self._file.write(values[first:end].astype("<f4").data)
+                spans.append(span)
+            self._file.flush()
+        return largest, spans
+
+
+def _borders_of_runs(numbers: NDArray[np.uint32] | NDArray[np.intp]) -> NDArray[np.intp]:
+    """Return the position at which each run of consecutive numbers begins, and then the end of the last run."""
+    is_border = np.ones(len(numbers) + 1, np.bool_)
+    is_border[1:-1] = numbers[1:] != numbers[:-1] + 1
+    return np.flatnonzero(is_border)

@@ -27,9 +27,10 @@ import numpy as np
 from numpy.typing import NDArray
 from pydantic import Field
 
+from fedbus.agents.core.fits.threads import one_thread
 from fedbus.agents.core.learning.limits import clip_factor, median_limit
 from fedbus.agents.core.strategies.accumulators import StoredUpdates, StoringStrategy
-from fedbus.agents.core.strategies.distances import distances_to, scale_of
+from fedbus.agents.core.strategies.distances import norm_of, scale_of
 from fedbus.agents.core.strategies.strategy import Step
 
 _Matrix = NDArray[np.float64]
@@ -40,6 +41,10 @@ _UPDATE_BITS = 10
 """Bits for the values of an update in G. The rows of most classes then round to 0, and are left out of the product."""
 _STEP_BITS = 20
 """Bits for the factors of S. A sum of ``MAX_FEATURES`` such products is exact in float64."""
+_BAND = 128
+"""Rows of G that are computed at a time, so that they stay in the processor's cache."""
+_SMALLEST_BUFFER = 16
+"""With a buffer that holds several rows, numpy copies both factors of an outer product, and takes twice as long."""
 
 
 class Whitened(StoringStrategy):
@@ -65,6 +70,7 @@ class Whitened(StoringStrategy):
                 return rows == biases == self.classes and features <= min(self.classes, MAX_FEATURES)
         return False
 
+    @one_thread()
     def step(self, updates: StoredUpdates, step: Step, /) -> None:
         """Apply the three lines of the module's docstring."""
         features = updates.parameters // self.classes - 1
@@ -72,23 +78,17 @@ class Whitened(StoringStrategy):
         moments = np.zeros((features, features))
         if step.before is not None:
             moments += step.before["moments"][:size].reshape(features, features)
-        norms = distances_to(np.zeros(updates.parameters, np.float32), updates).tolist()
+        # The encoding topk leaves the rows of most classes at 0. The bias fills the rows after those of the classes.
+        norms = [norm_of(updates.changed_rows(user, features)[1], updates.parameters) for user in updates.users]
         limit = median_limit(norms, self.clip) if self.clip else None
-        mean, product = np.zeros(updates.parameters), np.empty_like(moments)
+        total = np.zeros((math.ceil(updates.parameters / features), features))
         for user, norm in zip(updates.users, norms, strict=True):
-            update = np.concatenate([values[0] for _, values in updates.blocks([user])])
-            factor, weight = np.float64(clip_factor(norm, limit) or 1), updates.weights[user]
-            # The encoding topk leaves the rows of most classes at 0.
-            matrix = update[:count].reshape(self.classes, features)
-            changed = np.flatnonzero((matrix != 0).any(axis=1))
-            rows = matrix[changed] * factor
-            mean[:count].reshape(matrix.shape)[changed] += rows * weight
-            mean[count:] += update[count:] * factor * weight
-            integers, scale = _as_integers(rows, _UPDATE_BITS)
-            integers = integers[integers.any(axis=1)]
-            # The scale is a power of 2, so the product stays exact.
-            moments += np.matmul(integers.T / scale**2, integers, out=product)
-        mean /= updates.weight
+            changed, values = updates.changed_rows(user, features)
+            rows = values * np.float64(clip_factor(norm, limit) or 1)
+            total[changed] += rows * updates.weights[user]
+            _add_upper_moments(moments, rows[changed < self.classes])
+        moments = np.where(np.tri(features, dtype=np.bool_), moments.T, moments)
+        mean = total.ravel()[: updates.parameters] / updates.weight
         step.after["moments"][:size] = moments.ravel()
         if mean[:count].any():
             length = self.server_learning_rate * math.sqrt(len(norms)) * _norm(mean[:count])
@@ -104,6 +104,17 @@ class Whitened(StoringStrategy):
         return product / _norm(product) + 0.0
 
 
+def _add_upper_moments(moments: _Matrix, rows: _Matrix) -> None:
+    """Add D_u' D_u for the rows of an update. G is symmetric, so only its upper triangle is kept up to date."""
+    integers, scale = _as_integers(rows, _UPDATE_BITS)
+    integers = integers[integers.any(axis=1)]
+    # The scale is a power of 2, so the product stays exact.
+    scaled = integers.T / scale**2
+    for top in range(0, len(moments), _BAND):
+        band = slice(top, top + _BAND)
+        moments[band, top:] += scaled[band] @ integers[:, top:]
+
+
 def _as_integers(values: _Matrix, bits: int) -> tuple[_Matrix, float]:
     """Return the values as integers of so many bits, and the factor by which they were multiplied."""
     scale = scale_of(float(np.abs(values).max(initial=0)), bits)
@@ -114,13 +125,16 @@ def _norm(values: _Matrix) -> float:
     return math.sqrt(math.fsum(np.square(values).ravel().data))
 
 
+@np.errstate()  # This restores the size of the buffer.
 def _inverse(matrix: _Matrix) -> _Matrix:
     """Invert a positive definite matrix in place, by Gauss-Jordan elimination. Such a matrix needs no pivoting."""
+    np.setbufsize(_SMALLEST_BUFFER)
+    product = np.empty_like(matrix)
     for at in range(len(matrix)):
         pivot, column = matrix[at, at], matrix[:, at].copy()
         column[at] = 0
         matrix[:, at] = 0
         matrix[at, at] = 1
         matrix[at] /= pivot
-        matrix -= np.einsum("i,j->ij", column, matrix[at])
+        matrix -= np.multiply(column[:, None], matrix[at], out=product)
     return matrix
