@@ -199,15 +199,27 @@ def _encode_int8(delta: NDArray[np.float32]) -> bytes:
 def _encode_topk(delta: NDArray[np.float32], kept: int, row: int) -> bytes:
     if kept == 0:
         return b""
-    magnitude = np.abs(delta)
-    if row > 1:
-        largest_of_rows = np.maximum.reduceat(magnitude, np.arange(0, len(delta), row))
-        magnitude = largest_of_rows.repeat(row)[: len(delta)]
-    threshold = np.partition(magnitude, len(delta) - kept)[len(delta) - kept]
-    above = np.flatnonzero(magnitude > threshold)
-    ties = np.flatnonzero(magnitude == threshold)[: kept - len(above)]
-    indices = np.sort(np.concatenate([above, ties]))
+    indices = _largest(np.abs(delta), kept) if row == 1 else _of_largest_rows(delta, kept, row)
     return bytes(indices.astype("<u4").tobytes() + delta[indices].astype("<f4").tobytes())
+
+
+def _largest(magnitudes: NDArray[np.float32], count: int) -> NDArray[np.intp]:
+    """Return the ascending indices of the ``count`` largest magnitudes. Of equal ones, the first are taken."""
+    threshold = np.partition(magnitudes, -count)[-count]
+    is_kept = magnitudes > threshold
+    ties = np.flatnonzero(magnitudes == threshold)
+    is_kept[ties[: count - np.count_nonzero(is_kept)]] = True
+    return np.flatnonzero(is_kept)
+
+
+def _of_largest_rows(delta: NDArray[np.float32], count: int, row: int) -> NDArray[np.intp]:
+    """Return the ascending indices of ``count`` values, each ranked by the largest magnitude in its row."""
+    magnitudes = np.maximum.reduceat(np.abs(delta), np.arange(0, len(delta), row))
+    # Only the best rows can contribute. One more is needed if the last row, which may be short, is among them.
+    rows = _largest(magnitudes, min(len(magnitudes), _ceil_div(count, row) + 1))
+    candidates = (rows[:, None] * row + np.arange(row)).ravel()
+    candidates = candidates[candidates < len(delta)]
+    return candidates[_largest(magnitudes[candidates // row], count)]
 
 
 def clipped_parts(

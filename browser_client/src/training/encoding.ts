@@ -13,6 +13,7 @@ const BLOCK = 1024;
 const HALF_MAX = 65_504;
 /** The bits of a float32 that have its magnitude. */
 const WITHOUT_SIGN = 0x7fffffff;
+const INFINITY_BITS = 0x7f800000;
 /** The integer that stands for 1 in the encoding `sums`. */
 const SUM_SCALE = 2 ** 32;
 /** Sums below this magnitude fit into 64 bits. */
@@ -27,21 +28,24 @@ export class EncodingError extends Error {
 
 /** Encode an update. Throws EncodingError for an unknown encoding and for values that it cannot represent. */
 export function encodeUpdate(delta: Float32Array<ArrayBuffer>, encoding: string): Uint8Array<ArrayBuffer> {
-  if (!isAllFinite(delta)) {
-    throw new EncodingError('training diverged: the update has NaN or infinite values. Lower the learning rate');
-  }
-  if (encoding === 'float32') return new Uint8Array(delta.buffer, delta.byteOffset, delta.byteLength);
-  if (encoding === 'float16') return new Uint8Array(Uint16Array.from(delta, halfBits).buffer);
-  if (encoding === 'int8') return encodeInt8(delta);
   const topK = TOP_K.exec(encoding);
   if (topK !== null) {
     const fraction = Number(topK[1]);
     const row = Number(topK[2] ?? 1);
     if (fraction > 0 && fraction <= 1) return encodeTopK(delta, fraction, row);
   }
+  checkFinite(delta);
+  if (encoding === 'float32') return new Uint8Array(delta.buffer, delta.byteOffset, delta.byteLength);
+  if (encoding === 'float16') return new Uint8Array(Uint16Array.from(delta, halfBits).buffer);
+  if (encoding === 'int8') return encodeInt8(delta);
   throw new EncodingError(
     `unknown encoding ${JSON.stringify(encoding)} for updates. Reload the page to get a newer client`,
   );
+}
+
+function checkFinite(values: Float32Array): void {
+  if (isAllFinite(values)) return;
+  throw new EncodingError('training diverged: the update has NaN or infinite values. Lower the learning rate');
 }
 
 export const canEncodeSums = (sums: Float64Array): boolean => sums.every((sum) => Math.abs(sum) < SUM_LIMIT);
@@ -131,42 +135,54 @@ function encodeTopK(delta: Float32Array, fraction: number, rowLength: number): U
   const values = new Float32Array(indices.length);
   const valueBits = new Int32Array(delta.buffer, delta.byteOffset, delta.length);
   const bits = rowLength > 1 ? largestInRows(valueBits, rowLength) : valueBits;
-  let { least, ties } = thresholdOf(bits, indices.length);
+  let { least, ties } = thresholdOf(bits, indices.length, rowLength, delta.length);
   let kept = 0;
-  for (let index = 0; kept < indices.length; index++) {
-    const magnitude = bits[index]! & WITHOUT_SIGN;
+  for (let row = 0; row < bits.length; row++) {
+    const magnitude = bits[row]! & WITHOUT_SIGN;
     if (magnitude < least) continue;
+    const start = row * rowLength;
+    let end = Math.min(delta.length, start + rowLength);
+    // The bits of NaN and infinities are above those of all numbers, so no skipped row can have the only ones.
+    if (magnitude >= INFINITY_BITS) checkFinite(delta);
     if (magnitude === least) {
       // Of the values at the threshold, the first ones are kept.
-      if (ties <= 0) continue;
-      ties -= 1;
+      end = Math.min(end, start + ties);
+      ties -= end - start;
     }
-    indices[kept] = index;
-    values[kept] = delta[index]!;
-    kept += 1;
+    for (let index = start; index < end; index++) {
+      indices[kept] = index;
+      values[kept] = delta[index]!;
+      kept += 1;
+    }
   }
   return bytesOf([indices, values]);
 }
 
-/** Give each value the largest magnitude in its row. */
+/** Return the largest magnitude in each row. */
 function largestInRows(bits: Int32Array, rowLength: number): Int32Array {
-  const result = new Int32Array(bits.length);
-  for (let start = 0; start < bits.length; start += rowLength) {
-    const end = Math.min(bits.length, start + rowLength);
+  const result = new Int32Array(Math.ceil(bits.length / rowLength));
+  for (let row = 0; row < result.length; row++) {
+    const end = Math.min(bits.length, (row + 1) * rowLength);
     let largest = 0;
-    for (let index = start; index < end; index++) largest = Math.max(largest, bits[index]! & WITHOUT_SIGN);
-    result.fill(largest, start, end);
+    for (let index = row * rowLength; index < end; index++) largest = Math.max(largest, bits[index]! & WITHOUT_SIGN);
+    result[row] = largest;
   }
   return result;
 }
 
 /**
  * Return the bits of the `least` of the `count` largest magnitudes, and as `ties` how often it is among them.
+ * Each of `bits` stands for a row of `rowLength` values. There are `total` values, so the last row may be shorter.
  *
  * This is a radix selection, which needs no sorting. Magnitudes have the same order as their bits, so one histogram
  * finds the upper 16 bits of the threshold, and a second one the lower 16.
  */
-function thresholdOf(bits: Int32Array, count: number): { least: number; ties: number } {
+function thresholdOf(
+  bits: Int32Array,
+  count: number,
+  rowLength: number,
+  total: number,
+): { least: number; ties: number } {
   let least = 0;
   let ties = count;
   for (const shift of [16, 0]) {
@@ -175,7 +191,7 @@ function thresholdOf(bits: Int32Array, count: number): { least: number; ties: nu
       const digits = (bits[index]! & WITHOUT_SIGN) >> shift;
       // In the first pass both sides are 0, so all values count. The second counts only those with the upper half
       // found.
-      if (digits >> 16 === least) counts[digits & 0xffff]!++;
+      if (digits >> 16 === least) counts[digits & 0xffff]! += Math.min(rowLength, total - index * rowLength);
     }
     // Walk down from the largest digit. Meanwhile, `ties` is the number of values that remain to be chosen.
     let digit = 0xffff;
