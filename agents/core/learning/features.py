@@ -10,6 +10,8 @@ computes them only if their features are not stored yet.
 from __future__ import annotations
 
 import hashlib
+import math
+from collections.abc import Callable
 from typing import NamedTuple, Protocol
 
 import numpy as np
@@ -20,6 +22,9 @@ from fedbus.agents.core.learning.task_type import TaskType
 
 _KEPT_VALUES = 1 << 24
 """Largest number of input values that are converted at once, and kept without frozen layers: 64 MB as float32."""
+_MIN_SHRINKAGE = 16
+"""A user's features are also stored as a whole if the examples are this many times as large, as photos are. That saves
+much converting and hashing, and takes little room."""
 
 
 class FeatureStore(Protocol):
@@ -39,11 +44,21 @@ class FrozenLayers(NamedTuple):
         digest: identifies the layers and the engine. It is part of each key.
         shape: the shape of the result for one example, which is float32.
         store: keeps the results.
+        conversion: identifies the way in which stored examples become inputs, such as the normalisation of pixels.
     """
 
     digest: bytes
     shape: tuple[int, ...]
     store: FeatureStore
+    conversion: bytes = b""
+
+    def remembered(self, key: bytes, compute: Callable[[], Tensor]) -> Tensor:
+        """Return the results [n, ...] that are stored under a key, or compute and store them."""
+        if (stored := self.store.find(self.digest + key)) is not None:
+            return np.frombuffer(stored, np.float32).reshape(-1, *self.shape)
+        features = compute()
+        self.store.keep(self.digest + key, features.tobytes())
+        return features
 
 
 class RememberedFeatures:
@@ -71,6 +86,16 @@ class RememberedFeatures:
             return self._engine.features(inputs)
         return np.concatenate([self._of_example(inputs[start : start + 1]) for start in range(len(inputs))])
 
+    def of_stored(self, examples: Tensor, convert: Callable[[Tensor], Tensor]) -> Tensor:
+        """Return the features of stored examples [n, ...]. ``convert`` turns them into inputs, if that is necessary."""
+        frozen = self._frozen
+        if frozen is None or examples[0].nbytes < _MIN_SHRINKAGE * 4 * math.prod(frozen.shape):
+            return self.features(convert(examples))
+        digest = hashlib.sha256(f"{examples.dtype} {examples.shape}".encode())
+        digest.update(np.ascontiguousarray(examples).data)
+        key = frozen.conversion + digest.digest()
+        return frozen.remembered(key, lambda: self.features(convert(examples)))
+
     def _of_example(self, example: Tensor) -> Tensor:
         """Return the features of one example, with the hash of its values as the key."""
         digest = hashlib.sha256(np.ascontiguousarray(example).data).digest()
@@ -80,17 +105,15 @@ class RememberedFeatures:
         """Return the features of inputs that are always the same for their key. Make them only if none are stored."""
         if self._frozen is None:
             return self._engine.features(copies.make())
-        key = self._frozen.digest + copies.key
-        if (stored := self._frozen.store.find(key)) is not None:
-            return np.frombuffer(stored, np.float32).reshape(-1, *self._frozen.shape)
+        return self._frozen.remembered(copies.key, lambda: self._compute(copies))
+
+    def _compute(self, copies: Copies) -> Tensor:
         inputs = copies.make()
         compute = self._engine.features
         if copies.are_thinned:
             # To save time, an engine with this method looks at only half of an image's patches.
             compute = getattr(self._engine, "thinned_features", compute)
-        features = np.concatenate([compute(inputs[start : start + 1]) for start in range(len(inputs))])
-        self._frozen.store.keep(key, features.tobytes())
-        return features
+        return np.concatenate([compute(inputs[start : start + 1]) for start in range(len(inputs))])
 
 
 class UserFeatures:
@@ -108,7 +131,12 @@ class UserFeatures:
         self.count = len(examples)
         # Convert the examples in parts of limited size. The first part shows whether the model has frozen layers.
         part_size = max(1, _KEPT_VALUES // examples[0].size) if len(examples) else 1
-        parts = (task_type.inputs(examples[start : start + part_size]) for start in range(0, len(examples), part_size))
+        stored = [examples[start : start + part_size] for start in range(0, len(examples), part_size)]
+        if stored and isinstance(engine, RememberedFeatures) and engine.has_frozen_layers:
+            self.are_kept = True
+            self._kept = np.concatenate([engine.of_stored(part, task_type.inputs) for part in stored])
+            return
+        parts = map(task_type.inputs, stored)
         first = next(parts, np.zeros(0, np.float32))
         computed = engine.features(first) if len(examples) else first
         # An engine returns its argument if the model has no frozen layers.

@@ -196,7 +196,9 @@ def _frozen_layers(manifest: ArtifactManifest, choice: EngineChoice) -> FrozenLa
     for role, file in sorted(files.items()):
         if "prefix" in role or role == "weights":
             parts.append(file.sha256)
-    return FrozenLayers(hashlib.sha256(" ".join(parts).encode()).digest(), shape, shared_features())
+    digest = hashlib.sha256(" ".join(parts).encode()).digest()
+    conversion = hashlib.sha256(f"{manifest.kind} {manifest.model.model_dump_json()}".encode()).digest()
+    return FrozenLayers(digest, shape, shared_features(), conversion)
 
 
 def _why_unusable(maker: EngineMaker, offered: Collection[str] | None) -> str | None:
