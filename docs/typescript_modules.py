@@ -6,6 +6,7 @@ A new field of a listed class needs no change here, unless the class is in ``ONL
 from __future__ import annotations
 
 import re
+from base64 import b64encode
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any, get_args
@@ -64,6 +65,7 @@ from fedbus.agents.tools.dashboard.settings_form import Field
 from fedbus.agents.tools.experiments.state_file import SweepState
 from fedbus.agents.tools.lesson import messages as lesson
 from fedbus.artifacts.building.folder import WEIGHTS_FILE
+from fedbus.artifacts.engines import head_graphs
 from fedbus.artifacts.manifest import ORT_TRAINING, STEP, STEP_HALF, STEP_VIT, TOKENIZER, VIT_PREFIX, ArtifactManifest
 from fedbus.artifacts.task_type_names import DEFAULT_TASK_TYPE
 from fedbus.bus.recording.lines import FORMAT
@@ -97,6 +99,10 @@ class Module:
     unions: Mapping[str, Any] = field(default_factory=dict)
     sends: Mapping[str, Any] = field(default_factory=dict)
     has_limits: bool = False
+
+
+def _in_base64(graph: str) -> str:
+    return b64encode(head_graphs.serialized(graph)).decode()
 
 
 EVENTS = {f"fedbus.{event.TYPE}": event for event in (getattr(events, name) for name in events.__all__)}
@@ -141,6 +147,16 @@ MODULES = {
             "MIN_CLIP_NORM": ("Smallest norm to which clients clip.", protection.MIN_CLIP_NORM),
             "MAX_CLIP_NORM": ("Largest norm to which clients clip.", protection.MAX_CLIP_NORM),
             "LARGEST_REPORTED_LOSS": ("A masked loss is a fraction of this one.", LARGEST_REPORTED_LOSS),
+        },
+    ),
+    "head": Module(
+        "The ONNX graphs that train a large linear head, in base64, and their limits.",
+        constants={
+            "MIN_HEAD_CLASSES": ("Fewest classes of such a head.", head_graphs.MIN_HEAD_CLASSES),
+            "MAX_PENDING_ROWS": ("Most pending rows before a step.", head_graphs.MAX_PENDING_ROWS),
+            "HEAD_OUTPUTS": ("Computes the logits.", _in_base64(head_graphs.HEAD_OUTPUTS)),
+            "HEAD_STEP": ("Computes the loss and the changes of a step.", _in_base64(head_graphs.HEAD_STEP)),
+            "HEAD_APPLY": ("Computes the parameters after all steps.", _in_base64(head_graphs.HEAD_APPLY)),
         },
     ),
     "protocol": Module(
@@ -293,7 +309,7 @@ ONLY = {
     "ForkedFrom": "run",
     "ImageSpec": "image_size channels classes mean std",
     "LabellingSpec": "provider error_rate",
-    "OptimizerFacts": "stateless learning_rate learning_rate_initializer",
+    "OptimizerFacts": "stateless learning_rate learning_rate_initializer weight_decay clip_norm",
     "ProtectionSpec": "helpers min_users",
     "Ref": "size sha256",
     "Resizing": "shortest_edge whole",

@@ -36,6 +36,8 @@ async function bundle(fileName: string, source: string, outDir: string): Promise
   };
   await build({
     configFile: false,
+    // Shared modules leave code out in this mode.
+    mode: 'package',
     logLevel: 'warn',
     publicDir: false,
     plugins: [others],

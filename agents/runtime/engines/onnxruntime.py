@@ -11,8 +11,11 @@ from fedbus.artifacts.manifest import STEP, ArtifactManifest
 
 
 def _open(manifest: ArtifactManifest, files: Mapping[str, Path], *, threads: int) -> Engine:
+    from fedbus.artifacts.engines.linear_head import LinearHeadEngine, has_large_linear_head
     from fedbus.artifacts.engines.step import StepEngine
 
+    if has_large_linear_head(manifest):
+        return LinearHeadEngine(manifest, files, threads=threads)
     return StepEngine(manifest, files, threads=threads)
 
 

@@ -121,11 +121,14 @@ function warp(source: Uint8Array, out: Uint8Array, by: Warp): void {
 /** Multiply the contrast around the mean by `gain` / 256, and add `offset` to the brightness, in place. */
 function adjustTone(pixels: Uint8Array, gain: number, offset: number): void {
   let sum = 0;
-  for (const value of pixels) sum += value;
+  // An iterator would take several times as long.
+  for (let index = 0; index < pixels.length; index++) sum += pixels[index]!;
   const mean = Math.floor(sum / pixels.length);
-  for (let index = 0; index < pixels.length; index++) {
-    pixels[index] = clamp(mean + (((pixels[index]! - mean) * gain + 128) >> 8) + offset, 255);
+  const toned = new Uint8Array(256);
+  for (let value = 0; value < toned.length; value++) {
+    toned[value] = clamp(mean + (((value - mean) * gain + 128) >> 8) + offset, 255);
   }
+  for (let index = 0; index < pixels.length; index++) pixels[index] = toned[pixels[index]!]!;
 }
 
 function clamp(value: number, maximum: number): number {

@@ -63,14 +63,15 @@ export class FrozenLayers {
     const found = await this.results.get(names);
     const missing = [...found.keys()].filter((index) => found[index] === null);
     if (missing.length > 0) {
-      const missingInputs = joined(missing.map((position) => examples[position]!));
+      const isAllMissing = missing.length === count;
+      const missingInputs = isAllMissing ? inputs : joined(missing.map((position) => examples[position]!));
       const computed = await this.engine.features(missingInputs, missing.length);
       const added = missing.map((position, index) => ({
         name: names[position]!,
         values: part(computed, missing.length, index),
       }));
       await this.results.put(added);
-      if (missing.length === count) return computed;
+      if (isAllMissing) return computed;
       for (const [index, position] of missing.entries()) found[position] = added[index]!.values;
     }
     return joined(found as Float32Array[]);

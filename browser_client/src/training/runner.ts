@@ -37,6 +37,8 @@ type GuessCommand = Extract<TrainerCommand, { readonly type: 'guess' }>;
  * of 224 × 224 pixels have 301 MB.
  */
 const KEPT_SHARD_BYTES = 320 * 2 ** 20;
+/** Fewest milliseconds between two reports of a headless tab's progress. One costs about as much as a short step. */
+const HEADLESS_PROGRESS_MS = 200;
 
 export class TaskRunner {
   /** The running task. If it `isMasked`, the reason for a failure must not leave this device. */
@@ -52,6 +54,7 @@ export class TaskRunner {
   readonly #shards = new Map<string, Uint8Array<ArrayBuffer>>();
   /** The run that `#shards` belongs to, and the bytes of all shards loaded for it, including those beyond the limit. */
   #kept = { run: '', bytes: 0 };
+  #progressAt = -Infinity;
   /** The end of the chain of work. Tasks and predictions share the engine, so they must not overlap. */
   #queue: Promise<void> = Promise.resolve();
 
@@ -160,7 +163,10 @@ export class TaskRunner {
     const result = await this.engines.use(round.job, featureCache, (engine, layers) => {
       engineReadyAt = performance.now();
       const onProgress: OnProgress = async (progress, predictions) => {
-        this.emit({ type: 'progress', lease, progress, predictions });
+        if (!this.isHeadless || performance.now() - this.#progressAt >= HEADLESS_PROGRESS_MS) {
+          this.#progressAt = performance.now();
+          this.emit({ type: 'progress', lease, progress, predictions });
+        }
         // Let the worker receive messages, since one of them may drop this task.
         await yieldToEvents();
         if (this.#current?.dropped) throw new Interrupted();

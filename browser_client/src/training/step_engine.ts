@@ -225,7 +225,7 @@ class StepEngine implements Engine {
  * ((1 - e) * t) + (e / classes) (Szegedy et al. 2016, arXiv 1512.00567). Throws EngineError for an invalid label.
  * The values are identical to those of `soft_targets` in Python.
  */
-export function softTargets(labels: readonly number[], classes: number, smoothing: number): Float32Array {
+export function softTargets(labels: readonly number[], classes: number, smoothing: number): Float32Array<ArrayBuffer> {
   const targets = new Float32Array(labels.length * classes).fill(smoothing / classes);
   for (const [index, label] of labels.entries()) {
     if (!(Number.isInteger(label) && label >= 0 && label < classes)) {

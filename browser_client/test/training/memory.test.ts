@@ -17,7 +17,13 @@ function manifest(memory: Manifest['memory'], split = false): Manifest {
     inputs: ['x', 'y'],
     outputs: ['loss', 'logits'],
     label_smoothing: 0,
-    optimizer: { stateless: true, learning_rate: 0.1, learning_rate_initializer: 'rate' },
+    optimizer: {
+      stateless: true,
+      learning_rate: 0.1,
+      learning_rate_initializer: 'rate',
+      weight_decay: 0,
+      clip_norm: null,
+    },
     trainable_count: 1,
     trainable: [],
     files: {

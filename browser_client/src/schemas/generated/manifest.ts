@@ -44,7 +44,13 @@ export const ImageSpec = record({
 export type ImageSpec = Checked<typeof ImageSpec>;
 
 /** The optimizer and its settings. */
-export const OptimizerFacts = record({ stateless: flag, learning_rate: real, learning_rate_initializer: text() });
+export const OptimizerFacts = record({
+  stateless: flag,
+  learning_rate: real,
+  learning_rate_initializer: text(),
+  weight_decay: real,
+  clip_norm: optional(real),
+});
 export type OptimizerFacts = Checked<typeof OptimizerFacts>;
 
 /** A trainable tensor. */

@@ -1,13 +1,14 @@
 /**
  * The training engine `vit-wasm`. It computes the frozen layers of a Vision Transformer (its "prefix") with fedbus's
- * own WebAssembly kernels, and trains the head with onnxruntime-web, as the engine `ort-wasm` does.
+ * own WebAssembly kernels, and trains the head with onnxruntime-web.
  */
 import { STEP_VIT, VIT_PREFIX } from '../../schemas/generated/constants';
 import { type EngineMaker, fileOf } from '../engine';
+import { hasLargeLinearHead, openLinearHead } from '../linear_head';
 import { openStepEngine } from '../step_engine';
 import { hasRelaxedSimd } from '../vit/kernels';
 import { openVit } from '../vit/threads';
-import { ENGINE as ORT_WASM, withOrtWasm } from './ort_wasm';
+import { ENGINE as ORT_WASM, onOneThread, withOrtWasm } from './ort_wasm';
 
 export const ENGINE: EngineMaker = {
   // A model's manifest lists the files for this engine under this name.
@@ -17,13 +18,21 @@ export const ENGINE: EngineMaker = {
   // Few models have such files, so the explanation of the chosen engine does not mention this one for other models.
   isSpecialised: true,
   // `withOrtWasm` supplies the methods that load and measure onnxruntime-web, and calls this function to open a model.
-  ...withOrtWasm(async (ort, manifest, files, { threads }) => {
+  ...withOrtWasm(async (ort, manifest, files, options) => {
+    const { threads } = options;
     // Threads share memory, which browsers allow only in a cross-origin isolated page.
     const vit = await openVit(manifest, fileOf(files, VIT_PREFIX), globalThis.crossOriginIsolated ? threads : 1);
-    return openStepEngine(ort, 'wasm', manifest, files, vit).catch(async (error: unknown) => {
+    try {
+      // A website's visitor trains few steps, and gains more from a small download.
+      if (import.meta.env.MODE === 'package') return await openStepEngine(ort, 'wasm', manifest, files, vit);
+      // After each call, further threads of onnxruntime-web would spin on the cores that the kernels need.
+      const runtime = await onOneThread(ort, options);
+      const model = await openStepEngine(runtime, 'wasm', manifest, files, vit);
+      return hasLargeLinearHead(manifest) ? await openLinearHead(runtime, manifest, model) : model;
+    } catch (error) {
       await vit.release();
       throw error;
-    });
+    }
   }),
   /** Return why the engine cannot run in this browser, or null if it can. */
   async whyNot() {
