@@ -34,6 +34,8 @@ from fedbus.artifacts.model_specs import ImageSpec, ModelFacts
 
 MAX_SIDE = 1024
 """Largest height or width in pixels. Positions then fit signed 32-bit integers in all implementations."""
+_CACHED_PIXELS = 1 << 16
+"""Pixels of the copies that are made at a time, so that intermediate results stay in the processor's cache."""
 _GOLDEN_STEP = np.uint32(0x9E3779B9)
 """2**32 divided by the golden ratio, which spreads consecutive counters evenly."""
 _FLIP, _SHIFT_X, _SHIFT_Y, _ROTATION, _ZOOM, _BRIGHTNESS, _CONTRAST = range(7)
@@ -100,20 +102,27 @@ def augment(
     a = (np.asarray(spec.cos, np.int64)[rotation] * zoom + (1 << 15)) >> 16
     b = (np.asarray(spec.sin, np.int64)[rotation] * zoom + (1 << 15)) >> 16
 
-    warped = _warp(images, image, a, b, sign, shift_x, shift_y)
-    # Rule 5: scale the contrast around each copy's mean, and shift its brightness.
-    mean = warped.sum(axis=(1, 2, 3), dtype=np.int64) // (height * width * channels)
-    toned = _per_image(mean) + (((warped - _per_image(mean)) * _per_image(gain) + 128) >> 8) + _per_image(offset)
-    out[:, 1:] = np.clip(toned, 0, 255).astype(np.uint8).reshape(len(indices), copies, height, width, channels)
+    # With the channels first, numpy's inner loops run over whole images instead of the three values of a pixel.
+    planes = np.ascontiguousarray(out[:, 0].transpose(3, 0, 1, 2))
+    original = np.repeat(np.arange(len(indices)), copies)
+    at_once = max(1, _CACHED_PIXELS // (height * width))
+    for start in range(0, len(copy), at_once):
+        part = slice(start, start + at_once)
+        warped = _warp(planes, original[part], a[part], b[part], sign[part], shift_x[part], shift_y[part])
+        # Rule 5: scale the contrast around each copy's mean, and shift its brightness.
+        mean = _per_image(warped.sum(axis=(0, 2, 3), dtype=np.int64) // (height * width * channels))
+        toned = (((warped - mean) * _per_image(gain[part]) + 128) >> 8) + (mean + _per_image(offset[part]))
+        for channel, values in enumerate(np.clip(toned, 0, 255).astype(np.uint8)):
+            out[original[part], copy[part], :, :, channel] = values
     return out
 
 
 def _per_image(values: NDArray[np.int64]) -> NDArray[np.int32]:
-    return values.astype(np.int32).reshape(-1, 1, 1, 1)
+    return values.astype(np.int32).reshape(-1, 1, 1)
 
 
 def _warp(
-    images: NDArray[np.uint8],
+    planes: NDArray[np.uint8],
     image: NDArray[np.int64],
     a: NDArray[np.int64],
     b: NDArray[np.int64],
@@ -121,12 +130,14 @@ def _warp(
     shift_x: NDArray[np.int64],
     shift_y: NDArray[np.int64],
 ) -> NDArray[np.int32]:
-    """Return rotated, zoomed, flipped and shifted copies, int32 [n, height, width, channels] in 0..255.
+    """Return rotated, zoomed, flipped and shifted copies, int32 [channels, n, height, width] in 0..255.
 
-    This implements rules 3 and 4. All arguments but ``images`` contain one value for each copy: ``image`` is the index
+    This implements rules 3 and 4. ``planes`` are the originals, with the same axes as the result.
+
+    All other arguments contain one value for each copy: ``image`` is the index
     of its original, ``a`` and ``b`` are the cosine and sine times the zoom, and ``sign`` is -1 for a flip, or else 1.
     """
-    _, height, width, channels = images.shape
+    channels, _, height, width = planes.shape
     flips, right_by, down_by, cos, sin = (values.astype(np.int32)[:, None] for values in (sign, shift_x, shift_y, a, b))
     dx = flips * (2 * np.arange(width, dtype=np.int32) - (width - 1))
     dy = 2 * np.arange(height, dtype=np.int32) - (height - 1)
@@ -136,13 +147,13 @@ def _warp(
     # ``top`` and ``bottom`` are the indices in ``pixels`` at which the source's two rows begin.
     top, bottom = (image[:, None, None] * (height * width) + rows * width for rows in _neighbours(y >> 17, height))
     # The weights of the right and of the lower neighbours, in 256ths.
-    fx = ((x >> 9) & 255)[..., None]
-    fy = ((y >> 9) & 255)[..., None]
-    pixels = images.reshape(-1, channels)
+    fx = (x >> 9) & 255
+    fy = (y >> 9) & 255
+    pixels = planes.reshape(channels, -1)
 
     def at(rows: NDArray[np.int64], columns: NDArray[np.int32]) -> NDArray[np.int32]:
         # All positions are inside the image. This mode skips the check.
-        return pixels.take(rows + columns, axis=0, mode="clip").astype(np.int32)
+        return pixels.take(rows + columns, axis=1, mode="clip").astype(np.int32)
 
     upper_left = at(top, left)
     lower_left = at(bottom, left)
