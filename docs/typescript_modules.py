@@ -34,6 +34,7 @@ from fedbus.agents.core.rounds.answer_round import UPDATES_PER_EXAMPLE
 from fedbus.agents.core.rounds.clearly_worse import STANDARD_ERRORS
 from fedbus.agents.core.rounds.fit_settings import OF_AVERAGING
 from fedbus.agents.core.schemas import protection
+from fedbus.agents.core.schemas.corrections import NOT_PREDICTED, SHORTCUTS
 from fedbus.agents.core.schemas.criterion import CLASS_MEASURES, DEFAULT_CRITERION
 from fedbus.agents.core.schemas.events import FROM_IMAGES, HARMLESS_REJECTIONS, Progress
 from fedbus.agents.core.schemas.fits import CONCORDANCE, FitResult
@@ -131,6 +132,11 @@ MODULES = {
             "STEP": ("The set of files with a whole training step in standard operators.", STEP),
             "VISITOR_ROUNDS": ("Most updates in which a page trains one example.", VISITOR_ROUNDS),
             "UPDATES_PER_EXAMPLE": ("Updates of a visitor in a round, for each example.", UPDATES_PER_EXAMPLE),
+            "NOT_PREDICTED": ("The prediction of an example that the client has skipped.", NOT_PREDICTED),
+            "SHORTCUTS": (
+                "What clients may save with each value of the setting `corrections`.",
+                {name: shortcuts._asdict() for name, shortcuts in SHORTCUTS.items()},
+            ),
             "MAX_JOINED": ("Most repeated examples in one step.", MAX_JOINED),
             "STEP_VIT": ("The set of files with the frozen layers of a ViT for the page's own kernels.", STEP_VIT),
             "VIT_PREFIX": ("The role of the file with these layers.", VIT_PREFIX),

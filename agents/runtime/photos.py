@@ -22,6 +22,7 @@ from PIL import Image
 
 from fedbus.agents.core.learning.interfaces import Copies
 from fedbus.agents.core.learning.task_types.image_classification import ImageClassification
+from fedbus.agents.core.schemas.corrections import SHORTCUTS
 from fedbus.agents.core.schemas.events import RunStarted, TaskAssigned, UpdateSubmitted
 from fedbus.agents.core.schemas.run_dataset import on_server
 from fedbus.agents.core.schemas.task_spec import TaskSpec
@@ -85,7 +86,7 @@ class Correction(Frozen):
 
     photo: Photo
     copies: int
-    is_thinned: bool  # Whether clients may skip half the patches of each copy.
+    is_thinned: bool  # Whether clients may skip some patches of each copy.
     images: tuple[str, ...]
 
 
@@ -182,7 +183,7 @@ async def _with_images(bus: EventBus, number: int, examples: Sequence[Compared],
                 correction = Correction(
                     photo=photos[example],
                     copies=spec.augmentations,
-                    is_thinned=spec.corrections == "fast",
+                    is_thinned=SHORTCUTS[spec.corrections].thinning > 1,
                     images=batch,
                 )
 

@@ -14,7 +14,6 @@ import os
 import shutil
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
-from functools import cached_property
 from pathlib import Path
 from typing import Any
 
@@ -55,25 +54,28 @@ class StepEngine(SessionEngine):
             self._step = InferenceSession(paths["step"], self.options)
         self._feeds: dict[str, Any] = {}
         self._files = files
+        self._thinned: dict[int, InferenceSession] = {}
 
-    def thinned_features(self, inputs: Floats) -> Floats:
-        """Return the features of images from half of their patches, which is faster for augmented copies.
+    def thinned_features(self, inputs: Floats, thinning: int = 2) -> Floats:
+        """Return the features of images from one in 2 or 4 patches, which is faster for augmented copies.
 
         Only a frozen Vision Transformer can skip patches. Its artifacts have the file `VIT_PREFIX`. Other models use
         whole images.
         """
         if VIT_PREFIX not in self.manifest.files:
             return self.features(inputs)
-        features: Floats = self._thinned.run(None, {INPUTS: inputs})[0]
+        if thinning not in self._thinned:
+            self._thinned[thinning] = self._open_thinned(thinning)
+        features: Floats = self._thinned[thinning].run(None, {INPUTS: inputs})[0]
         return features
 
-    @cached_property
-    def _thinned(self) -> InferenceSession:
+    def _open_thinned(self, thinning: int) -> InferenceSession:
         # Imported here, because onnx loads slowly.
         from fedbus.artifacts.engines.thinned import thinned_prefix
 
         with opening():
-            return InferenceSession(thinned_prefix(self._files["prefix"], self.manifest.images), self.options)
+            graph = thinned_prefix(self._files["prefix"], self.manifest.images, thinning)
+            return InferenceSession(graph, self.options)
 
     def begin(self, base: Floats, learning_rate: float | None) -> None:
         """Start a task: set parameters float32 [trainable_count] and learning rate, and reset the optimizer.

@@ -13,6 +13,7 @@ import { FrozenLayers, nameLayers } from '../src/training/frozen_layers';
 import { taskTypeOf } from '../src/training/kind';
 import { filesOf, offered, parseManifest } from '../src/training/manifest';
 import { runTask } from '../src/training/task';
+import type { Thinning } from '../src/training/vit/encoder';
 import { servesAsThread } from '../src/training/vit/threads';
 import { countBuffers } from './buffers';
 import { loseDevice } from './lost_device';
@@ -65,9 +66,9 @@ class RecordingEngine implements Engine {
     return this.engine.begin(base, learningRate);
   }
 
-  features(inputs: Float32Array<ArrayBuffer>, count: number, isThinned?: boolean): Promise<Float32Array<ArrayBuffer>> {
+  features(inputs: Float32Array<ArrayBuffer>, count: number, thinning?: Thinning): Promise<Float32Array<ArrayBuffer>> {
     this.processed += count;
-    return this.engine.features(inputs, count, isThinned);
+    return this.engine.features(inputs, count, thinning);
   }
 
   parameters(): Promise<Float32Array<ArrayBuffer>> {

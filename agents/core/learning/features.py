@@ -12,6 +12,7 @@ from __future__ import annotations
 import hashlib
 import math
 from collections.abc import Callable
+from functools import partial
 from typing import NamedTuple, Protocol
 
 import numpy as np
@@ -109,10 +110,9 @@ class RememberedFeatures:
 
     def _compute(self, copies: Copies) -> Tensor:
         inputs = copies.make()
-        compute = self._engine.features
-        if copies.are_thinned:
-            # To save time, an engine with this method looks at only half of an image's patches.
-            compute = getattr(self._engine, "thinned_features", compute)
+        compute: Callable[[Tensor], Tensor] = self._engine.features
+        if copies.thinning > 1 and hasattr(self._engine, "thinned_features"):
+            compute = partial(self._engine.thinned_features, thinning=copies.thinning)
         return np.concatenate([compute(inputs[start : start + 1]) for start in range(len(inputs))])
 
 
@@ -122,9 +122,16 @@ class UserFeatures:
     They are computed once and kept (``are_kept``) if they take little memory, or if frozen layers compute them. Without
     frozen layers, they are simply the model's inputs, which can take several times the memory of the stored examples.
     So for many examples, each batch is converted again when it is needed.
+
+    Args:
+        only: the ascending indices of the examples whose features are needed, or None for all. ``count`` and ``at``
+            then refer to these examples alone.
     """
 
-    def __init__(self, task_type: TaskType, engine: Predictor, examples: Tensor) -> None:
+    def __init__(self, task_type: TaskType, engine: Predictor, examples: Tensor, only: list[int] | None = None) -> None:
+        if only is not None:
+            examples = examples[only]
+        self._only = only
         self._task_type = task_type
         self._engine = engine
         self._examples = examples
@@ -156,7 +163,7 @@ class UserFeatures:
         ``batch.own`` contains the indices of the former. ``batch.made`` contains the model's inputs for the latter,
         either as an array or as ``Copies``.
         """
-        own = self.at(batch.own)
+        own = self.at(batch.own if self._only is None else np.searchsorted(self._only, batch.own))
         augmented = batch.made
         if isinstance(augmented, Copies):
             return np.concatenate([own, _features_of(self._engine, augmented)])

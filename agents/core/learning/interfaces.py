@@ -58,13 +58,13 @@ class Copies(NamedTuple):
     Attributes:
         key: identifies the copies, so that their cached features can be found without making them.
         make: returns the inputs, [m, ...].
-        are_thinned: whether a vision transformer may skip half the patches of each copy to save time. An engine with
-            the optional method ``thinned_features`` then uses that instead of ``features``.
+        thinning: a vision transformer may look at only one in so many patches of each copy, to save time. An engine
+            with the optional method ``thinned_features`` then uses that instead of ``features``.
     """
 
     key: bytes
     make: Callable[[], Tensor]
-    are_thinned: bool = False
+    thinning: int = 1
 
 
 @dataclass(frozen=True)

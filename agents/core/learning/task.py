@@ -30,6 +30,7 @@ from fedbus.agents.core.learning.local_method import (
 )
 from fedbus.agents.core.learning.selection import choose
 from fedbus.agents.core.learning.task_type import TaskType
+from fedbus.agents.core.schemas.corrections import NOT_PREDICTED, SHORTCUTS
 from fedbus.agents.core.schemas.events import TaskAssigned
 from fedbus.agents.core.schemas.results import MAX_LOSSES, UpdateMetrics
 from fedbus.agents.core.schemas.task_spec import TaskSpec
@@ -121,6 +122,13 @@ class TaskInputs:
         """Passes over the selected examples. Stragglers have fewer than the others."""
         return self.task.epochs or self.spec.epochs
 
+    @property
+    def needed(self) -> list[int] | None:
+        """The indices of the examples to predict, or None for all."""
+        if self.spec.sums or not self.spec.skips_unlabelled:
+            return None
+        return choose((), self.task.labels, "all")
+
 
 def run_task(
     inputs: TaskInputs,
@@ -170,10 +178,10 @@ def run_task(
     trainer = method.trainer(engine)
     losses: list[float] = []
     trained = 0
-    # With the setting ``corrections="fast"``, steps that only rehearse examples are joined into one. That needs a
+    # The setting ``corrections`` can join the steps that only rehearse examples into one. That needs a
     # trainer with ``train_summed``, which adds a batch's gradients instead of averaging them.
     # Ditto later takes the same number of unjoined steps again, so it excludes this.
-    may_sum = inputs.spec.corrections == "fast" and not inputs.spec.ditto
+    may_sum = SHORTCUTS[inputs.spec.corrections].joins_repetitions and not inputs.spec.ditto
     train_summed = getattr(trainer, "train_summed", None) if may_sum else None
     planned = training_steps(inputs, predicted, task_type)
     if train_summed:
@@ -240,7 +248,7 @@ class Predicted:
 
     Attributes:
         features: the inputs of the trainable layers. ``at`` returns them for some examples, and ``of`` for a batch.
-        labels: the predicted label of each example, int64 [n]. Empty if the task skips the predictions.
+        labels: the predicted label of each example or ``NOT_PREDICTED``, int64 [n]. Empty if the task predicts none.
         mismatched: the number of examples whose label differs from the prediction.
         chosen: the indices of the examples to train on.
     """
@@ -265,7 +273,7 @@ def predict_tasks(tasks: Sequence[TaskInputs], task_type: TaskType, engine: Pred
                 f"the task has {len(task.task.labels)} labels, but the examples are {task.examples.dtype} "
                 f"{task.examples.shape}"
             )
-    features = [UserFeatures(task_type, engine, task.examples) for task in tasks]
+    features = [UserFeatures(task_type, engine, task.examples, task.needed) for task in tasks]
     no_predictions = np.zeros(0, np.int64)
     if not any(task.predicts or task.spec.select != "all" for task in tasks):
         # No task reports predictions or needs them to choose its examples, so the forward pass is skipped.
@@ -276,7 +284,8 @@ def predict_tasks(tasks: Sequence[TaskInputs], task_type: TaskType, engine: Pred
             for task, own_features in zip(tasks, features, strict=True)
         ]
     labels = np.concatenate([no_predictions, *_predictions(task_type, engine, features)])
-    ends = np.cumsum([len(task.examples) for task in tasks])
+    ends = np.cumsum([own_features.count for own_features in features])
+    by_user = map(_with_skipped, tasks, np.split(labels, ends[:-1]))
     return [
         Predicted(
             own_features,
@@ -284,8 +293,17 @@ def predict_tasks(tasks: Sequence[TaskInputs], task_type: TaskType, engine: Pred
             mismatched=len(choose(predicted.tolist(), task.task.labels, "mismatched")),
             chosen=choose(predicted, task.task.labels, task.spec.select),
         )
-        for task, own_features, predicted in zip(tasks, features, np.split(labels, ends[:-1]), strict=True)
+        for task, own_features, predicted in zip(tasks, features, by_user, strict=True)
     ]
+
+
+def _with_skipped(task: TaskInputs, predicted: NDArray[np.int64]) -> NDArray[np.int64]:
+    """Return an entry for each of the user's examples, given the predictions for those that the task needs."""
+    if (needed := task.needed) is None:
+        return predicted
+    labels = np.full(len(task.examples), NOT_PREDICTED, np.int64)
+    labels[needed] = predicted
+    return labels
 
 
 class StepBatch(NamedTuple):

@@ -11,6 +11,7 @@ from fedbus.agents.core.learning.local_method import personal_parameters
 from fedbus.agents.core.rounds.class_sum_settings import head_shape
 from fedbus.agents.core.rounds.settings import SettingsConflictError
 from fedbus.agents.core.schemas.class_sums import CLASS_SUMS
+from fedbus.agents.core.schemas.corrections import SHORTCUTS
 from fedbus.agents.core.schemas.run_config import (
     FEDNOVA,
     SCAFFOLD,
@@ -61,12 +62,11 @@ def check_methods(config: RunConfig, manifest: ArtifactManifest) -> None:
         head_shape(config, manifest)
     if config.strategy == Whitened.NAME:
         _check_head(Whitened.model_validate(config.strategy_settings), manifest)
-    # With "fast" corrections, browsers train with fedbus's own kernels. These read a ViT's frozen layers in int8 from
-    # the file ``VIT_PREFIX``.
-    if training.corrections == "fast" and VIT_PREFIX not in manifest.files:
+    # Engines can skip patches only for a ViT whose frozen layers are also in the file ``VIT_PREFIX``, in int8.
+    if SHORTCUTS[training.corrections].thinning > 1 and VIT_PREFIX not in manifest.files:
         raise SettingsConflictError(
-            f"`training.corrections=fast` needs a ViT whose frozen layers are int8, and {manifest.name} is "
-            "another model",
+            f"`training.corrections={training.corrections}` needs a ViT whose frozen layers are int8, and "
+            f"{manifest.name} is another model",
             hint="leave it out, or build one: fedbus artifacts build --model NAME --train head --backbone-dtype int8",
         )
     if training.personal:

@@ -52,6 +52,7 @@ def round_spec(started: RunStarted, number: int, base_model: Ref, learning_rate:
         augmentation=training.augmentation.model_copy(update={"per_image": False}),
         time_limit_s=training.time_limit_s,
         corrections=training.corrections,
+        skips_unlabelled=started.config.skips_unlabelled,
         encoding=started.config.encoding,
         has_control=started.config.strategy == SCAFFOLD,
         **{name: getattr(training, name) for name in LocalMethods.model_fields},

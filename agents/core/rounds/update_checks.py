@@ -18,6 +18,7 @@ from dataclasses import dataclass
 from fedbus.agents.core.learning.encodings import STATE_ENCODING, Buffer, encoded_size, update_norm
 from fedbus.agents.core.learning.example_counts import account
 from fedbus.agents.core.rounds.submissions import code_of
+from fedbus.agents.core.schemas.corrections import NOT_PREDICTED
 from fedbus.agents.core.schemas.events import RejectionCode
 from fedbus.agents.core.schemas.real_users import MAX_WEIGHT
 from fedbus.agents.core.schemas.results import UpdateMetrics
@@ -131,7 +132,11 @@ def _check_task_examples(metrics: UpdateMetrics, expected: Expected, has_predict
     predicts = has_predictions or config.steps.select != "all"
     _check_count("predictions", len(metrics.predictions), len(labels) if predicts else 0)
     top = expected.classes if expected.classes is not None else 2**31
-    if not all(0 <= value < top for value in metrics.predictions):
+    classes = metrics.predictions
+    if config.skips_unlabelled:
+        pairs = zip(classes, labels, strict=False)
+        classes = tuple(value for value, label in pairs if (value, label) != (NOT_PREDICTED, None))
+    if not all(0 <= value < top for value in classes):
         raise UpdateRefusedError("metrics", f"a prediction must be a class from 0 to {top - 1}")
     steps = config.steps
     training = config.training

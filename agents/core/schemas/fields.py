@@ -14,9 +14,10 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any, TypeVar, cast
 
+from fedbus.agents.core.schemas.corrections import Corrections
 from fedbus.agents.core.schemas.draft import SettingField
 from fedbus.agents.core.schemas.fits import FitName
-from fedbus.agents.core.schemas.run_config import Corrections, LabelSource, NormAction, Select
+from fedbus.agents.core.schemas.run_config import LabelSource, NormAction, Select
 from fedbus.agents.core.schemas.setting_list import RunWithSources
 
 T = TypeVar("T")

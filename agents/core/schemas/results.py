@@ -43,7 +43,7 @@ class UpdateMetrics(Frozen):
     """Measurements of a client about one task."""
 
     predictions: Annotated[tuple[Prediction, ...], Field(max_length=MAX_IMAGES_PER_USER), FailFast()] = Field(
-        description="predicted class of every example of the user, also of those without a label"
+        description="predicted class of every example of the user; -1 for one without a label that was skipped"
     )
     examples: Count = Field(description="number of the user's labelled examples: the weight of the update in the mean")
     mismatched_images: Count = Field(description="examples whose prediction differs from their label")

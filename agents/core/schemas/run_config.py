@@ -29,6 +29,7 @@ from pydantic import AfterValidator, ConfigDict, Field, ValidationInfo, field_va
 
 from fedbus.agents.core.schemas.attacks import NO_ATTACK, AttackKind, AttackSpec
 from fedbus.agents.core.schemas.class_sums import CLASS_SUMS
+from fedbus.agents.core.schemas.corrections import SHORTCUTS, Corrections
 from fedbus.agents.core.schemas.counting import number_of
 from fedbus.agents.core.schemas.criterion import DEFAULT_CRITERION, MAX_CRITERION, Criterion
 from fedbus.agents.core.schemas.fits import MAX_ROW_EPSILON, MIN_ROW_EPSILON, SUMS, FitName
@@ -42,7 +43,6 @@ from fedbus.bus.schemas.values import MAX_IMAGES_PER_USER, MAX_SIMULATED_USERS, 
 Select = Literal["mismatched", "all"]
 """Labelled examples to train on: those whose prediction differs from their label, or all."""
 LabelSource = Literal["truth", "model", "recorded", "openai"]
-Corrections = Literal["exact", "fast"]
 NormAction = Literal["refuse", "clip"]
 DEFAULT_BATCH_SIZE = 10
 MAX_ROUNDS = 10_000
@@ -321,8 +321,9 @@ class TrainingSpec(LocalMethods):
     )
     corrections: Corrections = setting(
         "exact",
-        "How a ViT trains on misclassified images: exact or fast. With fast, an image weighs as much as all its "
-        "copies. Clients may then skip half the patches of a copy, and repeat the other images in a single step.",
+        "How a ViT trains on misclassified images: exact, fast or fastest. With fast, an image weighs as much as all "
+        "its copies. Clients may then skip half the patches of a copy, and repeat the other images in a single step. "
+        "With fastest, they may skip three quarters, and images without a label.",
     )
 
 
@@ -691,6 +692,12 @@ class RunConfig(Frozen):
     def has_stop_rule(self) -> bool:
         """Whether the run can be completed before its last round."""
         return self.stop_after is not None or self.stop_at is not None
+
+    @property
+    def skips_unlabelled(self) -> bool:
+        """Whether clients need not predict the examples that have no label in their task."""
+        # Held-back examples have no label there either, and their predictions give the user's accuracy.
+        return SHORTCUTS[self.training.corrections].skips_unlabelled and not self.held_back
 
     @property
     def keeps_user_state(self) -> bool:

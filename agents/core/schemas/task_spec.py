@@ -13,10 +13,11 @@ its users' examples itself. ``optional`` declares a field that the JSON omits wh
 
 from __future__ import annotations
 
-from typing import Annotated, Any, Literal
+from typing import Annotated, Any
 
 from pydantic import BaseModel, Field
 
+from fedbus.agents.core.schemas.corrections import Corrections
 from fedbus.agents.core.schemas.fits import MAX_SUMS
 from fedbus.agents.core.schemas.manifest_files import ManifestFiles
 from fedbus.agents.core.schemas.protection import TaskProtection
@@ -81,8 +82,8 @@ class TaskSpec(LocalMethods):
         "norms; they keep the values of the plain step, and their control variates are 0",
         ge=0,
     )
-    # How a vision transformer trains on misclassified images. With fast, clients may skip half the patches of a copy.
-    corrections: Literal["exact", "fast"] = _as_in_run(TrainingSpec, "corrections")
+    corrections: Corrections = _as_in_run(TrainingSpec, "corrections")
+    skips_unlabelled: bool = optional(False, "true: clients may report -1 as the prediction of an unlabelled example")
     sums: int = optional(
         0, "only in fits and with class sums: number of 64-bit integers in an update", ge=0, le=MAX_SUMS
     )

@@ -8,6 +8,7 @@ import type { Manifest } from '../schemas/generated/manifest';
 import { sizeOf } from './manifest';
 import { forwardBatch } from './memory';
 import type { Speed } from './speed';
+import type { Thinning } from './vit/encoder';
 
 /** The contents of an engine's files, by their role in the manifest. */
 export type EngineFiles = ReadonlyMap<string, Uint8Array<ArrayBuffer>>;
@@ -20,9 +21,9 @@ export interface Engine {
   begin(base: Float32Array, learningRate: number): Promise<void>;
   /**
    * Return the input of the trained layers for `count` examples: the activations of the frozen layers in front of them,
-   * or `inputs` itself if there are none. With `isThinned`, a ViT may skip every second patch.
+   * or `inputs` itself if there are none. A ViT may look at only one in `thinning` patches.
    */
-  features(inputs: Float32Array<ArrayBuffer>, count: number, isThinned?: boolean): Promise<Float32Array<ArrayBuffer>>;
+  features(inputs: Float32Array<ArrayBuffer>, count: number, thinning?: Thinning): Promise<Float32Array<ArrayBuffer>>;
   /** Return the model's outputs for the features of `count` examples. */
   predict(features: Float32Array<ArrayBuffer>, count: number): Promise<Float32Array>;
   /**

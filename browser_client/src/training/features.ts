@@ -37,32 +37,44 @@ export class Features {
   ) {}
 
   get areKept(): boolean {
-    return this.#kept.length === this.shard.count;
+    return this.#kept.length > 0;
   }
 
   /** Compute the features of the examples from `start` to before `end`, and keep them for the training if possible. */
-  async compute(start: number, end: number): Promise<Float32Array<ArrayBuffer>> {
+  compute(start: number, end: number): Promise<Float32Array<ArrayBuffer>> {
+    return this.computeAt(Array.from({ length: end - start }, (_, offset) => start + offset));
+  }
+
+  /** Do the same for the examples at these ascending indices. */
+  async computeAt(indices: readonly number[]): Promise<Float32Array<ArrayBuffer>> {
     const { layers, shard } = this;
-    const count = end - start;
+    const count = indices.length;
     if (layers) {
       // `layers.features` finds cached results by the examples' content, for which it must convert and hash them.
-      // `ofShard` is a faster cache in front of it, whose key is the range.
-      const compute = () => layers.features(shard.inputs(start, end), count);
-      const features = await layers.ofShard(shard, `${start} ${end}`, compute);
-      this.#keep(features, start, count);
+      // `ofShard` is a faster cache in front of it, whose key is the indices.
+      const compute = () => layers.features(this.#inputs(indices), count);
+      const features = await layers.ofShard(shard, indices.join(), compute);
+      this.#keep(features, indices);
       return features;
     }
-    const inputs = shard.inputs(start, end);
+    const inputs = this.#inputs(indices);
     const features = await this.engine.features(inputs, count);
     // An engine returns its argument if the model has no frozen layers.
     const hasFrozenLayers = features !== inputs;
     const valuesOfShard = (inputs.length / count) * shard.count;
-    if (hasFrozenLayers || valuesOfShard <= this.keptValues) this.#keep(features, start, count);
+    if (hasFrozenLayers || valuesOfShard <= this.keptValues) this.#keep(features, indices);
     return features;
   }
 
-  #keep(features: Float32Array<ArrayBuffer>, start: number, count: number): void {
-    for (let index = 0; index < count; index++) this.#kept[start + index] = part(features, count, index);
+  #inputs(indices: readonly number[]): Float32Array<ArrayBuffer> {
+    const start = indices[0]!;
+    const end = indices.at(-1)! + 1;
+    if (end - start === indices.length) return this.shard.inputs(start, end);
+    return joined(indices.map((index) => this.shard.inputs(index, index + 1)));
+  }
+
+  #keep(features: Float32Array<ArrayBuffer>, indices: readonly number[]): void {
+    for (const [position, index] of indices.entries()) this.#kept[index] = part(features, indices.length, position);
   }
 
   /** Return the features of the examples at these indices, which `compute` has seen. */
@@ -86,17 +98,15 @@ export class Features {
     return joined([originals, await layers.ofShard(shard, `${first} ${recipe}`, find)]);
   }
 
-  /**
-   * Compute the features of a batch's generated examples, in parts. With `isThinned`, a ViT may skip half its patches.
-   */
-  async #ofGenerated({ generatedInputs, generatedCount, isThinned }: Batch): Promise<Float32Array<ArrayBuffer>> {
+  /** Compute the features of a batch's generated examples, in parts. */
+  async #ofGenerated({ generatedInputs, generatedCount, thinning }: Batch): Promise<Float32Array<ArrayBuffer>> {
     const size = generatedInputs.length / generatedCount;
     const parts: Float32Array<ArrayBuffer>[] = [];
     for (let start = 0; start < generatedCount; start += this.atOnce) {
       if (start > 0) await this.onPart();
       const end = Math.min(generatedCount, start + this.atOnce);
       const inputs = generatedInputs.subarray(start * size, end * size);
-      parts.push(await this.engine.features(inputs, end - start, isThinned));
+      parts.push(await this.engine.features(inputs, end - start, thinning));
     }
     return parts.length === 1 ? parts[0]! : joined(parts);
   }

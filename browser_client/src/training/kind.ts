@@ -6,6 +6,7 @@ import type { Manifest } from '../schemas/generated/manifest';
 import type { Task, TaskSpec } from '../schemas/generated/protocol';
 import { moduleName } from './engine';
 import type { Images, Rows } from './shards';
+import type { Thinning } from './vit/encoder';
 
 /**
  * The batch of one training step: examples of the user's shard, followed by generated ones, such as augmented copies.
@@ -24,8 +25,8 @@ export interface Batch {
    * It is set only if they are the same in every round.
    */
   readonly recipe?: string;
-  /** Whether a Vision Transformer may skip every second patch of the generated examples, to save time. */
-  readonly isThinned?: boolean;
+  /** A Vision Transformer may look at only one in so many patches of the generated examples, to save time. */
+  readonly thinning?: Thinning;
   /**
    * The number of examples to leave out of the reported count of trained examples. They are duplicates within the
    * batch, or examples that the model already gets right and only rehearses.

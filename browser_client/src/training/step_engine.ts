@@ -115,14 +115,14 @@ class StepEngine implements Engine {
   async features(
     inputs: Float32Array<ArrayBuffer>,
     count: number,
-    isThinned = false,
+    thinning: Thinning = 1,
   ): Promise<Float32Array<ArrayBuffer>> {
     const { prefix } = this.sessions;
     if (prefix === null) return inputs;
     const shape = inputShape(this.manifest.model);
     const isOrtSession = 'inputNames' in prefix;
     return runInParts(this.manifest, inputs, count, this.spec.features, (part, examples) => {
-      if (!isOrtSession) return prefix.run(part, examples, isThinned ? 2 : 1);
+      if (!isOrtSession) return prefix.run(part, examples, thinning);
       return this.#run(prefix, { inputs: this.#tensor(part, [examples, ...shape]) }, 'features');
     });
   }

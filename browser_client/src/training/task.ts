@@ -6,14 +6,14 @@
  * or the values of personal parameters, which the user trains but does not share.
  */
 import { CheckError } from '../schemas/checks';
-import { MAX_LOSSES } from '../schemas/generated/constants';
+import { MAX_LOSSES, NOT_PREDICTED, SHORTCUTS } from '../schemas/generated/constants';
 import type { Task, TaskSpec, UpdateMetrics } from '../schemas/generated/protocol';
 import type { Engine } from './engine';
 import { Features } from './features';
 import type { FrozenLayers } from './frozen_layers';
 import type { Shard, TaskType } from './kind';
 import { CorrectedSteps, correctsSteps } from './local_steps';
-import { selectExamples } from './selection';
+import { inParts, selectExamples } from './selection';
 import { TrainingSteps, withJoinedRepetitions } from './steps';
 import { difference, newState, type Range, replaceRanges } from './user_state';
 
@@ -106,27 +106,37 @@ class Reporter {
   };
 }
 
-/** Predict all examples into `reporter.predictions`. Return their features, which the training reuses. */
+/** Predict the examples into `reporter.predictions`. Return their features, which the training reuses. */
 async function predictAll(
   inputs: TaskInputs,
   taskType: TaskType,
   engine: Engine,
   reporter: Reporter,
 ): Promise<Features> {
-  const { task, shard, layers = null, keptValues } = inputs;
+  const { task, spec, shard, layers = null, keptValues } = inputs;
   const atOnce = Math.min(taskType.predictBatchSize, inputs.atOnce ?? Infinity);
   // Features are the inputs of the trainable layers: the examples after any frozen layers.
   const features = new Features(engine, layers, shard, atOnce, reporter.reportIfLate, keptValues);
+  const { predictions } = reporter;
+  const skipUpTo = (end: number): void => {
+    while (predictions.length < end) predictions.push(NOT_PREDICTED);
+  };
+  const needed = spec.skips_unlabelled ? selectExamples([], task.labels, 'all') : [...task.labels.keys()];
   let mismatched = 0;
-  for (let start = 0; start < shard.count; start += atOnce) {
+  for (const indices of inParts(needed, atOnce)) {
     await reporter.reportIfLate();
-    const end = Math.min(shard.count, start + atOnce);
-    const outputs = await engine.predict(await features.compute(start, end), end - start);
-    const classes = taskType.predictions(outputs, end - start);
-    reporter.predictions.push(...classes);
-    mismatched += selectExamples(classes, task.labels.slice(start, end), 'mismatched').length;
-    reporter.note({ images_seen: end, mismatched_images: mismatched });
+    const outputs = await engine.predict(await features.computeAt(indices), indices.length);
+    const classes = taskType.predictions(outputs, indices.length);
+    for (const [position, index] of indices.entries()) {
+      skipUpTo(index);
+      predictions.push(classes[position]!);
+    }
+    const labels = indices.map((index) => task.labels[index] ?? null);
+    mismatched += selectExamples(classes, labels, 'mismatched').length;
+    reporter.note({ images_seen: predictions.length, mismatched_images: mismatched });
   }
+  skipUpTo(shard.count);
+  reporter.note({ images_seen: shard.count });
   return features;
 }
 
@@ -177,9 +187,10 @@ export async function runTask(
   const corrected = correctsSteps(spec) ? new CorrectedSteps(engine, spec, base, pull, drift) : null;
   const hasPlainSteps = spec.ditto === 0 && corrected === null;
   // After the misclassified examples, a task may rehearse those that the model gets right, so that it forgets less.
-  // Such a step is a repetition, and counts no examples as trained. The setting `corrections: fast`, which is unrelated
-  // to `CorrectedSteps`, joins consecutive repetitions. `trainSummed` takes them as one step with the weight of all.
-  const joinsRepetitions = spec.corrections === 'fast' && hasPlainSteps && engine.trainSummed !== undefined;
+  // Such a step is a repetition, and counts no examples as trained. The setting `corrections`, which is unrelated
+  // to `CorrectedSteps`, can join consecutive repetitions. `trainSummed` takes them in a step with the weight of all.
+  const mayJoin = SHORTCUTS[spec.corrections].joins_repetitions && hasPlainSteps;
+  const joinsRepetitions = mayJoin && engine.trainSummed !== undefined;
   const planned = joinsRepetitions ? withJoinedRepetitions(steps.epochs(epochs)) : steps.epochs(epochs);
 
   // 3. Train.

@@ -30,7 +30,7 @@ describe('protocol', () => {
     const spec = parseJson(JSON.stringify(samples.spec), TaskSpec, 'spec');
     const steps = { kind: 'image-classification', select: 'mismatched', batch_size: null, time_limit_s: null };
     const methods = { statistics: 0, momentum: 0, weight_decay: 0, proximal: 0, personal: [], ditto: 0 };
-    const more = { has_control: false, control: null, protection: null, corrections: 'exact' };
+    const more = { has_control: false, control: null, protection: null, corrections: 'exact', skips_unlabelled: false };
     const defaults = { ...steps, ...methods, ...more, sums: 0 };
     expect({ ...defaults, ...samples.spec }).toMatchObject(spec as unknown as Record<string, unknown>);
     expect(spec.augmentation.cos).toHaveLength(21);

@@ -7,7 +7,7 @@ If it only corrects misclassified images, ``batch_size`` is None, and a step is 
 A ``Batch`` consists of the indices of original images (``own``), the inputs of the copies (``made``), and the targets
 of both. ``repeated`` is the number of its entries that the client does not report as trained.
 
-With ``corrections=fast``, copies are *thinned*: the frozen layers of a vision transformer skip half of their patches.
+The setting ``corrections`` can *thin* copies: the frozen layers of a vision transformer then skip some patches.
 """
 
 from __future__ import annotations
@@ -22,12 +22,16 @@ from numpy.typing import NDArray
 from fedbus.agents.core.learning.augment import augment
 from fedbus.agents.core.learning.interfaces import Batch, Copies
 from fedbus.agents.core.learning.task_type import NO_INPUTS, DecodedDataset, TaskType
+from fedbus.agents.core.schemas.corrections import SHORTCUTS
 from fedbus.agents.core.schemas.events import FROM_IMAGES, TaskAssigned
 from fedbus.agents.core.schemas.task_spec import TaskSpec
 from fedbus.artifacts.model_specs import ImageSpec, ModelFacts
 from fedbus.artifacts.pixels import pixel_table, to_pixel_values
 from fedbus.data.errors import UserDatasetError
 from fedbus.data.user_dataset import decode_examples
+
+_IN_RECIPE = {1: "", 2: " thinned", 4: " thinned to a quarter"}
+"""What each thinning adds to the key of cached copies."""
 
 
 class ImageClassification(TaskType):
@@ -67,7 +71,7 @@ class ImageClassification(TaskType):
             return
         if task.seed == FROM_IMAGES and spec.augmentations:
             # Thinned copies are less like their image, so the image is repeated until it has half of the step's weight.
-            times = spec.augmentations if spec.corrections == "fast" else 1
+            times = spec.augmentations if SHORTCUTS[spec.corrections].thinning > 1 else 1
             for index in chosen:
                 copies = self._copies_of(np.ascontiguousarray(examples[index]), spec)
                 targets = np.full(times + spec.augmentations, task.labels[index], np.int64)
@@ -95,10 +99,9 @@ class ImageClassification(TaskType):
             return self.inputs(batch[1:])
 
         recipe = f"{spec.augmentations} {spec.augmentation.model_dump_json()} {image.shape}"
-        are_thinned = spec.corrections == "fast"
-        if are_thinned:
-            recipe += " thinned"
-        return Copies(hashlib.sha256(recipe.encode() + image.tobytes()).digest(), make, are_thinned)
+        thinning = SHORTCUTS[spec.corrections].thinning
+        recipe += _IN_RECIPE[thinning]
+        return Copies(hashlib.sha256(recipe.encode() + image.tobytes()).digest(), make, thinning)
 
 
 TASK_TYPE = ImageClassification

@@ -10,6 +10,7 @@
  */
 import type { ComponentChildren, JSX } from 'preact';
 import { useMemo, useState } from 'preact/hooks';
+import { NOT_PREDICTED } from '../../schemas/generated/constants';
 import type { Ref } from '../../schemas/generated/protocol';
 import { wordFor } from '../../schemas/tokens';
 import { parseTokenizer } from '../../texts/tokenizer';
@@ -75,8 +76,10 @@ export function Gallery(props: Props): JSX.Element {
   const { value } = useTableOrigin('rows' in exhibit ? run : null);
   const origin = value ?? UNKNOWN_ORIGIN;
   const first = SHOWN_FIRST[exhibit.type];
-  const name = (index: number | null): string | null =>
-    index === null ? null : classNameOf(classes, index, exhibit.type);
+  const name = (index: number | null): string | null => {
+    if (index === NOT_PREDICTED) return 'not predicted';
+    return index === null ? null : classNameOf(classes, index, exhibit.type);
+  };
   const shown = labels.slice(0, showsAll ? labels.length : first).map((label, index): Shown => {
     const prediction = predictions?.[index] ?? null;
     let match: Shown['match'] = 'unknown';

@@ -149,7 +149,7 @@ function Comparison({ run, photos }: { run: OpenRun; photos: Photos }): JSX.Elem
 /**
  * One training step: a photo that the base model got wrong, and its augmented copies. `images` contains the original
  * and the first copies, and `copies` is the number of all copies. With `is_thinned`, the run lets a vision transformer
- * skip half the patches of each copy.
+ * skip some patches of each copy.
  */
 function Step({
   photo,
@@ -168,7 +168,7 @@ function Step({
           <ExternalText>{nameOf(label)}</ExternalText>”. So{' '}
           <Link to={{ view: 'user', run: useRunName(), round: 1, user }}>{user}</Link> trained on the photo and {copies}{' '}
           augmented {copies === 1 ? 'copy' : 'copies'} in round 1.
-          {is_thinned && ' To save time, the model may skip half the patches of a copy.'}
+          {is_thinned && ' To save time, the model may skip some patches of a copy.'}
           {images.length <= copies && ` These are the first ${images.length} images.`}
         </p>
       </div>

@@ -37,6 +37,14 @@ export const STEP = 'step';
 export const VISITOR_ROUNDS = 3;
 /** Updates of a visitor in a round, for each example. */
 export const UPDATES_PER_EXAMPLE = 2;
+/** The prediction of an example that the client has skipped. */
+export const NOT_PREDICTED = -1;
+/** What clients may save with each value of the setting `corrections`. */
+export const SHORTCUTS = {
+  exact: { thinning: 1, joins_repetitions: false, skips_unlabelled: false },
+  fast: { thinning: 2, joins_repetitions: true, skips_unlabelled: false },
+  fastest: { thinning: 4, joins_repetitions: true, skips_unlabelled: true },
+};
 /** Most repeated examples in one step. */
 export const MAX_JOINED = 20;
 /** The set of files with the frozen layers of a ViT for the page's own kernels. */

@@ -144,7 +144,8 @@ export const TaskSpec = record({
   control: optional(Ref),
   protection: optional(TaskProtection),
   statistics: withDefault(integer(0), 0),
-  corrections: withDefault(literal('exact', 'fast'), 'exact'),
+  corrections: withDefault(literal('exact', 'fast', 'fastest'), 'exact'),
+  skips_unlabelled: withDefault(flag, false),
   sums: withDefault(integer(0, 4_000_000), 0),
 });
 export type TaskSpec = Checked<typeof TaskSpec>;

@@ -47,7 +47,7 @@ export const SETTING_HELP = {
   'training.learning_rate_decay': 'Multiply the learning rate by this after every round.',
   'training.encoding': 'Encoding of uploaded updates: float32, float16, int8, topk:FRACTION or topk:FRACTION/ROW_LENGTH.',
   'training.time_limit_s': 'Seconds after which a client ends its training with the current step, and uploads what it has trained. A site\'s own code fails instead.',
-  'training.corrections': 'How a ViT trains on misclassified images: exact or fast. With fast, an image weighs as much as all its copies. Clients may then skip half the patches of a copy, and repeat the other images in a single step.',
+  'training.corrections': 'How a ViT trains on misclassified images: exact, fast or fastest. With fast, an image weighs as much as all its copies. Clients may then skip half the patches of a copy, and repeat the other images in a single step. With fastest, they may skip three quarters, and images without a label.',
   'training.stragglers.fraction': 'Fraction of each round\'s users who are slow, and train only some of the epochs.',
   'training.stragglers.drop': 'With stragglers: slow users get no task, as if the server dropped their updates.',
   'asynchronous.buffer': 'Train asynchronously: make a new model from this many updates, without waiting for slow clients.',

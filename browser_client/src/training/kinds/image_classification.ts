@@ -10,7 +10,7 @@
  * labels of both, in this order.
  */
 import { CheckError } from '../../schemas/checks';
-import { FROM_IMAGES } from '../../schemas/generated/constants';
+import { FROM_IMAGES, SHORTCUTS } from '../../schemas/generated/constants';
 import type { Task, TaskSpec } from '../../schemas/generated/protocol';
 import { augment } from '../augment';
 import { crc32 } from '../crc32';
@@ -18,6 +18,10 @@ import type { Batch, OpenKind } from '../kind';
 import { argmax, predictBatchSize } from '../logits';
 import { plainBatches } from '../selection';
 import { type Images, readImages, sliceImages } from '../shards';
+import type { Thinning } from '../vit/encoder';
+
+/** What each thinning adds to the key of cached copies. */
+const IN_RECIPE = { 1: [], 2: ['thinned'], 4: ['thinned to a quarter'] };
 
 /**
  * Open this task type for a model. kind.ts finds the function by its name. `decode` reads the file with a user's
@@ -64,12 +68,12 @@ function* augmentedBatches(
 ): Iterable<Batch> {
   const { augmentations: copyCount, augmentation: limits } = spec;
   const hasFixedCopies = task.seed === FROM_IMAGES;
-  // The setting `corrections: fast` thins the copies, which means that a Vision Transformer skips every second patch.
-  const isThinned = hasFixedCopies && copyCount > 0 && spec.corrections === 'fast';
+  // The setting `corrections` can thin the copies, which means that a Vision Transformer skips some patches.
+  const thinning = hasFixedCopies && copyCount > 0 ? (SHORTCUTS[spec.corrections].thinning as Thinning) : 1;
   // The outputs of the frozen layers for fixed copies are cached under the image and this description.
-  const recipe = JSON.stringify([copyCount, limits, ...(isThinned ? ['thinned'] : [])]);
+  const recipe = JSON.stringify([copyCount, limits, ...IN_RECIPE[thinning]]);
   // Thinned copies are less like their image, so the batch has the image once for each copy: half of the step's weight.
-  const originalCount = isThinned ? copyCount : 1;
+  const originalCount = thinning > 1 ? copyCount : 1;
   for (const index of chosen) {
     yield {
       indices: new Array<number>(originalCount).fill(index),
@@ -80,7 +84,7 @@ function* augmentedBatches(
       },
       generatedCount: copyCount,
       targets: new Array<number>(originalCount + copyCount).fill(task.labels[index]!),
-      ...(hasFixedCopies && { recipe, isThinned, repeated: originalCount - 1 }),
+      ...(hasFixedCopies && { recipe, thinning, repeated: originalCount - 1 }),
     };
   }
   if (!hasFixedCopies || copyCount === 0 || chosen.length === 0) return;

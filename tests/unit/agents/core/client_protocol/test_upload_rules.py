@@ -220,3 +220,17 @@ def test_a_run_without_states_accepts_none() -> None:
 
 def metrics() -> UpdateMetrics:
     return UpdateMetrics.model_validate(VALID)
+
+
+def test_the_fastest_corrections_may_skip_only_predictions_that_nobody_needs() -> None:
+    def check(predictions: tuple[int, ...], held_back: float = 0.0) -> None:
+        training = config().training.model_copy(update={"corrections": "fastest", "epochs": 1})
+        run = config().model_copy(update={"training": training, "held_back": held_back})
+        limits = Expected(config=run, parameters=4, base_model="0" * 64, classes=3, labels=LABELS)
+        check_metrics(UpdateMetrics.model_validate(VALID | {"predictions": predictions}), limits)
+
+    check((0, -1, 0))
+    check((0, 1, 0))
+    for predictions, held_back in [((-1, 1, 0), 0.0), ((0, -2, 0), 0.0), ((0, -1, 0), 0.2)]:
+        with pytest.raises(UpdateRefusedError, match="must be a class"):
+            check(predictions, held_back)

@@ -63,3 +63,18 @@ def test_copies_whose_features_are_known_are_not_made_again(tmp_path: Path) -> N
 def test_a_model_without_frozen_layers_gets_its_inputs_back() -> None:
     engine, inputs = RememberedFeatures(cast(Any, Frozen(has_layers=False)), None), np.ones(2, np.float32)
     assert engine.features(inputs) is engine.features(inputs) is inputs
+
+
+def test_large_examples_are_converted_once_for_each_conversion(tmp_path: Path) -> None:
+    photos = np.ones((3, 128), np.uint8)
+    converted: list[int] = []
+
+    def convert(examples: Tensor) -> Tensor:
+        converted.append(len(examples))
+        return examples[:, :2].astype(np.float32)
+
+    for conversion, examples, count in [(b"a", photos, 1), (b"a", photos, 1), (b"b", photos, 2), (b"a", 2 * photos, 3)]:
+        layers = FrozenLayers(b"layers", (2,), SharedFeatures(tmp_path / "features.sqlite"), conversion)
+        features = RememberedFeatures(cast(Any, Frozen()), layers).of_stored(examples, convert)
+        np.testing.assert_array_equal(features, 2 * examples[:, :2])
+        assert len(converted) == count

@@ -7,7 +7,7 @@ import hashlib
 import numpy as np
 import pytest
 
-from fedbus.agents.core.learning.encodings import encoded_size
+from fedbus.agents.core.learning.encodings import clipped_parts, encode_update, encoded_size
 from fedbus.agents.core.rounds.model_requirements import check_methods
 from fedbus.agents.core.rounds.server_update import in_memory, server_update
 from fedbus.agents.core.rounds.settings import SettingsConflictError
@@ -41,6 +41,19 @@ def random_updates(count, seed=0):
 
 def head(vector):
     return vector[:WEIGHTS].reshape(CLASSES, FEATURES)
+
+
+@pytest.mark.parametrize("encoding", ["topk:0.2/32", "topk:0.9/32", "topk:0.1/7", "topk:0.01", "topk:0.5"])
+def test_sparse_updates_give_the_same_bits_as_with_their_zeros(encoding):
+    strategy = Whitened(classes=CLASSES)
+    stored = strategy.new_accumulator(SIZE)
+    dense = np.zeros((3, SIZE), np.float32)
+    for user, update in enumerate(np.float32(random_updates(3))):
+        (part,) = clipped_parts(encode_update(update, encoding), encoding, SIZE)
+        stored.add(f"u{user}", [part], 1)
+        np.put(dense[user], *part)
+    result = server_update(strategy, "whitened", stored, 1, SIZE, ZEROS, None, in_memory, users=9, learning_rate=1)
+    assert result.model.tobytes() == combined(dense).model.tobytes()
 
 
 def test_two_rounds_compute_the_documented_steps():
