@@ -75,8 +75,8 @@ const sizeOf = (objects: readonly Ref[]): number => objects.reduce((sum, { size 
 
 /** Cached objects by digest. No method throws, because a tab can download any object again. */
 export class ObjectCache {
-  /** For each purpose of `need`, the function that releases its lock. */
-  readonly #release = new Map<string, () => void>();
+  /** For each purpose of `need`, the name of its lock, and the function that releases it. */
+  readonly #held = new Map<string, { readonly name: string; readonly release: () => void }>();
 
   /** `folder` is the URL before the digest, ending in a slash. */
   constructor(
@@ -118,9 +118,11 @@ export class ObjectCache {
    * is a label such as "task".
    */
   need(purpose: string, refs: Iterable<Ref>): void {
-    this.#release.get(purpose)?.();
-    const released = new Promise<void>((resolve) => this.#release.set(purpose, resolve));
     const name = NEEDS + Array.from(refs, ({ sha256 }) => sha256).join();
+    const held = this.#held.get(purpose);
+    if (held?.name === name) return;
+    held?.release();
+    const released = new Promise<void>((release) => this.#held.set(purpose, { name, release }));
     // The lock excludes nobody, and only publishes the digests in its name. All tabs can list the names of locks, and
     // the browser releases those of a tab that closes.
     this.locks.request(name, { mode: 'shared' }, () => released).catch(() => undefined);

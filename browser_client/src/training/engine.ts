@@ -21,7 +21,7 @@ export interface Engine {
   begin(base: Float32Array, learningRate: number): Promise<void>;
   /**
    * Return the input of the trained layers for `count` examples: the activations of the frozen layers in front of them,
-   * or `inputs` itself if there are none. A ViT may look at only one in `thinning` patches.
+   * or `inputs` itself if there are none. A ViT may skip patches, as `thinning` says.
    */
   features(inputs: Float32Array<ArrayBuffer>, count: number, thinning?: Thinning): Promise<Float32Array<ArrayBuffer>>;
   /** Return the model's outputs for the features of `count` examples. */

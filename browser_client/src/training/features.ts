@@ -51,7 +51,7 @@ export class Features {
     const count = indices.length;
     if (layers) {
       // `layers.features` finds cached results by the examples' content, for which it must convert and hash them.
-      // `ofShard` is a faster cache in front of it, whose key is the indices.
+      // `ofShard` is a faster cache in front of it, which goes by their indices.
       const compute = () => layers.features(this.#inputs(indices), count);
       const features = await layers.ofShard(shard, indices.join(), compute);
       this.#keep(features, indices);

@@ -75,10 +75,14 @@ export class TaskRunner {
    * runs.
    */
   async prepare(task: Task): Promise<void> {
-    const missing = userObjects(task).filter(({ sha256 }) => !this.#shards.has(sha256));
+    const missing = this.#notInMemory(task);
     // `need` protects the files from eviction from the cache, until the next call with the same label.
     this.objects.need('next task', [task.spec, ...missing]);
     await Promise.allSettled([this.#rounds.get(task.spec), ...missing.map((ref) => this.objects.get(ref))]);
+  }
+
+  #notInMemory(task: Task): readonly Ref[] {
+    return userObjects(task).filter(({ sha256 }) => !this.#shards.has(sha256));
   }
 
   /** Open the model with this manifest ahead of its first task. A failure is ignored, as in `prepare`. */
@@ -122,7 +126,7 @@ export class TaskRunner {
     let engineReadyAt = started;
 
     // 1. Load the round, and check that the tab may train for it.
-    this.objects.need('task', [task.spec, ...userObjects(task)]);
+    this.objects.need('task', [task.spec, ...this.#notInMemory(task)]);
     const round = await this.#rounds.get(task.spec);
     // All tasks of the round share these: `base` has the parameters to start from, `control` is SCAFFOLD's variate, and
     // `personal` has the positions of the parameters that users keep to themselves.
