@@ -34,7 +34,7 @@ function dot(sums: v128, activations: v128, weights: v128, in32Bits: bool): v128
 /** Convert the sums of a block to float32, and apply the scales of their columns. */
 @inline
 function scaled(sums: v128, scales: v128, in32Bits: bool): v128 {
-  // V8 would build these ones anew for each `extadd_pairwise`.
+  // This adds neighbouring lanes. With `extadd_pairwise`, V8 would build the constant again for each vector.
   const whole = in32Bits ? sums : i32x4.dot_i16x8_s(sums, i16x8.splat(1));
   return f32x4.mul(f32x4.convert_i32x4_s(whole), scales);
 }

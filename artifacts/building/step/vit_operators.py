@@ -45,8 +45,13 @@ def with_faster_operators(nodes: list[NodeProto], constants: _Arrays, outputs: I
 
 def _empty_masks(nodes: list[NodeProto], constants: _Arrays) -> set[str]:
     """Return the names of attention masks that are zero everywhere. transformers makes one for every image."""
-    all_true = {name for name, value in constants.items() if value.dtype == bool and value.all()}
-    zeros = {name for name, value in constants.items() if value.size == 1 and not value.any()}
+    all_true = set()
+    zeros = set()
+    for name, value in constants.items():
+        if value.dtype == bool and value.all():
+            all_true.add(name)
+        elif value.size == 1 and not value.any():
+            zeros.add(name)
     for node in nodes:
         if node.op_type in ("Expand", "Slice"):
             for uniform in (all_true, zeros):

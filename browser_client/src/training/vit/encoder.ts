@@ -27,7 +27,7 @@
  *   `(rows, stride, tiles, inputs, panel, to, toStride)` overwrite their output. With `NO_BIAS`, the first adds to it.
  */
 import { BLOCK, type Kernels, NO_BIAS, PANEL, PANEL_BLOCK, type Products, ROW_BLOCK, TILE } from './kernels';
-import { type Layout, type Linear, MAX_ROWS, roundedUp, type Rows } from './layout';
+import { type Layout, type Linear, MAX_QUERIES, MAX_ROWS, roundedUp, type Rows } from './layout';
 
 /** Work whose parts can run at the same time, after all parts of the stage before it. */
 export interface Stage {
@@ -228,8 +228,8 @@ export class Encoder {
     }
     // Compute softmax(Q Kᵀ / √headWidth) V. `exponentials` leaves out the division of the softmax, and writes the
     // inverse of each row's sum into `factors`. `scaleRows` applies those after the product with V.
-    for (let first = 0; first < queries; first += MAX_ROWS) {
-      const count = Math.min(MAX_ROWS, queries - first);
+    for (let first = 0; first < queries; first += MAX_QUERIES) {
+      const count = Math.min(MAX_QUERIES, queries - first);
       this.#multiplyFloats(rowsFrom(ofHead(shared.queries), first), count, headWidth, keys, tokensPerImage, scores);
       kernels.exponentials(scores.address, count, scores.stride, tokensPerImage, 1 / Math.sqrt(headWidth), factors);
       this.#multiplyFloats(scores, count, tokensPerImage, values, headWidth, mixed);

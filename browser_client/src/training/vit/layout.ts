@@ -19,6 +19,8 @@ import { TIMER_BYTES } from './product_timer';
  * such group, so 64 rows are a tenth slower. Larger groups would leave too few parts for the threads to share.
  */
 export const MAX_ROWS = 200;
+/** Largest number of queries that attend at a time. Their scores stay in the cache. */
+export const MAX_QUERIES = 100;
 /**
  * Bytes of a cache line. Arrays are aligned to it. Rows are padded by one line, so that they map to different cache
  * sets.
@@ -157,9 +159,9 @@ export function planMemory(manifest: Manifest, file: Uint8Array<ArrayBuffer>, th
     // afterwards.
     keys: reserve(roundedUp(tokens, PANEL) * headBytes),
     values: reserve(tokens * headBytes),
-    scores: reserve(FLOAT_BYTES * MAX_ROWS * roundedUp(tokens, PANEL)),
-    factors: reserve(FLOAT_BYTES * MAX_ROWS),
-    mixed: reserve(MAX_ROWS * headBytes),
+    scores: reserve(FLOAT_BYTES * MAX_QUERIES * roundedUp(tokens, PANEL)),
+    factors: reserve(FLOAT_BYTES * MAX_QUERIES),
+    mixed: reserve(MAX_QUERIES * headBytes),
   }));
   // Threads share out the work through atomic counters at this address (threads.ts).
   const counters = reserve(LINE);

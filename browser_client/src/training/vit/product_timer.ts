@@ -7,7 +7,7 @@ import type { Kernels, Products, Variants } from './kernels';
 
 /** Bytes of zeros that `ProductTimer` needs at the start of the memory. */
 export const TIMER_BYTES = 2 ** 14;
-/** Milliseconds of one measurement. Some browsers round their clock to one, and other programs interrupt longer ones. */
+/** Milliseconds of one measurement. Some browsers round their clock to one. Longer ones are often interrupted. */
 const TRIAL_MS = 1;
 /** Measurements of each variant before a pass. On a busy machine, one of them should be undisturbed. */
 const TRIALS = 6;
