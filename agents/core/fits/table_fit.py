@@ -32,7 +32,7 @@ from fedbus.agents.core.fits.newton import Step, newton_step
 from fedbus.agents.core.fits.notes import notes_on, predicted_in_words
 from fedbus.agents.core.fits.owner import Owner
 from fedbus.agents.core.fits.study import Rows, Study
-from fedbus.agents.core.fits.threads import one_thread
+from fedbus.agents.core.learning.threads import one_thread
 from fedbus.agents.core.schemas.fits import MAX_ATTEMPTS, MAX_STEPS, FitName, FitResult
 
 _WORSE = 1 + 1e-6

@@ -27,8 +27,8 @@ import numpy as np
 from numpy.typing import NDArray
 from pydantic import Field
 
-from fedbus.agents.core.fits.threads import one_thread
 from fedbus.agents.core.learning.limits import clip_factor, median_limit
+from fedbus.agents.core.learning.threads import one_thread
 from fedbus.agents.core.strategies.accumulators import StoredUpdates, StoringStrategy
 from fedbus.agents.core.strategies.distances import norm_of, scale_of
 from fedbus.agents.core.strategies.strategy import Step

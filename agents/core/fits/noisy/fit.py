@@ -44,7 +44,7 @@ from fedbus.agents.core.fits.noisy_state import Curvature, Gradient, NoisyState
 from fedbus.agents.core.fits.registry import fit_named
 from fedbus.agents.core.fits.study import Rows, Study
 from fedbus.agents.core.fits.table_fit import TableFit
-from fedbus.agents.core.fits.threads import one_thread
+from fedbus.agents.core.learning.threads import one_thread
 from fedbus.agents.core.privacy.row_budget import cost_of, deviation_for
 from fedbus.agents.core.schemas.fits import MAX_COEFFICIENTS
 from fedbus.agents.core.schemas.run_config import RunConfig

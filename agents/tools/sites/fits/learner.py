@@ -20,8 +20,8 @@ from fedbus.agents.core.fits.model import TableModel, read_model
 from fedbus.agents.core.fits.registry import fit_named
 from fedbus.agents.core.fits.study import Rows, Study, study_of
 from fedbus.agents.core.fits.survival import concordance, predicted_risks
-from fedbus.agents.core.fits.threads import one_thread
 from fedbus.agents.core.learning.task import NO_DELTA
+from fedbus.agents.core.learning.threads import one_thread
 from fedbus.agents.core.schemas.events import UserJoined
 from fedbus.agents.core.schemas.fits import CONCORDANCE, MAX_ROWS_DESCRIPTION_BYTES, CalibrationGroup, FitName
 from fedbus.agents.core.schemas.real_users import Problem, ScoreSums, UserSums

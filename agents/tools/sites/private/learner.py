@@ -22,8 +22,8 @@ from fedbus.agents.core.fits.noisy.fit import state_of
 from fedbus.agents.core.fits.noisy.scores import bounded_scores, scores_in
 from fedbus.agents.core.fits.noisy_plan import ROUNDS
 from fedbus.agents.core.fits.study import study_of
-from fedbus.agents.core.fits.threads import one_thread
 from fedbus.agents.core.learning.task import NO_DELTA, TaskResult
+from fedbus.agents.core.learning.threads import one_thread
 from fedbus.agents.core.privacy.client_rules import statements_in
 from fedbus.agents.core.privacy.masks import blank_metrics
 from fedbus.agents.core.privacy.row_budget import deviation_for

@@ -1,4 +1,4 @@
-"""Keep the matrix products on one thread while a regression is fitted."""
+"""Keep many small matrix products on one thread, as in a regression or a whitened step."""
 
 from __future__ import annotations
 
