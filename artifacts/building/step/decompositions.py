@@ -29,6 +29,10 @@ from fedbus.artifacts.building.step.windows import extract_windows
 
 aten = torch.ops.aten
 _Extents = Sequence[int]
+_MOST_PIXELS_IN_TURN = 4
+"""Largest pooling window whose pixels are visited in turn. Each pixel adds several operators to the graph."""
+_FEWEST_CHANNELS_IN_TURN = 16
+"""Fewest channels for that. A pixel's channels are copied together, and shorter blocks are slow to copy."""
 
 
 def convolution_backward(
@@ -146,6 +150,8 @@ def max_pool_backward(
     positions = gradient.shape[-2:]
     windows_touch = stride == kernel and padding == [0, 0] and dilation == [1, 1]
     if windows_touch and images.shape[-2:] == _tiled_extents(positions, kernel):
+        if size <= _MOST_PIXELS_IN_TURN and images.ndim == 4 and images.shape[1] >= _FEWEST_CHANNELS_IN_TURN:
+            return _max_in_turn_backward(gradient, images, kernel)
         return _max_of_tiles_backward(gradient, images, kernel)
     # Find the maximum of each window again, and give it the window's gradient. A plane is one channel of one image, and
     # `windows` is [values of a window, windows, planes].
@@ -169,6 +175,33 @@ def _adaptive_max_pool_backward(gradient: Tensor, images: Tensor, indices: Tenso
         return NotImplemented
     kernel = [extent // count for extent, count in zip(extents, positions, strict=True)]
     return _max_of_tiles_backward(gradient, images, kernel)
+
+
+def _max_in_turn_backward(gradient: Tensor, images: Tensor, kernel: _Extents) -> Tensor:
+    """Compute the gradient for small windows that tile the image, with few passes through memory.
+
+    Each pixel of a window in turn takes what is left of the window's gradient, if that pixel is a maximum.
+    """
+
+    def by_pixel(values: Tensor) -> Tensor:
+        """Return [pixels, batch * channels]."""
+        return values.reshape(-1, values.shape[2:].numel()).T
+
+    down, across = kernel
+    rows, columns = gradient.shape[2:]
+    numbers = torch.arange(images.shape[2:].numel())
+    # `places` is [pixels of a window, windows], with the number of each pixel in the image.
+    places = numbers.reshape(rows, down, columns, across).permute(1, 3, 0, 2).reshape(down * across, -1)
+    pixels = by_pixel(images)
+    largest = by_pixel(aten.max_pool2d_with_indices(images, kernel, kernel)[0])
+    left = by_pixel(gradient)
+    shares = []
+    for turn in range(down * across - 1):
+        is_largest = pixels.index_select(0, places[turn]) == largest
+        shares.append(left * is_largest.to(gradient.dtype))
+        left = left - shares[-1]
+    image_order = numbers.reshape(down, across, rows, columns).permute(2, 0, 3, 1).flatten()
+    return torch.cat([*shares, left]).index_select(0, image_order).T.reshape(images.shape)
 
 
 def _max_of_tiles_backward(gradient: Tensor, images: Tensor, kernel: _Extents) -> Tensor:

@@ -20,7 +20,6 @@ import numpy as np
 import torch
 from numpy.typing import NDArray
 from torch import Tensor
-from torch.nn.functional import pad
 
 from fedbus.artifacts.building.step.windows import extract_windows
 
@@ -58,22 +57,21 @@ def gradients(gradient: Tensor, images: Tensor, weight: Tensor, padding: Sequenc
         return extract_windows(pixels, size, stride, edges, dilation, tiles).reshape(extent**2, -1)
 
     # 1. Evaluate each tile of the results' gradient at the points. Both gradients need these values.
-    evaluate_tile = _on_both_axes(_powers(side))
     evaluate_kernel = _on_both_axes(_powers(kernel_size))
-    interpolation = _on_both_axes(np.linalg.inv(_powers(_WINDOW)))
-    tile_values = (evaluate_tile @ windows(gradient, side, (0, 0))).reshape(points, -1, outputs)
+    interpolation = np.linalg.inv(_powers(_WINDOW))
+    tile_values = _transformed(windows(gradient, side, (0, 0)), _powers(side)).reshape(points, -1, outputs)
 
     # 2. The gradient of the weight: at each point, multiply the tiles' values by the transformed windows of the images,
     # and sum over all tiles. The products are [points, channels, outputs].
     inputs = windows(images, _WINDOW, padding).reshape(points, -1, channels).transpose(1, 2).reshape(points, -1)
-    products = torch.bmm((interpolation.T @ inputs).reshape(points, channels, -1), tile_values)
+    products = torch.bmm(_transformed(inputs, interpolation.T).reshape(points, channels, -1), tile_values)
     weight_gradient = (evaluate_kernel.T @ products.reshape(points, -1)).reshape(kernel_size**2, channels, outputs)
 
     # 3. The gradient of the images: multiply the tiles' values by the kernel's, interpolate each window, and add up the
-    # windows where they overlap. `pad` adds the row of zeros that `_overlaps` uses for missing windows.
+    # windows where they overlap. `_overlaps` uses the zeros for missing windows.
     kernels = (evaluate_kernel @ weight.reshape(-1, kernel_size**2).T).reshape(points, outputs, channels)
-    in_windows = pad(interpolation, (0, 0, 0, 1)) @ torch.bmm(tile_values, kernels).reshape(points, -1)
-    in_windows = in_windows.reshape((points + 1) * prod(tiles), -1)
+    in_windows = _transformed(torch.bmm(tile_values, kernels).reshape(points, -1), interpolation, zero_rows=1)
+    in_windows = in_windows.reshape((points + _WINDOW) * prod(tiles), -1)
     overlaps = _overlaps(images.shape[2:], padding, tiles, side)
     # Each term is [pixels, n * channels], with what one of its windows contributes to each pixel.
     first, *others = (in_windows.index_select(0, rows) for rows in overlaps)
@@ -113,6 +111,18 @@ def _powers(count: int) -> NDArray[np.float64]:
     The last row is for infinity, where the value of a polynomial is defined as its leading coefficient.
     """
     return np.vstack([np.vander(_POINTS, count, increasing=True), np.eye(count)[-1]])
+
+
+def _transformed(squares: Tensor, matrix: NDArray[np.floating], zero_rows: int = 0) -> Tensor:
+    """Apply a matrix to the rows and then the columns of squares [pixels, n], and append rows of zeros to each.
+
+    This takes fewer multiplications than one product with the result of `_on_both_axes`.
+    """
+    extent = matrix.shape[1]
+    for_each_row = torch.tensor([matrix.tolist()] * extent)
+    rows = torch.bmm(for_each_row, squares.reshape(extent, extent, -1))
+    with_zeros = np.pad(matrix, ((0, zero_rows), (0, 0)))
+    return torch.tensor(with_zeros.tolist()) @ rows.reshape(extent, -1)
 
 
 def _on_both_axes(matrix: NDArray[np.floating]) -> Tensor:

@@ -110,17 +110,19 @@ def test_gradients_of_convolutions_are_those_of_torch(
     ("kernel", "stride", "padding", "ceiling"),
     [
         ((2, 3), (2, 3), (0, 0), False),
+        ((1, 4), (1, 4), (0, 0), False),
         ((5, 2), (5, 2), (0, 0), False),
         ((3, 3), (2, 2), (1, 1), False),
         ((3, 2), (2, 2), (0, 1), True),
     ],
 )
+@pytest.mark.parametrize("shape", [(2, 3, 12, 12), (2, 16, 12, 8)])
 def test_gradients_of_pooling_are_those_of_torch(
-    kernel: tuple[int, int], stride: tuple[int, int], padding: tuple[int, int], ceiling: bool
+    kernel: tuple[int, int], stride: tuple[int, int], padding: tuple[int, int], ceiling: bool, shape: tuple[int, ...]
 ) -> None:
     torch.manual_seed(0)
     # With few distinct values, many windows have several maxima. The gradient goes to the first.
-    images = torch.randint(0, 4, (2, 3, 12, 12)).float()
+    images = torch.randint(0, 4, shape).float()
     largest, indices = aten.max_pool2d_with_indices(images, kernel, stride, padding, (1, 1), ceiling)
     arguments = (torch.randn_like(largest), images, kernel, stride, padding)
     expected = aten.max_pool2d_with_indices_backward(*arguments, (1, 1), ceiling, indices)
