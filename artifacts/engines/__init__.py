@@ -1,7 +1,7 @@
 """Run and train the models in an artifact folder with onnxruntime. No module here needs torch.
 
-``step`` works with any onnxruntime package, and ``many_users`` is its version for simulations. This module finds
-out which of onnxruntime's packages, its *builds*, are installed.
+``step`` works with any onnxruntime package. ``many_users`` is its version for simulations, and ``separate_step`` that
+for millions of trained values. This module finds out which of onnxruntime's packages, its *builds*, are installed.
 """
 
 from __future__ import annotations

@@ -20,6 +20,7 @@ from typing import Any
 import numpy as np
 import onnx
 
+from fedbus.artifacts.engines.blocked_convolutions import with_blocked_convolutions
 from fedbus.artifacts.engines.graph_builder import GraphBuilder
 from fedbus.artifacts.engines.separate_parameters import part_names, separate_parameters
 from fedbus.artifacts.engines.static_graph import Array, Node, NotBatchableError, Shape, StaticGraph, with_batch_size
@@ -73,11 +74,13 @@ def step_for(step: onnx.ModelProto, batch: int, *, many: bool) -> FixedStep:
     if separated := separate_parameters(graph):
         graph, sizes = separated
         outputs = [LOSS, *part_names(NEW_PARAMETERS, len(sizes))]
-        graph = replace(graph, nodes=tuple(needed_nodes(graph.nodes, outputs)))
     user_inputs = set()
     if many:
         # The parts of a divided vector have names such as "parameters.0".
         user_inputs = {name for name in graph.inputs if name.split(".")[0] in USER_INPUTS}
+    else:
+        graph = with_blocked_convolutions(graph)
+    graph = replace(graph, nodes=tuple(needed_nodes(graph.nodes, outputs)))
     return FixedStep(batch_users(graph, user_inputs, outputs), sizes)
 
 

@@ -56,14 +56,16 @@ class GraphBuilder:
     def add_all(
         self, kind: str, inputs: Sequence[str], attributes: Mapping[str, Any] | None, outputs: int
     ) -> tuple[str, ...]:
-        """Add a node, and return the names of its outputs."""
+        """Add a node, and return the names of its outputs. `kind` may begin with a domain and a dot."""
         attributes = dict(sorted((attributes or {}).items()))
         key = (kind, tuple(inputs), repr(attributes), outputs)
         if key not in self._output_names:
             first = f"{kind}_{len(self._nodes)}"
             names = (first, *(f"{first}_{index}" for index in range(1, outputs)))
+            domain, _, operator = kind.rpartition(".")
             # onnxruntime derives the names of fused nodes from these, and they have to be unique.
-            self._nodes.append(helper.make_node(kind, list(inputs), list(names), name=names[0], **attributes))
+            node = helper.make_node(operator, list(inputs), list(names), name=first, domain=domain, **attributes)
+            self._nodes.append(node)
             self._output_names[key] = names
         return self._output_names[key]
 
@@ -104,7 +106,9 @@ class GraphBuilder:
         arguments = [helper.make_tensor_value_info(name, TensorProto.FLOAT, shape) for name, shape in inputs.items()]
         results = [helper.make_tensor_value_info(name, TensorProto.FLOAT, None) for name in outputs]
         graph = helper.make_graph(nodes, "step", arguments, results, [*constants, *weights])
+        other_domains = sorted({node.domain for node in nodes} - {""})
+        opsets = [helper.make_opsetid("", self._opset), *(helper.make_opsetid(domain, 1) for domain in other_domains)]
         model: onnx.ModelProto = helper.make_model(
-            graph, opset_imports=[helper.make_opsetid("", self._opset)], ir_version=IR_VERSION, producer_name="fedbus"
+            graph, opset_imports=opsets, ir_version=IR_VERSION, producer_name="fedbus"
         )
         return model

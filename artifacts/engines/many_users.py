@@ -281,7 +281,7 @@ class ManyUsersEngine:
         """Derive and open the graph for this batch size. Return None if the ordinary engine must be used instead."""
         try:
             if self._model is None:
-                self._model = self._read_model()
+                self._model = read_step(self._files, most_weights=_MOST_WEIGHTS)
             step = step_for(self._model, batch, many=many)
             return _Session(InferenceSession(step.model.SerializeToString(), self._single.options), step.sizes)
         except NotBatchableError:
@@ -291,18 +291,19 @@ class ManyUsersEngine:
             log.warning("users are trained with the slower step, because onnxruntime rejects the faster one: %s", error)
             return None
 
-    def _read_model(self) -> onnx.ModelProto:
-        """Return the training step with its weights.
 
-        Raises:
-            NotBatchableError: the weights are so large that each session should not have its own copy.
-        """
-        with beside_weights(self._files) as paths:
-            model: onnx.ModelProto = onnx.load(paths["step"], load_external_data=False)
-            if sum(prod(tensor.dims) for tensor in model.graph.initializer) > _MOST_WEIGHTS:
-                raise NotBatchableError("the model is too large")
-            load_external_data_for_model(model, str(Path(paths["step"]).parent))
-        return model
+def read_step(files: Mapping[str, Path], *, most_weights: int) -> onnx.ModelProto:
+    """Return the training step with its frozen weights.
+
+    Raises:
+        NotBatchableError: it has more than `most_weights` values, of which each session would need its own copy.
+    """
+    with beside_weights(files) as paths:
+        model: onnx.ModelProto = onnx.load(paths["step"], load_external_data=False)
+        if sum(prod(tensor.dims) for tensor in model.graph.initializer) > most_weights:
+            raise NotBatchableError("the model is too large")
+        load_external_data_for_model(model, str(Path(paths["step"]).parent))
+    return model
 
 
 def _names(vector: str, sizes: Sequence[int]) -> tuple[str, ...]:

@@ -8,7 +8,7 @@ constant.
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Any
 
 import numpy as np
@@ -23,6 +23,8 @@ Array = NDArray[Any]
 Shape = tuple[int, ...]
 _FOLDED_VALUES = 1 << 18
 """Compute constants up to this number of values when the graph is read. onnxruntime folds larger ones itself."""
+_USUAL_BATCH = 16
+"""The batch size whose shapes guide the rewriting of a graph for any size. With 1, batches could pass for scalars."""
 
 
 class NotBatchableError(Exception):
@@ -93,13 +95,29 @@ def with_batch_size(model: onnx.ModelProto, batch: int, outputs: Sequence[str]) 
         if name not in shapes:
             raise NotBatchableError(f"the shape of {name} is not known for a batch of {batch} examples")
     return StaticGraph(
-        tuple(Node(node.op_type, tuple(node.input), tuple(node.output), attributes_of(node)) for node in nodes),
+        _plain_nodes(nodes),
         tuple(graph_input.name for graph_input in model.graph.input),
         shapes,
         constants,
         weights,
         next(entry.version for entry in model.opset_import if not entry.domain),
     )
+
+
+def with_any_batch_size(model: onnx.ModelProto, outputs: Sequence[str]) -> StaticGraph:
+    """Return the nodes that compute `outputs` for any batch, with the shapes and constants of a usual one.
+
+    Every constant that depends on the batch size is also the result of a node, which takes precedence.
+
+    Raises:
+        NotBatchableError: as `with_batch_size`.
+    """
+    usual = with_batch_size(model, _USUAL_BATCH, outputs)
+    return replace(usual, nodes=_plain_nodes(needed_nodes(model.graph.node, outputs)))
+
+
+def _plain_nodes(nodes: Sequence[NodeProto]) -> tuple[Node, ...]:
+    return tuple(Node(node.op_type, tuple(node.input), tuple(node.output), attributes_of(node)) for node in nodes)
 
 
 def _output_names(nodes: Sequence[NodeProto]) -> list[str]:
