@@ -34,8 +34,8 @@ RETRY_PAUSE_S = 0.1
 """Seconds before an interrupted download resumes. The pause doubles with each attempt that receives nothing."""
 INLINE_BYTES = 1 << 18
 """Up to this size, reading and hashing takes less time than starting a thread for it."""
-IN_MEMORY_BYTES = 1 << 20
-"""Size up to which downloaded objects are also kept in memory."""
+IN_MEMORY_BYTES = 8 << 20
+"""Size up to which downloaded objects are also kept in memory, so that each task need not read its model again."""
 MEMORY_LIMIT_BYTES = 64 << 20
 """Maximum total size of the objects in memory."""
 MAX_FOLDER_BYTES = 4 << 30

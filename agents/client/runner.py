@@ -15,7 +15,6 @@ import contextlib
 import logging
 import random
 import time
-from collections.abc import Sequence
 from dataclasses import asdict, dataclass
 
 import websockets
@@ -143,6 +142,7 @@ class Client:
         self._held: dict[str, Work] = {}
         """Tasks by lease, which is the id under which the gateway gave the task to this client."""
         self._to_train: asyncio.Queue[Work] = asyncio.Queue()
+        self._to_prepare: asyncio.Queue[Work] = asyncio.Queue()
         self._outbox: asyncio.Queue[Frozen] = asyncio.Queue()
         self._requested = 0
         """Tasks that the client has asked for and not received yet."""
@@ -169,7 +169,7 @@ class Client:
                 versions of client and gateway do not match.
         """
         try:
-            async with background(self._train()):
+            async with background(self._train()), background(self._prepare()):
                 await self._stay_connected()
         finally:
             # A thread that still trains then ends at its next progress report.
@@ -297,6 +297,7 @@ class Client:
                 work = Work(message)
                 self._held[message.lease] = work
                 self._to_train.put_nowait(work)
+                self._to_prepare.put_nowait(work)
             case UploadOffset() | UploadAccepted() | UploadRejected():
                 # A running upload waits for these replies: the byte at which to continue, and the final verdict.
                 self._uploader.receive(message)
@@ -342,7 +343,7 @@ class Client:
         self._request_tasks()
 
     async def _train(self) -> None:
-        """Train one task after the other, and download the objects of the next ones meanwhile."""
+        """Train one task after the other."""
         while True:
             work = await self._to_train.get()
             if work.revoked:
@@ -358,7 +359,7 @@ class Client:
             # The lower limit keeps the average above 0. With such short tasks, the client already wants ``MAX_SLOTS``.
             took_s = max(time.monotonic() - began, AHEAD_S / MAX_SLOTS)
             self._task_s += (took_s - self._task_s) * LATEST_TASK_WEIGHT
-            self._upload_soon()
+            self._upload_soon(work)
             self._request_tasks()
 
     def _return_task(self, assignment: Assignment, error: FedbusError) -> None:
@@ -379,9 +380,11 @@ class Client:
     def _log_refusal(self, run: str, reason: str) -> None:
         log.warning("%s %s: %s", REFUSED_RUN, run, reason)
 
-    def _upload_soon(self) -> None:
+    def _upload_soon(self, work: Work) -> None:
         """Upload finished updates at once if no task waits for its training, else after at most ``BATCH_S`` seconds."""
-        if self._to_train.empty():
+        # Large updates travel one by one, so collecting them would only delay the end of the round.
+        is_large = work.finished is not None and len(work.finished.data) > self._chunk_bytes
+        if is_large or self._to_train.empty():
             self._upload_now()
         elif self._uploading_at is None:
             self._uploading_at = asyncio.get_running_loop().call_later(BATCH_S, self._upload_now)
@@ -408,19 +411,17 @@ class Client:
         # The first report of the training can take minutes. The gateway must know earlier that the task has begun.
         progress(TaskProgress("predict", images_seen=0))
         work.prepared = True
-        following = [other for other in self._held.values() if not other.prepared]
-        downloading = background(self._prepare(following)) if following else contextlib.nullcontext()
-        async with downloading:
-            try:
-                work.finished = await self._trainer.run(work.assignment.task, progress)
-            finally:
-                self._latest = None
+        try:
+            work.finished = await self._trainer.run(work.assignment.task, progress)
+        finally:
+            self._latest = None
         crash_point("client.trained")
 
-    async def _prepare(self, works: Sequence[Work]) -> None:
-        """Download the objects that these tasks will need."""
-        for work in works:
-            if not work.revoked:
+    async def _prepare(self) -> None:
+        """Download the objects of each task that waits for its turn, as soon as it arrives."""
+        while True:
+            work = await self._to_prepare.get()
+            if not work.revoked and not work.prepared:
                 work.prepared = True
                 with contextlib.suppress(FedbusError):
                     # An error here occurs again when the task is trained. Only then is it reported.

@@ -188,7 +188,7 @@ class EngineTrainer(_BaseTrainer):
         content = await self._objects.get(spec.base_model)
         if len(content) % _FLOAT32_BYTES:
             raise MalformedObjectError(f"the base model has {len(content)} bytes, not whole float32 values")
-        base = np.frombuffer(content, "<f4").astype(np.float32)
+        base = np.frombuffer(content, "<f4").astype(np.float32, copy=False)
         vectors = await self._vectors(task, spec, manifest) if spec.keeps_user_state else NO_VECTORS
         client_metrics = {"platform": PLATFORM, "fetch_s": time.monotonic() - began}
         limit_s = math.inf if spec.time_limit_s is None else spec.time_limit_s

@@ -150,7 +150,7 @@ class Uploader:
                 reported_at = time.monotonic()
                 await socket.send(_progress(lease, finished).model_dump_json())
             while sent < size and sent - acknowledged < CHUNK_WINDOW * chunk_bytes:
-                await socket.send(encode_chunk(number, sent, finished.data[sent : sent + chunk_bytes]))
+                await socket.send(encode_chunk(number, sent, memoryview(finished.data)[sent : sent + chunk_bytes]))
                 sent = min(size, sent + chunk_bytes)
                 crash_point("client.chunk_sent")
             if sent >= size and not committed:

@@ -171,4 +171,4 @@ def parse_chunk(frame: bytes) -> tuple[int, int, memoryview]:
 
 def encode_chunk(upload: int, offset: int, data: bytes | memoryview) -> bytes:
     """Return the binary frame for ``data`` at ``offset`` of an upload."""
-    return CHUNK_HEADER.pack(upload, offset) + bytes(data)
+    return CHUNK_HEADER.pack(upload, offset) + data

@@ -130,6 +130,21 @@ async def test_a_client_does_one_task_after_another(gateway: Gateway) -> None:
     assert {event.engine for event in found} == {"scripted"}
 
 
+async def test_a_client_downloads_for_a_task_that_arrives_while_it_trains(gateway: Gateway) -> None:
+    prepared: asyncio.Queue[str] = asyncio.Queue()
+
+    class PreparingTrainer(ScriptedTrainer):
+        async def prepare(self, task: TaskAssigned) -> None:
+            prepared.put_nowait(task.user)
+
+    trainer = PreparingTrainer()
+    await gateway.assign("u0")
+    async with asyncio.timeout(20), background(Client(Address(gateway.url), "native", trainer).run()):
+        await trainer.started.wait()
+        await gateway.assign("u1")
+        assert await prepared.get() == "u1"
+
+
 async def test_a_client_reports_that_it_begins_a_task_and_that_a_long_upload_advances(
     gateway: Gateway, monkeypatch: pytest.MonkeyPatch
 ) -> None:
