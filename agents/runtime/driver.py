@@ -310,7 +310,7 @@ def without_waiting(work: Coroutine[Any, Any, T]) -> T:
 def _mapped_arrays() -> Iterator[NewArray]:
     """Yield a function that creates a float32 array of zeros.
 
-    Arrays above 4 MiB are memory-mapped files, which are deleted at the end of the block.
+    Arrays above 8 MiB are memory-mapped files, which are deleted at the end of the block.
     """
     # Imported here, because a replay needs no NATS client.
     from fedbus.bus.objects.reader import IN_MEMORY_BYTES

@@ -29,6 +29,7 @@ from fedbus.agents.runtime.storage import storage_problem
 from fedbus.bus.broker.settings import BusSettings
 from fedbus.bus.client import Bus
 from fedbus.bus.errors import BrokerUnavailableError, FedbusError
+from fedbus.bus.process.garbage import keep_freed_memory
 from fedbus.bus.process.logs import configure
 from fedbus.bus.process.tasks import EXIT_TIMEOUT_S, background, set_by_signals
 from fedbus.bus.process.temporary_folders import remove_left_behind
@@ -85,6 +86,7 @@ def main(role: str, body: Body) -> None:
         check_crash_points()
         # Delete the temporary folders of processes that have ended.
         remove_left_behind()
+        keep_freed_memory()
         asyncio.run(run_agent(role, body, load_settings=BrokerDiscovery(role).load_settings, gone_s=EXIT_TIMEOUT_S))
     except FedbusError as error:
         _fail(error)

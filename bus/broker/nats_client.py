@@ -22,6 +22,9 @@ from fedbus.bus.broker.nats_errors import TlsMissingError
 T = TypeVar("T")
 BEST_EFFORT_S = 0.4
 """Seconds for a call that should not delay the end of a program."""
+_READ_BYTES = 1 << 20
+"""Most received bytes that are parsed at a time. With nats-py's 32 KiB, the buffers for an object's chunk would be
+resized and copied many times."""
 _HEADER = re.compile(rb"(?m)^([!-9;-~]+)[ \t]*:[ \t]*([^\r\n]*)")
 """A line "name: value" of a message's headers. A name consists of printable ASCII characters except the colon."""
 
@@ -83,6 +86,8 @@ class NatsClient(Client):
         await super()._connect_to_server(s)
         transport: Any = self._transport
         transport.writelines = lambda lines: transport.write(b"".join(lines))
+        read = transport.read
+        transport.read = lambda size: read(max(size, _READ_BYTES))
 
     async def _process_info(self, info: dict[str, Any], initial_connection: bool = False) -> None:
         """Send the login only over TLS if one of the addresses begins with ``tls://``, also when reconnecting.

@@ -26,8 +26,8 @@ from fedbus.bus.objects.bucket import MEDIA_TYPE, Bucket, Claim, Meta
 from fedbus.bus.process.files import replacing
 from fedbus.bus.schemas.values import Ref, RefWithin
 
-IN_MEMORY_BYTES = 4 << 20
-"""Bytes up to which ``ObjectReader.local`` keeps an object in memory."""
+IN_MEMORY_BYTES = 8 << 20
+"""Bytes up to which ``ObjectReader.local`` keeps an object in memory. A file needs new pages each time."""
 _BATCH_CHUNKS = 16
 """Chunks that are requested at a time."""
 CHUNKS_PER_THREAD = 8
