@@ -113,7 +113,12 @@ def with_any_batch_size(model: onnx.ModelProto, outputs: Sequence[str]) -> Stati
         NotBatchableError: as `with_batch_size`.
     """
     usual = with_batch_size(model, _USUAL_BATCH, outputs)
-    return replace(usual, nodes=_plain_nodes(needed_nodes(model.graph.node, outputs)))
+    operators = []
+    for node in needed_nodes(model.graph.node, outputs):
+        is_known = node.op_type == "Constant" and node.output[0] in usual.constants
+        if not is_known:
+            operators.append(node)
+    return replace(usual, nodes=_plain_nodes(operators))
 
 
 def _plain_nodes(nodes: Sequence[NodeProto]) -> tuple[Node, ...]:
