@@ -36,6 +36,7 @@ NOT_QUICK = (
     # These tests need torch.
     "tests/unit/agents/core/learning/test_run_tasks.py",
     "tests/unit/agents/core/rounds/test_running_statistics.py",
+    "tests/unit/agents/labeller/test_convnext.py",
     "tests/unit/agents/labeller/test_forward_pass.py",
     "tests/unit/agents/labeller/test_model_provider.py",
     "tests/unit/agents/tools/cli/test_artifacts.py",

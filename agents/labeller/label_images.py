@@ -146,6 +146,6 @@ def why_unlabelled(spec: LabellingSpec, settings: LabellerSettings) -> str:
     if spec.provider != "model":
         return ""
     return (
-        f"{spec.model} labels only what it is at least {100 * settings.min_probability:g}% sure of; "
+        f"{spec.model} labels only what it is at least {100 * settings.min_probability_of(spec.model):g}% sure of; "
         "FEDBUS_LABELLER_MIN_PROBABILITY=0 labels all"
     )

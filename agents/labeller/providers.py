@@ -213,7 +213,7 @@ async def model_labeller(
         check_provider(spec.provider, settings, model=spec.model)
         from fedbus.agents.labeller.image_classifier import ImageClassifier
 
-        return ImageClassifier(spec.model, classes, settings.min_probability)
+        return ImageClassifier(spec.model, classes, settings.min_probability_of(spec.model))
 
     # Loading takes long. In a thread, it does not block the agent's heartbeats.
     classifier = await asyncio.to_thread(load)

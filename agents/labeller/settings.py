@@ -12,10 +12,12 @@ from pydantic import BeforeValidator, Field, SecretStr, ValidationError, WrapVal
 from pydantic_settings import BaseSettings, NoDecode, SettingsConfigDict
 
 from fedbus.agents.core.labels.errors import ApiAddressError, ApiKeyMissingError, ApiKeyUnusableError
-from fedbus.agents.core.schemas.run_config import EXAMPLE_MODEL
+from fedbus.agents.core.schemas.run_config import CONVNEXT, EXAMPLE_MODEL
 from fedbus.agents.runtime.machine import cache_folder
 from fedbus.bus.process.logs import without_login
 
+CONVNEXT_MIN_PROBABILITY = 0.6
+"""Below this, ConvNeXt-tiny spoils as many right predictions of ViT-base as it corrects wrong ones."""
 OTHER_LABELLER = (
     " where you start fedbus up, fedbus demo or fedbus agent labeller, or use a labeller without a key: "
     f"--labeller model:{EXAMPLE_MODEL}"
@@ -89,7 +91,8 @@ class LabellerSettings(BaseSettings):
     )
     min_probability: Annotated[float, Field(ge=0, lt=1), WrapValidator(_probability)] = Field(
         default=0.4,
-        description="probability that an image classifier must give its best class; other images get no label",
+        description="probability that an image classifier must give its best class; other images get no label. "
+        f"The default for ConvNeXt-tiny is {CONVNEXT_MIN_PROBABILITY}",
     )
     openai_api_key: SecretStr | None = Field(
         default=None,
@@ -101,6 +104,12 @@ class LabellerSettings(BaseSettings):
         validation_alias="OPENAI_BASE_URL",
         description="address of the API. Requests to this machine never use a proxy",
     )
+
+    def min_probability_of(self, model: str) -> float:
+        """Return the probability below which this image classifier gives no label."""
+        if model == CONVNEXT and "min_probability" not in self.model_fields_set:
+            return CONVNEXT_MIN_PROBABILITY
+        return self.min_probability
 
     def base_url(self) -> str | None:
         """Return the address of the API, or None for OpenAI's own.

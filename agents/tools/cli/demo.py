@@ -81,7 +81,7 @@ _REMOTE_LABELLER = "openai"
     without=["sources.sites"],
     strategy={"default_text": "fedavg, or one that forgets less for the sample and for a head that knows ImageNet"},
     encoding={"default_text": f"float32, or {ENCODING} in rows of the head with the strategy whitened"},
-    corrections={"default_text": "exact, or fast for a ViT with the strategy whitened"},
+    corrections={"default_text": "exact, or fast or fastest for a ViT with the strategy whitened"},
 )
 def demo(
     clients: Annotated[

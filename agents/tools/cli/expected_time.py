@@ -10,6 +10,7 @@ import timeit
 
 import numpy as np
 
+from fedbus.agents.core.schemas.corrections import SHORTCUTS
 from fedbus.agents.core.schemas.run_config import RunConfig, noun_for_examples
 from fedbus.agents.core.views.pace import about
 from fedbus.agents.runtime.engines import open_engine
@@ -22,13 +23,15 @@ from fedbus.data.dataset import HELD_OUT, load_dataset
 # These are rough values from fine-tuning a ViT on photos.
 WRONG_SHARE = 0.25
 """Share of the examples that the model gets wrong. Only these get augmented copies."""
+LABELLED_SHARE = 0.6
+"""Share of the photos to which an image classifier gives a label."""
 BROWSER_FACTOR = 4.0
 """The time of a browser for frozen layers, as a multiple of a native client's."""
-KERNELS_FACTOR = 0.9
+KERNELS_FACTOR = 0.8
 """Replaces ``BROWSER_FACTOR`` for a ViT, for which fedbus has its own WebAssembly kernels."""
-LABEL_S = 0.13
-"""Seconds in which a core labels an image with ResNet-50."""
-TASK_S = 0.1
+LABEL_S = 0.1
+"""Seconds in which a core labels an image with ConvNeXt-tiny or ResNet-50."""
+TASK_S = 0.03
 """Seconds of a task whose features are cached."""
 SHORTEST_S = 60.0
 """Shorter runs need no estimate."""
@@ -55,14 +58,13 @@ def expected_time(config: RunConfig, sources: RunSources, mix: ClientMix, *, lab
         example_s *= KERNELS_FACTOR if VIT_PREFIX in manifest.files else BROWSER_FACTOR
 
     count = min(config.users * config.images_per_user, len(load_dataset(sources.users, verify=False)))
-    copies = WRONG_SHARE * steps.augmentations
-    if config.training.corrections == "fast":
-        # In this mode, clients skip half the patches of each augmented copy.
-        copies /= 2
+    originals = LABELLED_SHARE if config.skips_unlabelled else 1
+    # Clients may skip patches of each augmented copy, which saves time in proportion.
+    copies = originals * WRONG_SHARE * steps.augmentations / SHORTCUTS[config.training.corrections].thinning
     # A native client uses one core, and a browser can use all.
     busy_cores = min(cores, mix.native + cores * mix.browser)
     # In round 1, the examples of the selected users and their copies all pass through the frozen layers.
-    first_s = count * config.fraction * (1 + copies) * example_s / busy_cores
+    first_s = count * config.fraction * (originals + copies) * example_s / busy_cores
 
     held_out = len(load_dataset(sources.users.parent / HELD_OUT, verify=False)) if labels_held_out else 0
     labels_s = 0.0

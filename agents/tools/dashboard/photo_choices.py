@@ -13,7 +13,7 @@ import re
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 
-from fedbus.agents.core.schemas.run_config import EXAMPLE_MODEL
+from fedbus.agents.core.schemas.run_config import CONVNEXT, EXAMPLE_MODEL
 from fedbus.agents.runtime.run_control.data_summary import SMALL_MODEL, PhotoChoices
 from fedbus.agents.runtime.run_control.pretrained_artifacts import DEFAULT_MODEL
 from fedbus.artifacts.options import FEW_PHOTOS_MODEL
@@ -37,7 +37,7 @@ def choose(classes: Sequence[str], chosen: Mapping[str, str]) -> PhotoChoices:
     Raises:
         QuestionError: a choice is impossible.
     """
-    labellers: tuple[str, ...] = (f"{_CLASSIFIER}{EXAMPLE_MODEL}", "openai")
+    labellers: tuple[str, ...] = (f"{_CLASSIFIER}{EXAMPLE_MODEL}", f"{_CLASSIFIER}{CONVNEXT}", "openai")
     models: tuple[str, ...] = (DEFAULT_MODEL,)
     if classes:
         labellers = (TRUTH, *labellers)

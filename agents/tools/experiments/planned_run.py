@@ -220,7 +220,7 @@ def _labels_of(config: RunConfig) -> object:
         case "model":
             folder = Path(config.labelling.model)
             files = {path.name: cached_sha256_of(path) for path in sorted(folder.glob("*")) if path.is_file()}
-            return {"files": files, "min_probability": LabellerSettings().min_probability}
+            return {"files": files, "min_probability": LabellerSettings().min_probability_of(config.labelling.model)}
     return None
 
 

@@ -15,6 +15,8 @@ from typing import NamedTuple, TypeVar
 from fedbus.agents.core.rounds.protected_settings import PROTECTION
 from fedbus.agents.core.schemas import fields
 from fedbus.agents.core.schemas.draft import Draft, SettingField
+from fedbus.agents.core.schemas.name_value import parse_settings
+from fedbus.agents.core.schemas.run_config import CONVNEXT
 from fedbus.agents.core.schemas.setting_list import all_settings
 from fedbus.agents.core.schemas.setting_tables import nested
 from fedbus.agents.core.strategies.fedavg import Anchored
@@ -25,6 +27,9 @@ from fedbus.artifacts.manifest import VIT_PREFIX, load_manifest
 Text = TypeVar("Text", bound=str)
 ENCODING = "topk:0.04"
 """Sends the 4 % of an update that change most. A user changes few of ImageNet's classes (docs/examples/vit.md)."""
+LESS_WHITENING = "damping=1"
+"""The setting of ``Whitened`` for the labels of ConvNeXt-tiny. Few of them differ from the predictions, so the model
+can follow them more closely without forgetting more (docs/examples/vit.md)."""
 
 
 class Recommendation(NamedTuple):
@@ -37,6 +42,8 @@ class Recommendation(NamedTuple):
     @property
     def draft(self) -> Draft:
         """The recommended setting, to add to those of a run."""
+        if self.path == fields.STRATEGY_SETTINGS.path:
+            return fields.STRATEGY_SETTINGS.to(parse_settings([self.value], self.path))
         return Draft(nested({self.path: self.value}))
 
     def sentence(self, subject: str) -> str:
@@ -80,6 +87,16 @@ def recommended_settings(chosen: Draft, users: Path, artifacts: Path) -> list[Re
         # Clients that train only on misclassified images add augmented copies of them, unless that is turned off.
         has_copies = chosen.written(fields.AUGMENTED_COPIES) != 0 and chosen.get(fields.TRAIN_ON) != "all"
         has_frozen_vit_layers = VIT_PREFIX in manifest.files
-        if has_copies and has_frozen_vit_layers:
+        if has_copies and has_frozen_vit_layers and _labels_with_convnext(chosen):
+            # These two were chosen with this labeller. Runs with the others keep their released settings.
+            recommend(fields.CORRECTIONS, "fastest", "skips photos without a label, and 3 of 4 patches of each copy")
+            if not chosen.is_on(fields.STRATEGY_SETTINGS):
+                found.append(Recommendation(fields.STRATEGY_SETTINGS.path, LESS_WHITENING, "learns more of the labels"))
+        elif has_copies and has_frozen_vit_layers:
             recommend(fields.CORRECTIONS, "fast", "skips half the patches of each copy")
     return found
+
+
+def _labels_with_convnext(chosen: Draft) -> bool:
+    """Return whether the labeller is that of the main job, in either of the two ways to write it."""
+    return chosen.written(fields.LABELLER) == f"model:{CONVNEXT}" or chosen.get(fields.LABEL_MODEL) == CONVNEXT

@@ -49,6 +49,7 @@ const VALUES: Readonly<Record<string, Readonly<Record<string, string>>>> = {
   labeller: {
     truth: "the folders' names",
     'model:microsoft/resnet-50': 'microsoft/resnet-50',
+    'model:timm/convnext_tiny.fb_in22k_ft_in1k': 'ConvNeXt-tiny, more accurate',
     openai: 'OpenAI API',
   },
 };

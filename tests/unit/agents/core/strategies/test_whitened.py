@@ -12,6 +12,7 @@ from fedbus.agents.core.rounds.model_requirements import check_methods
 from fedbus.agents.core.rounds.server_update import in_memory, server_update
 from fedbus.agents.core.rounds.settings import SettingsConflictError
 from fedbus.agents.core.schemas.draft import Draft
+from fedbus.agents.core.schemas.run_config import CONVNEXT
 from fedbus.agents.core.schemas.setting_tables import nested, tables_merged
 from fedbus.agents.core.strategies import stored_updates
 from fedbus.agents.core.strategies.fedavg import FedAvg
@@ -152,6 +153,22 @@ def test_the_demo_adds_small_updates_and_cheap_copies_unless_told_otherwise(tmp_
     (tmp_path / MANIFEST_NAME).write_text(manifest.model_dump_json())
     chosen = nested({path: value for path, value, _ in recommended_settings(Draft(given), tmp_path, tmp_path)})
     assert tables_merged(given, chosen).get("training") == training
+
+
+@pytest.mark.parametrize("labelling", [{"provider": f"model:{CONVNEXT}"}, {"provider": "model", "model": CONVNEXT}])
+def test_the_labeller_of_the_main_job_brings_its_settings_unless_others_are_chosen(tmp_path, labelling):
+    manifest = with_head(1000, 768)
+    manifest.files[VIT_PREFIX] = manifest.files["step"]
+    (tmp_path / MANIFEST_NAME).write_text(manifest.model_dump_json())
+
+    def completed(**given):
+        draft = Draft({"labelling": labelling, **given})
+        return draft.changed(*(advice.draft for advice in recommended_settings(draft, tmp_path, tmp_path))).as_tables()
+
+    assert completed()["training"]["corrections"] == "fastest"
+    assert completed()["strategy_settings"] == {"damping": 1}
+    assert completed(strategy_settings={"damping": 0.1})["strategy_settings"] == {"damping": 0.1}
+    assert "strategy_settings" not in completed(strategy="median")
 
 
 def test_the_demo_records_all_updates_of_the_main_job():
