@@ -1,14 +1,15 @@
 """Measure what users' photos teach a ViT-base: ``python -m benchmarks.scenario``.
 
 Another vision model labels the photos, and simulated users train where prediction and label differ. Each seed holds out
-other photos. The first run computes the frozen layers for all photos and their copies, which takes up to half an hour
-on two cores. Later runs with any settings take a minute.
+other things. The benchmark scores the last model of each run, so the held-out photos choose nothing. It prints:
 
-The benchmark prints the share of photos whose prediction agrees with the label: of the users' own photos, and of the
-held-out ones. "Lost" are the photos that the base model predicted right, and the newest model predicts wrong.
-The labeller gives no label if it is unsure. The last column also counts these photos, with its best guess.
+- the *agreement* with the labeller, on the photos that have a label;
+- the *true accuracy*, on all photos of the things that have a class in ImageNet.
 
-The settings of ``whitened`` were chosen on the photos of the seeds 0 and 1. The default photos here have the seed 3.
+The yardstick is the same head, fine-tuned on the pooled photos. The first run labels all photos and computes their
+frozen layers, which takes about twenty minutes on two cores. Later runs find both in the cache.
+
+All settings were chosen on the photos of ``--series 1``, with other splits.
 """
 
 from __future__ import annotations
@@ -18,132 +19,151 @@ import asyncio
 import shutil
 import tempfile
 import tomllib
+from collections.abc import Iterator, Mapping
 from pathlib import Path
-from typing import Any, NamedTuple
+from typing import Any
 
 import numpy as np
 from numpy.typing import NDArray
+from PIL import Image
+from rich.console import Console
+from rich.table import Table
+from scipy.special import softmax
 
 import fedbus
+from benchmarks.common import write
+from benchmarks.scenario.judge import GROUPS, OWN, Judge, Labels
 from benchmarks.scenario.photos import example_photos
-from fedbus.agents.core.learning.task_types import open_task_type
-from fedbus.agents.core.schemas.run_config import EXAMPLE_MODEL, LabellingSpec
+from fedbus.agents.core.schemas.name_value import parse_settings
+from fedbus.agents.core.schemas.run_config import CONVNEXT, EXAMPLE_MODEL, LabellingSpec
 from fedbus.agents.core.schemas.setting_tables import Settings, tables_merged
-from fedbus.agents.evaluator.scoring import HeldOutScorer
+from fedbus.agents.labeller.convnext import ConvNext, float32_graph
 from fedbus.agents.labeller.label_images import label_dataset
 from fedbus.agents.labeller.settings import LabellerSettings
-from fedbus.agents.runtime.engines import choose, open_remembering
 from fedbus.agents.runtime.run_control.data_preparation import prepare_data
-from fedbus.agents.runtime.run_control.pretrained_artifacts import DEFAULT_MODEL, build_pretrained
-from fedbus.agents.tools.starting.recommended import ENCODING
-from fedbus.artifacts.manifest import artifact_paths, load_manifest
-from fedbus.data.dataset import HELD_OUT, USERS, load_dataset
+from fedbus.agents.runtime.run_control.pretrained_artifacts import DEFAULT_MODEL, LEARNING_RATE, build_pretrained
+from fedbus.agents.tools.starting.recommended import ENCODING, LESS_WHITENING
+from fedbus.data.dataset import HELD_OUT, USERS
 from fedbus.data.preparing.options import Preparation
 
-LABELLING = LabellingSpec(provider="model", model=EXAMPLE_MODEL)
-HELD_OUT_SHARE = 0.2
-_ROWS = f"{ENCODING}/768"
-_DEMO = {"encoding": _ROWS, "corrections": "fast"}
+POOLED_EPOCHS = 10
+"""As many passes over the photos as the federated runs have rounds."""
+POOLED_BATCH = 32
+COMPARED_LABELS = 300
+"""Photos that the labeller also labels in float32."""
+
+_TRAINING = {"encoding": f"{ENCODING}/768", "corrections": "fastest"}
+_WHITENED = {"strategy": "whitened", "training": _TRAINING}
+_DEMO = {**_WHITENED, "strategy_settings": parse_settings([LESS_WHITENING], "the demo")}
 _UNCHANGED = {"flip": False, "shift": 0, "brightness": 0, "contrast": 0, "per_image": True}
 _UPRIGHT = {"cos": [1 << 16], "sin": [0], "inverse_scale": [1 << 16]}
+# A copy that equals its photo does not change the step. With `augmentations` 0, no agreeing photos would be repeated.
+_NO_COPIES = {"corrections": "exact", "augmentations": 1, "augmentation": _UNCHANGED | _UPRIGHT}
 VARIANTS: dict[str, dict[str, Any]] = {
-    "demo": {"training": _DEMO},
-    "float32": {"training": {"corrections": "fast"}},
-    "single-values": {"training": {**_DEMO, "encoding": ENCODING}},
-    "exact": {},
-    "fedavg": {"strategy": "fedavg"},
-    # A copy that equals its photo does not change the step. With `augmentations` 0, no right photos would be repeated.
-    "no-copies": {"training": {"encoding": _ROWS, "augmentations": 1, "augmentation": _UNCHANGED | _UPRIGHT}},
-    "no-repetition": {"training": {"encoding": _ROWS, "augmentations": 0}},
+    "demo": _DEMO,
+    "fast": tables_merged(_DEMO, {"training": {"corrections": "fast"}}),
+    "default-damping": _WHITENED,
+    "fedavg": {"training": _TRAINING},
+    "no-copies": tables_merged(_DEMO, {"training": _NO_COPIES}),
+    "resnet": _WHITENED,
 }
-"""The compared settings. The strategy is ``whitened`` unless they name one."""
+"""The compared settings."""
+LABELLERS = dict.fromkeys(VARIANTS, CONVNEXT) | {"resnet": EXAMPLE_MODEL}
+"""The model that labels for each variant."""
+Head = NDArray[np.float32]
 
 
-class Agreement(NamedTuple):
-    """The shares of right predictions of two models, and the share of the first one's that the second has lost."""
-
-    before: float
-    after: float
-    lost: float
-
-    def __str__(self) -> str:
-        return f"{self.before:.1%} → {self.after:.1%}, lost {self.lost:.1%}"
-
-
-class Judge:
-    """Labels the photos of the dataset in the folder ``data``, and predicts them. The frozen layers run only once."""
-
-    def __init__(self, artifacts: Path, data: Path, settings: LabellerSettings) -> None:
-        asyncio.run(label_dataset(data, LABELLING, settings, drop_unlabelled=True))
-        manifest = load_manifest(artifacts, verify=False)
-        dataset = load_dataset(data)
-        paths = artifact_paths(manifest, artifacts)
-        kind = open_task_type(manifest.kind, manifest.model)
-        engine = open_remembering(manifest, paths, choice=choose(offered=manifest.offered), threads=2)
-        classes = manifest.model.classes
-        self._scorer = HeldOutScorer(engine, kind, dataset.examples, dataset.labels, classes=classes)
-        self._labels = dataset.labels
-
-    def compare(self, base: bytes, newest: bytes) -> Agreement:
-        """Return the agreement of the models with these parameters, and how many right predictions were lost."""
-        before = self._is_right(base)
-        after = self._is_right(newest)
-        return Agreement(before.mean(), after.mean(), (before & ~after).sum() / before.sum())
-
-    def _is_right(self, parameters: bytes) -> NDArray[np.bool_]:
-        outputs = asyncio.run(self._scorer.outputs(np.frombuffer(parameters, "<f4").astype(np.float32)))
-        return np.asarray(outputs.argmax(1) == self._labels)
-
-
-def measure(settings: Settings, judges: dict[str, Judge]) -> list[Agreement]:
-    """Simulate one run, and return the verdict of each judge on its newest model."""
-    run = fedbus.simulate({"labelling": LABELLING.model_dump(), "strategy": "whitened", **settings})
-    view = run.view
-    objects = run._bus.objects.contents
-    newest = view.rounds[max(view.rounds)].rules.published
-    assert view.started is not None
+def federated_head(settings: Settings) -> Head:
+    """Simulate one run, and return its last model."""
+    run = fedbus.simulate(settings)
+    newest = run.view.rounds[max(run.view.rounds)].rules.published
     assert newest is not None
-    models = objects[view.started.base_model.sha256], objects[newest.model.sha256]
-    return [judge.compare(*models) for judge in judges.values()]
+    return np.frombuffer(run._bus.objects.contents[newest.model.sha256], np.float32)
+
+
+def pooled_head(judge: Judge, labels: Labels, seed: int) -> Head:
+    """Fine-tune the head with SGD on all labelled photos of the users, as if one machine had them."""
+    labelled = np.flatnonzero(labels.is_sure & (judge.groups == OWN))
+    random = np.random.default_rng(seed)
+    judge.engine.begin(judge.base, LEARNING_RATE)
+    for _ in range(POOLED_EPOCHS):
+        for batch in np.array_split(random.permutation(labelled), len(labelled) // POOLED_BATCH):
+            judge.engine.train_step(judge.features[batch], labels.classes[batch])
+    return judge.engine.parameters()
+
+
+def compare_models(
+    judge: Judge, labeller: str, runs: Mapping[str, Settings], data: Path, seed: int
+) -> Iterator[tuple[str, list[float]]]:
+    """Yield the names and figures of a labeller, the base model, the pooled head, and the runs with these labels."""
+    labelling = LabellingSpec(provider="model", model=labeller)
+    labels = judge.labels(labelling)
+    print(f"seed {seed}: {labeller} labels {labels.is_sure.mean():.1%} of the photos", flush=True)
+    yield "labeller's best guess", judge.figures(labels.classes, labels)
+    yield "base model", judge.figures(judge.predictions(judge.base), labels)
+    yield "pooled", judge.figures(judge.predictions(pooled_head(judge, labels, seed)), labels)
+    with tempfile.TemporaryDirectory(prefix="fedbus-bench-") as folder:
+        # Labelling removes the held-out photos without a label, so each labeller gets a copy.
+        copy = shutil.copytree(data, Path(folder, "data"))
+        asyncio.run(label_dataset(copy / HELD_OUT, labelling, LabellerSettings(), drop_unlabelled=True))
+        sources = {"data": copy / USERS, "artifacts": build_pretrained(DEFAULT_MODEL)}
+        for name, settings in runs.items():
+            head = federated_head({**settings, "labelling": labelling.model_dump(), "sources": sources, "seed": seed})
+            yield name, judge.figures(judge.predictions(head), labels)
+
+
+def compare_labeller_with_float32(judge: Judge) -> None:
+    """Print how often ConvNeXt-tiny in int8 has the same best class as in float32, and the same label or none."""
+    chosen = np.random.default_rng(0).permutation(len(judge.images))[:COMPARED_LABELS]
+    labels = judge.labels(LabellingSpec(provider="model", model=CONVNEXT))
+    logits = ConvNext(float32_graph()).logits([Image.fromarray(image) for image in judge.images[chosen]])
+    is_sure = softmax(logits, axis=1).max(axis=1) >= LabellerSettings().min_probability_of(CONVNEXT)
+    same_class = logits.argmax(axis=1) == labels.classes[chosen]
+    same_label = (is_sure == labels.is_sure[chosen]) & (same_class | ~is_sure)
+    print(f"int8 and float32 on {len(chosen)} photos: same class {same_class.sum()}, same label {same_label.sum()}")
+
+
+def _percentages(figures: list[float]) -> list[str]:
+    return [f"{100 * figure:.1f}" for figure in figures]
+
+
+def _print_means(labeller: str, figures_by_model: Mapping[str, list[list[float]]]) -> None:
+    columns = [f"{measure}: {group}" for measure in ("agrees", "true") for group in GROUPS]
+    table = Table("mean, %", *columns, title=f"labels of {labeller}")
+    for name, of_seeds in figures_by_model.items():
+        table.add_row(name, *_percentages(np.mean(of_seeds, axis=0)))
+    Console().print(table)
 
 
 def main() -> None:
     """Measure each variant with several seeds, and print the means."""
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("--photos", type=Path, help="folder of photos; default: 2,500 made from Debian's packages")
+    parser.add_argument("--series", type=int, default=0, help="which example photos; make scenario has those of 0")
     parser.add_argument("--seeds", type=int, default=3)
     parser.add_argument("--rounds", type=int, default=10)
     parser.add_argument("--variants", nargs="+", choices=VARIANTS, default=list(VARIANTS))
     parser.add_argument("--set", nargs="*", default=[], metavar="NAME=VALUE", help="settings such as training.epochs=2")
     arguments = parser.parse_args()
-    photos = arguments.photos or example_photos(seed=3)
-    artifacts = build_pretrained(DEFAULT_MODEL, report=print, stage=print)
+    artifacts = build_pretrained(DEFAULT_MODEL, report=print)
     chosen = {"rounds": arguments.rounds, **tomllib.loads("\n".join(arguments.set))}
-    results: dict[str, list[list[Agreement]]] = {name: [] for name in arguments.variants}
+    runs_by_labeller: dict[str, dict[str, Settings]] = {}
+    for name in arguments.variants:
+        runs_by_labeller.setdefault(LABELLERS[name], {})[name] = tables_merged(VARIANTS[name], chosen)
+    results: dict[str, dict[str, list[list[float]]]] = {labeller: {} for labeller in runs_by_labeller}
     for seed in range(arguments.seeds):
         with tempfile.TemporaryDirectory(prefix="fedbus-bench-") as temporary:
             data = Path(temporary, "data")
-            copy = Path(temporary, "copy")
-            prepare_data(Preparation(photos, data, model=artifacts, held_out=HELD_OUT_SHARE, seed=seed))
-            # A judge removes the photos without a label. Users keep theirs.
-            shutil.copytree(data, copy)
-            judges = {
-                "own": Judge(artifacts, copy / USERS, LabellerSettings()),
-                "held out": Judge(artifacts, data / HELD_OUT, LabellerSettings()),
-                "held out, with the unsure ones": Judge(
-                    artifacts, copy / HELD_OUT, LabellerSettings(min_probability=0)
-                ),
-            }
-            sources = {"data": data / USERS, "artifacts": artifacts}
-            print(f"seed {seed}", *judges, sep=" | ", flush=True)
-            for name, runs in results.items():
-                runs.append(
-                    measure({**tables_merged(VARIANTS[name], chosen), "seed": seed, "sources": sources}, judges)
-                )
-                print(f"  {name}", *runs[-1], sep=" | ", flush=True)
-    print("means")
-    for name, runs in results.items():
-        print(f"  {name}", *(Agreement(*means) for means in np.mean(runs, axis=0)), sep=" | ")
+            prepare_data(Preparation(example_photos(seed=seed, series=arguments.series), data, model=artifacts))
+            print(f"seed {seed}: computing the frozen layers ...", flush=True)
+            judge = Judge(artifacts, data)
+            for labeller, runs in runs_by_labeller.items():
+                for name, figures in compare_models(judge, labeller, runs, data, seed):
+                    print(f"  {name:<22}", *_percentages(figures), flush=True)
+                    results[labeller].setdefault(name, []).append(figures)
+    for labeller, figures_by_model in results.items():
+        _print_means(labeller, figures_by_model)
+    write("scenario", results)
+    compare_labeller_with_float32(judge)
 
 
 if __name__ == "__main__":
