@@ -60,7 +60,7 @@ def thinned_prefix(prefix: Path, images: ImageSpec, thinning: int = 2) -> bytes:
             new_constants[node.input[1]] = shape
             del node.attribute[:]
         elif node.op_type == "Softmax" and makers[node.input[0]].op_type == "Add":
-            # Bypass the attention mask of earlier builds. It is sized for all tokens, and masks nothing in an image.
+            # Bypass the attention mask. It is sized for all tokens, and masks nothing in an image.
             add_mask = makers[node.input[0]]
             node.input[0] = add_mask.input[0]
     nodes.insert(start, helper.make_node("Gather", [tokens, "thinned.kept"], ["thinned.tokens"], axis=1))

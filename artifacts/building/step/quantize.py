@@ -16,7 +16,6 @@ from numpy.typing import NDArray
 from onnx import TensorProto, numpy_helper
 from onnx.helper import make_node
 
-from fedbus.artifacts.building.step.vit_operators import is_vit, with_faster_operators
 from fedbus.artifacts.graphs import attributes_of, replace_all
 from fedbus.artifacts.manifest import ReducedAs
 
@@ -60,15 +59,13 @@ def write_quantized(exact: Path, path: Path, stored: ReducedAs) -> None:
     "int8" also quantizes both factors of products with a weight matrix. onnxruntime recognises them by their operators
     DequantizeLinear and multiplies bytes. Each column of the matrix has its own scale. Each row of activations gets its
     scale at runtime, so an example does not depend on the others in its batch. Large tables of embeddings become bytes
-    too, with a scale for each row. A Vision Transformer also gets faster operators between its products.
+    too, with a scale for each row.
     """
     model = onnx.load(exact, load_external_data=False)
     graph = model.graph
     constants = {tensor.name: _values_of(tensor, exact.parent) for tensor in graph.initializer}
     nodes = list(graph.node)
     if stored == "int8":
-        if is_vit(constants):
-            nodes = with_faster_operators(nodes, constants, [output.name for output in graph.output])
         nodes = _convert_tables(_convert_to_int8(nodes, constants), constants)
     used = _inputs(nodes)
     constants = {name: value for name, value in constants.items() if name in used}

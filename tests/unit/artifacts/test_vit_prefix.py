@@ -6,13 +6,11 @@ from pathlib import Path
 from typing import Any
 
 import numpy as np
-import onnx
 import pytest
 import torch
 from safetensors.torch import load_file
 
 from fedbus.artifacts.building.step.vit import features_of, from_panels, to_panels, write_vit
-from fedbus.artifacts.building.step.vit_operators import with_faster_operators
 from fedbus.artifacts.engines.sessions import InferenceSession
 from fedbus.artifacts.engines.step import StepEngine
 from fedbus.artifacts.engines.thinned import thinned_prefix
@@ -63,27 +61,6 @@ def test_only_layers_that_the_kernels_compute_get_a_file(folder: Path, tmp_path:
     model, pixels = small_vit(), torch.from_numpy(PIXELS)
     write_vit(tmp_path, model.config.to_dict() | change, pixels, model.vit(pixels).last_hidden_state[:, 0])
     assert (tmp_path / "vit_prefix.safetensors").exists() == (not change)
-
-
-def test_the_int8_graph_has_the_faster_operators_and_the_features_of_torch(folder: Path) -> None:
-    manifest = load_manifest(folder)
-    paths = artifact_paths(manifest, folder)
-    operators = [node.op_type for node in onnx.load(paths["prefix"]).graph.node]
-    norms = [name.removesuffix("Normalization") for name in operators if name.endswith("Normalization")]
-    # Released clients thin the tokens before the first layer norm.
-    assert norms == ["Layer", "Instance", "Instance", "Instance", "Layer"]
-    assert "Where" not in operators
-    assert error_of(StepEngine(manifest, paths).features(PIXELS), thinning=1) < 0.04
-
-
-@pytest.mark.parametrize("sees_all", [False, True])
-def test_only_a_mask_that_hides_nothing_is_dropped(sees_all: bool) -> None:
-    nodes = [
-        onnx.helper.make_node("Where", ["visible", "zero", "least"], ["mask"]),
-        onnx.helper.make_node("Add", ["scores", "mask"], ["masked"]),
-    ]
-    constants = {"visible": np.array([True, sees_all]), "zero": np.zeros(())}
-    assert (with_faster_operators(nodes, constants, ["masked"]) != nodes) == sees_all
 
 
 def test_the_native_engine_skips_the_black_squares_of_a_chessboard(folder: Path) -> None:
