@@ -60,7 +60,7 @@ def default_artifacts(mode: str) -> Path:
 def measure(name: str, directory: Path, inputs: NDArray[np.float32], threads: int) -> None:
     """Convert the backbone of float32 artifacts to float16 and int8, and report size, speed and differences."""
     # Imported here, because it needs the packages for building artifacts.
-    from fedbus.artifacts.building.step.quantize import write_quantized
+    from fedbus.artifacts.quantize import write_quantized
 
     manifest = load_manifest(directory)
     paths = artifact_paths(manifest, directory)

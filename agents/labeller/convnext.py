@@ -20,8 +20,8 @@ from transformers.utils import cached_file
 from fedbus.agents.core.schemas.run_config import CONVNEXT, EXAMPLE_MODEL
 from fedbus.agents.labeller.convnext_graph import PIXELS, convnext_graph
 from fedbus.agents.runtime.machine import cache_folder
-from fedbus.artifacts.building.step.quantize import write_quantized
 from fedbus.artifacts.engines.sessions import InferenceSession, session_options
+from fedbus.artifacts.quantize import write_quantized
 from fedbus.artifacts.sources.hub import fetch_json, loading
 from fedbus.bus.process.files import write_atomically
 from fedbus.bus.process.temporary_folders import temporary_folder

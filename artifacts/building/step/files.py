@@ -44,7 +44,6 @@ from fedbus.artifacts.building.folder import path_of
 from fedbus.artifacts.building.losses import Loss
 from fedbus.artifacts.building.step.loops import LOOP, write_scan
 from fedbus.artifacts.building.step.model_parts import SplitModel
-from fedbus.artifacts.building.step.quantize import write_quantized
 from fedbus.artifacts.building.step.rewriting import mutates
 from fedbus.artifacts.building.step.trace import (
     Traced,
@@ -58,6 +57,7 @@ from fedbus.artifacts.graph_names import exported_name
 from fedbus.artifacts.graphs import IR_VERSION
 from fedbus.artifacts.manifest import StepSpec
 from fedbus.artifacts.options import STATE_ROWS, BuildOptions
+from fedbus.artifacts.quantize import write_quantized
 
 OPSET = 20
 # The model's frozen tensors are stored in the ONNX file up to this size, and larger ones in the weights file.

@@ -10,9 +10,8 @@ import pytest
 import torch
 from numpy.typing import NDArray
 
+from fedbus.artifacts import quantize
 from fedbus.artifacts.building.build import build_artifacts
-from fedbus.artifacts.building.step import quantize
-from fedbus.artifacts.building.step.quantize import quantize_columns, write_quantized
 from fedbus.artifacts.building.step.reduced_check import REDUCED_TOLERANCE, compare_reduced
 from fedbus.artifacts.engines.sessions import InferenceSession, ort
 from fedbus.artifacts.engines.step import StepEngine
@@ -21,6 +20,7 @@ from fedbus.artifacts.exported.inference import inference_model
 from fedbus.artifacts.graph_names import INPUTS
 from fedbus.artifacts.manifest import ORT_TRAINING, STEP, ArtifactManifest, ReducedAs, artifact_paths, load_manifest
 from fedbus.artifacts.options import BuildOptions
+from fedbus.artifacts.quantize import quantize_columns, write_quantized
 from fedbus.artifacts.sources.declared_model import Model, Text, Vectors
 from fedbus.artifacts.weights import read_weights, whole_model_roles
 from tests.conftest import BuiltOnce
