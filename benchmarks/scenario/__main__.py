@@ -34,7 +34,6 @@ import fedbus
 from benchmarks.common import write
 from benchmarks.scenario.judge import GROUPS, OWN, Judge, Labels
 from benchmarks.scenario.photos import example_photos
-from fedbus.agents.core.schemas.name_value import parse_settings
 from fedbus.agents.core.schemas.run_config import CONVNEXT, EXAMPLE_MODEL, LabellingSpec
 from fedbus.agents.core.schemas.setting_tables import Settings, tables_merged
 from fedbus.agents.labeller.convnext import ConvNext, float32_graph
@@ -42,7 +41,7 @@ from fedbus.agents.labeller.label_images import label_dataset
 from fedbus.agents.labeller.settings import LabellerSettings
 from fedbus.agents.runtime.run_control.data_preparation import prepare_data
 from fedbus.agents.runtime.run_control.pretrained_artifacts import DEFAULT_MODEL, LEARNING_RATE, build_pretrained
-from fedbus.agents.tools.starting.recommended import ENCODING, LESS_WHITENING
+from fedbus.agents.tools.starting.recommended import ENCODING
 from fedbus.data.dataset import HELD_OUT, USERS
 from fedbus.data.preparing.options import Preparation
 
@@ -54,7 +53,7 @@ COMPARED_LABELS = 300
 
 _TRAINING = {"encoding": f"{ENCODING}/768", "corrections": "fastest"}
 _WHITENED = {"strategy": "whitened", "training": _TRAINING}
-_DEMO = {**_WHITENED, "strategy_settings": parse_settings([LESS_WHITENING], "the demo")}
+_DEMO = {"training": {**_TRAINING, "learning_rate_decay": 1.0}}
 _UNCHANGED = {"flip": False, "shift": 0, "brightness": 0, "contrast": 0, "per_image": True}
 _UPRIGHT = {"cos": [1 << 16], "sin": [0], "inverse_scale": [1 << 16]}
 # A copy that equals its photo does not change the step. With `augmentations` 0, no agreeing photos would be repeated.
@@ -62,8 +61,8 @@ _NO_COPIES = {"corrections": "exact", "augmentations": 1, "augmentation": _UNCHA
 VARIANTS: dict[str, dict[str, Any]] = {
     "demo": _DEMO,
     "fast": tables_merged(_DEMO, {"training": {"corrections": "fast"}}),
-    "default-damping": _WHITENED,
-    "fedavg": {"training": _TRAINING},
+    "whitened": _WHITENED,
+    "decay": {"training": _TRAINING},
     "no-copies": tables_merged(_DEMO, {"training": _NO_COPIES}),
     "resnet": _WHITENED,
 }
@@ -99,7 +98,7 @@ def compare_models(
     labelling = LabellingSpec(provider="model", model=labeller)
     labels = judge.labels(labelling)
     print(f"seed {seed}: {labeller} labels {labels.is_sure.mean():.1%} of the photos", flush=True)
-    yield "labeller's best guess", judge.figures(labels.classes, labels)
+    yield "labeller", judge.figures(labels.classes, labels)
     yield "base model", judge.figures(judge.predictions(judge.base), labels)
     yield "pooled", judge.figures(judge.predictions(pooled_head(judge, labels, seed)), labels)
     with tempfile.TemporaryDirectory(prefix="fedbus-bench-") as folder:

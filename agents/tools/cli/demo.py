@@ -80,8 +80,8 @@ _REMOTE_LABELLER = "openai"
 @with_settings(
     without=["sources.sites"],
     strategy={"default_text": "fedavg, or one that forgets less for the sample and for a head that knows ImageNet"},
-    encoding={"default_text": f"float32, or {ENCODING} in rows of the head with the strategy whitened"},
-    corrections={"default_text": "exact, or fast or fastest for a ViT with the strategy whitened"},
+    encoding={"default_text": f"float32, or {ENCODING} in rows of a head that knows ImageNet"},
+    corrections={"default_text": "exact, or fast or fastest for a ViT that knows ImageNet"},
 )
 def demo(
     clients: Annotated[

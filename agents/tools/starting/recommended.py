@@ -15,11 +15,10 @@ from typing import NamedTuple, TypeVar
 from fedbus.agents.core.rounds.protected_settings import PROTECTION
 from fedbus.agents.core.schemas import fields
 from fedbus.agents.core.schemas.draft import Draft, SettingField
-from fedbus.agents.core.schemas.name_value import parse_settings
 from fedbus.agents.core.schemas.run_config import CONVNEXT
 from fedbus.agents.core.schemas.setting_list import all_settings
 from fedbus.agents.core.schemas.setting_tables import nested
-from fedbus.agents.core.strategies.fedavg import Anchored
+from fedbus.agents.core.strategies.fedavg import Anchored, FedAvg
 from fedbus.agents.core.strategies.whitened import Whitened
 from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS, is_sample
 from fedbus.artifacts.manifest import VIT_PREFIX, load_manifest
@@ -27,9 +26,6 @@ from fedbus.artifacts.manifest import VIT_PREFIX, load_manifest
 Text = TypeVar("Text", bound=str)
 ENCODING = "topk:0.04"
 """Sends the 4 % of an update that change most. A user changes few of ImageNet's classes (docs/examples/vit.md)."""
-LESS_WHITENING = "damping=1"
-"""The setting of ``Whitened`` for the labels of ConvNeXt-tiny. Few of them differ from the predictions, so the model
-can follow them more closely without forgetting more (docs/examples/vit.md)."""
 
 
 class Recommendation(NamedTuple):
@@ -42,9 +38,8 @@ class Recommendation(NamedTuple):
     @property
     def draft(self) -> Draft:
         """The recommended setting, to add to those of a run."""
-        if self.path == fields.STRATEGY_SETTINGS.path:
-            return fields.STRATEGY_SETTINGS.to(parse_settings([self.value], self.path))
-        return Draft(nested({self.path: self.value}))
+        is_number = all_settings()[self.path].value_type is float
+        return Draft(nested({self.path: float(self.value) if is_number else self.value}))
 
     def sentence(self, subject: str) -> str:
         """Return the note that a subject, such as "the demo", follows the recommendation."""
@@ -71,13 +66,21 @@ def recommended_settings(chosen: Draft, users: Path, artifacts: Path) -> list[Re
         strategy = Anchored.NAME
     found = []
 
-    def recommend(field: SettingField[Text], value: Text, benefit: str) -> None:
+    def recommend(field: SettingField[Text] | SettingField[float], value: Text, benefit: str) -> None:
         if field not in chosen:
             found.append(Recommendation(field.path, value, benefit))
 
-    recommend(fields.STRATEGY, strategy, "forgets less than fedavg")
+    corrects_head = strategy == Whitened.NAME
+    # ConvNeXt-tiny gives few wrong labels, so plain averaging forgets little, and learns more (docs/examples/vit.md).
+    has_good_labels = corrects_head and _labels_with_convnext(chosen)
+    if has_good_labels:
+        strategy = FedAvg.NAME
+    else:
+        recommend(fields.STRATEGY, strategy, "forgets less than fedavg")
     is_overruled = fields.STRATEGY in chosen and chosen.get(fields.STRATEGY) != strategy
-    if strategy == Whitened.NAME and not is_overruled:
+    if corrects_head and not is_overruled:
+        if has_good_labels:
+            recommend(fields.LEARNING_RATE_DECAY, "1", "learns more of the labels")
         manifest = load_manifest(artifacts, verify=False)
         # With "/ROW_LENGTH", the encoding keeps or drops all weights of a class together. A partly sent row would no
         # longer point in the directions of the user's features, and whitening would magnify that error.
@@ -87,12 +90,10 @@ def recommended_settings(chosen: Draft, users: Path, artifacts: Path) -> list[Re
         # Clients that train only on misclassified images add augmented copies of them, unless that is turned off.
         has_copies = chosen.written(fields.AUGMENTED_COPIES) != 0 and chosen.get(fields.TRAIN_ON) != "all"
         has_frozen_vit_layers = VIT_PREFIX in manifest.files
-        if has_copies and has_frozen_vit_layers and _labels_with_convnext(chosen):
-            # These two were chosen with this labeller. Runs with the others keep their released settings.
+        can_skip_patches = has_copies and has_frozen_vit_layers
+        if can_skip_patches and has_good_labels:
             recommend(fields.CORRECTIONS, "fastest", "skips photos without a label, and 3 of 4 patches of each copy")
-            if not chosen.is_on(fields.STRATEGY_SETTINGS):
-                found.append(Recommendation(fields.STRATEGY_SETTINGS.path, LESS_WHITENING, "learns more of the labels"))
-        elif has_copies and has_frozen_vit_layers:
+        elif can_skip_patches:
             recommend(fields.CORRECTIONS, "fast", "skips half the patches of each copy")
     return found
 

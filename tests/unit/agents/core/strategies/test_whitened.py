@@ -165,10 +165,10 @@ def test_the_labeller_of_the_main_job_brings_its_settings_unless_others_are_chos
         draft = Draft({"labelling": labelling, **given})
         return draft.changed(*(advice.draft for advice in recommended_settings(draft, tmp_path, tmp_path))).as_tables()
 
-    assert completed()["training"]["corrections"] == "fastest"
-    assert completed()["strategy_settings"] == {"damping": 1}
-    assert completed(strategy_settings={"damping": 0.1})["strategy_settings"] == {"damping": 0.1}
-    assert "strategy_settings" not in completed(strategy="median")
+    training = {"corrections": "fastest", "encoding": f"{ENCODING}/768", "learning_rate_decay": 1}
+    assert completed() == {"labelling": labelling, "training": training}
+    assert completed(training={"corrections": "exact"})["training"] == {**training, "corrections": "exact"}
+    assert "training" not in completed(strategy="median")
 
 
 def test_the_demo_records_all_updates_of_the_main_job():
