@@ -9,7 +9,7 @@ other things. The benchmark scores the last model of each run, so the held-out p
 The yardstick is the same head, fine-tuned on the pooled photos. The first run labels all photos and computes their
 frozen layers, which takes about twenty minutes on two cores. Later runs find both in the cache.
 
-All settings were chosen on the photos of ``--series 1``, with other splits.
+To choose settings, use other photos than the reported ones: ``--series 1``.
 """
 
 from __future__ import annotations
