@@ -61,15 +61,18 @@ elif ! command -v apt-get >/dev/null; then
     refuse "The example photos come from Debian's packages, and there is no apt-get. Use your own: PHOTOS=folder"
 fi
 
-echo "The main job: ViT-base learns from the photos of $users simulated user$([ "$users" = 1 ] || echo s)."
+# A small folder has photos for fewer users than were asked for.
+served=$users
+[ -z "$photos" ] || [ $((found / needed)) -ge "$users" ] || served=$((found / needed))
+echo "The main job: ViT-base learns from the photos of $served simulated user$([ "$served" = 1 ] || echo s)."
 printf '  downloads, once: PyTorch and other packages (1 GB, or 4 GB if pip chooses CUDA), ViT-base (350 MB)'
 [ -n "$labeller" ] || printf ', ConvNeXt-tiny (115 MB)'
 [ -n "$photos" ] || printf ', pictures from Debian (335 MB)'
 echo
-echo "  disk: about $((7 + users / 50)) GB, here and in ${XDG_CACHE_HOME:-~/.cache}"
-echo "  time on two cores: about $((1 + (users * 7 + 99) / 100)) minutes, after up to 10 for the first setup"
-[ "$labeller" != openai ] || echo "  OpenAI receives up to $((25 * users)) photos, and charges for them (docs/guides/labels.md)"
-[ "$users" -le 10 ] || echo "make scenario USERS=10 is shorter. After Ctrl-C, the same command continues."
+echo "  disk: about $((7 + served / 50)) GB, here and in ${XDG_CACHE_HOME:-~/.cache}"
+echo "  time on two cores: about $((1 + (served * 5 + 99) / 100)) minutes, after up to 10 for the first setup"
+[ "$labeller" != openai ] || echo "  the API receives up to $((25 * served)) photos; OpenAI charges for them (docs/guides/labels.md)"
+[ "$served" -le 10 ] || echo "make scenario USERS=10 is shorter. After Ctrl-C, the same command continues."
 
 sh .ci/needs.sh demo "$options"
 # MAKEFLAGS would pass the variables on, and this make would expand them.

@@ -241,7 +241,7 @@ async def _start_once(bus: Bus, run: str, config: RunConfig, sources: RunSources
             started = await start_run(bus, run, config, sources)
     request = RoundStarted(run=run, round=1, while_labelling=config.labelling.provider == _REMOTE_LABELLER)
     if starts_early(config, request):
-        _print("the demo trains each user as soon as their labels arrive")
+        _print("the demo trains the first users while the others are being labelled")
     # A continued demo may have requested the round already. The first request counts.
     with suppress(ConflictingEventError):
         await bus.publish(request)

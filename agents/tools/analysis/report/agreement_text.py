@@ -34,6 +34,8 @@ def agreement_in_words(report: RunReport) -> list[str]:
         notes.append(f"Photos without a label do not count; the users have {unlabelled:,} of them.")
     if report.best and report.best.round > agreement.round:
         notes.append("A later model ranks higher on held-out photos, but no user has measured it.")
+    if report.best and report.best.round == 0:
+        notes.append("No trained model ranks above the base model on held-out photos.")
     if notes:
         lines += ["", *notes]
     return [*lines, ""]

@@ -75,7 +75,7 @@ export function Rounds({ run }: { run: OpenRun }): JSX.Element | null {
       {ownAccuracyByRound(view).size > 0 && (
         <p class="lead">
           Users measure a model on their own {things} in the next round, so the newest model has no such figure.
-          {passesOverBest && ' The chosen model is the nearest to the best trained one that has it.'}
+          {passesOverBest && ' This page describes a trained model that has one.'}
         </p>
       )}
     </Card>
