@@ -15,7 +15,9 @@ export function AgreementFigures({ title, agreement }: { title: string; agreemen
   return (
     <div id="agreement">
       <h2>{title}</h2>
-      <p class="lead">How often it agrees with the labels. A labeller can be mistaken too.</p>
+      <p class="lead">
+        How often it agrees with the labels. A labeller can be mistaken too, and photos without a label do not count.
+      </p>
       <div class="groups">
         {[...agreement.groups].map(([name, group]) => (
           <GroupFigure key={name} name={name} {...group} />

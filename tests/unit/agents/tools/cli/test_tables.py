@@ -43,7 +43,7 @@ def test_the_table_of_a_run_fits() -> None:
     heading = [word for line in lines[1:4] for word in line.split()]
     assert set(heading) == {
         "round",
-        "accuracy",
+        "agreement",
         "on",
         "own",
         "held-out",
