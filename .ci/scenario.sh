@@ -63,7 +63,7 @@ fi
 
 # A small folder has photos for fewer users than were asked for.
 served=$users
-[ -z "$photos" ] || [ $((found / needed)) -ge "$users" ] || served=$((found / needed))
+[ "${needed:-}" != 25 ] || [ $((found / needed)) -ge "$users" ] || served=$((found / needed))
 echo "The main job: ViT-base learns from the photos of $served simulated user$([ "$served" = 1 ] || echo s)."
 printf '  downloads, once: PyTorch and other packages (1 GB, or 4 GB if pip chooses CUDA), ViT-base (350 MB)'
 [ -n "$labeller" ] || printf ', ConvNeXt-tiny (115 MB)'

@@ -73,13 +73,13 @@ def recommended_settings(chosen: Draft, users: Path, artifacts: Path) -> list[Re
     corrects_head = strategy == Whitened.NAME
     # ConvNeXt-tiny gives few wrong labels, so plain averaging forgets little, and learns more (docs/examples/vit.md).
     has_good_labels = corrects_head and _labels_with_convnext(chosen)
-    if has_good_labels:
+    if has_good_labels and chosen.get(fields.STRATEGY) != Whitened.NAME:
         strategy = FedAvg.NAME
     else:
         recommend(fields.STRATEGY, strategy, "forgets less than fedavg")
     is_overruled = fields.STRATEGY in chosen and chosen.get(fields.STRATEGY) != strategy
     if corrects_head and not is_overruled:
-        if has_good_labels:
+        if strategy == FedAvg.NAME:
             recommend(fields.LEARNING_RATE_DECAY, "1", "learns more of the labels")
         manifest = load_manifest(artifacts, verify=False)
         # With "/ROW_LENGTH", the encoding keeps or drops all weights of a class together. A partly sent row would no

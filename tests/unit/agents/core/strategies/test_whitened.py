@@ -168,6 +168,7 @@ def test_the_labeller_of_the_main_job_brings_its_settings_unless_others_are_chos
     training = {"corrections": "fastest", "encoding": f"{ENCODING}/768", "learning_rate_decay": 1}
     assert completed() == {"labelling": labelling, "training": training}
     assert completed(training={"corrections": "exact"})["training"] == {**training, "corrections": "exact"}
+    assert completed(strategy="whitened")["training"].keys() == {"corrections", "encoding"}
     assert "training" not in completed(strategy="median")
 
 
