@@ -89,3 +89,8 @@ def _int8_graph() -> bytes:
             write_quantized(folder / "float32.onnx", folder / "int8.onnx", "int8")
             write_atomically(cached, (folder / "int8.onnx").read_bytes())
     return cached.read_bytes()
+
+
+if __name__ == "__main__":
+    # The demo runs this module to fill the cache early.
+    _int8_graph()

@@ -271,7 +271,7 @@ class RoundStarted(RoundPayload):
 class RoundPlanned(RoundPayload):
     """The dispatcher accepted a requested round and decided how it is trained.
 
-    One ``task.assigned`` follows for each selected user.
+    One ``task.assigned`` or ``task.dropped`` follows for each selected user.
     """
 
     TYPE = "round.planned"

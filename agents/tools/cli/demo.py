@@ -52,6 +52,7 @@ from fedbus.agents.tools.cli.started_clients import StartedClients
 from fedbus.agents.tools.cli.terminal_listener import TerminalListener
 from fedbus.agents.tools.cli.watch import follow_to_the_end, run_display
 from fedbus.agents.tools.starting.held_out_features import computing_features
+from fedbus.agents.tools.starting.labeller_ahead import preparing_labeller
 from fedbus.agents.tools.starting.preparer import RunPreparer
 from fedbus.agents.tools.starting.raw_sources import is_raw
 from fedbus.agents.tools.starting.recommended import ENCODING
@@ -63,6 +64,7 @@ from fedbus.agents.tools.system.local_system import running_system
 from fedbus.artifacts.exported.pretrained import CARD
 from fedbus.bus.client import Bus
 from fedbus.bus.errors import ConflictingEventError, FedbusError
+from fedbus.bus.process.garbage import keep_freed_memory
 from fedbus.bus.process.logs import configure
 from fedbus.bus.process.tasks import background
 from fedbus.bus.recording.files import check_recording_output
@@ -130,6 +132,8 @@ def demo(
         find_chromium()
         check_page()
     configure("demo")
+    # Building and storing a model allocates many arrays of some megabytes.
+    keep_freed_memory()
     check_provider(labelling.provider, LabellerSettings(), model=labelling.model)
     # ``continues`` is true if an interrupted demo with the same settings was found. ``run`` is the run's name.
     with demo_folder(out, request.draft.as_tables()) as (run, out, continues):
@@ -157,7 +161,7 @@ def demo(
             if model and labelling.provider == _REMOTE_LABELLER:
                 during_labels.enter_context(computing_features(prepared.files))
 
-        with ExitStack() as during_labels:
+        with preparing_labeller(labelling), ExitStack() as during_labels:
             prepared = RunPreparer(TerminalListener(), out / DATA_FOLDER).prepare(request, before_labels)
         config = prepared.config
         sources = prepared.files
@@ -242,6 +246,8 @@ async def _start_once(bus: Bus, run: str, config: RunConfig, sources: RunSources
     request = RoundStarted(run=run, round=1, while_labelling=config.labelling.provider == _REMOTE_LABELLER)
     if starts_early(config, request):
         _print("the demo trains the first users while the others are being labelled")
+    else:
+        request = RoundStarted(run=run, round=1)
     # A continued demo may have requested the round already. The first request counts.
     with suppress(ConflictingEventError):
         await bus.publish(request)

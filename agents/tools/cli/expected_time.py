@@ -52,7 +52,7 @@ def expected_time(config: RunConfig, sources: RunSources, mix: ClientMix, *, lab
         return ""
     engine = open_engine(manifest, artifact_paths(manifest, sources.artifacts))
     example = np.ones((1, *manifest.model.input_shape), np.float32)
-    native_s = min(timeit.repeat(lambda: engine.features(example), number=1, repeat=3))
+    native_s = min(timeit.repeat(lambda: engine.features(example), number=1, repeat=2))
     example_s = native_s
     if mix.browser:
         example_s *= KERNELS_FACTOR if VIT_PREFIX in manifest.files else BROWSER_FACTOR

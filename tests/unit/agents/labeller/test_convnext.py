@@ -7,6 +7,7 @@ import sys
 import numpy as np
 import pytest
 import torch
+from huggingface_hub.constants import HF_HUB_CACHE
 from matplotlib.cbook import get_sample_data
 from PIL import Image
 from safetensors.torch import load_file
@@ -14,9 +15,11 @@ from transformers import ConvNextConfig, ConvNextForImageClassification
 from transformers.utils import cached_file
 
 from fedbus.agents.core.labels.labels import Answer
-from fedbus.agents.core.schemas.run_config import CONVNEXT
+from fedbus.agents.core.schemas.run_config import CONVNEXT, LabellingSpec
 from fedbus.agents.labeller.convnext import ConvNext, float32_graph
 from fedbus.agents.labeller.image_classifier import ImageClassifier
+from fedbus.agents.tools.starting.labeller_ahead import preparing_labeller
+from tests.dask_cluster import until
 
 pytestmark = pytest.mark.large
 
@@ -65,6 +68,15 @@ def test_a_photo_gets_its_class_also_in_grey_and_an_empty_picture_gets_none(offi
     assert classifier.classify([np.asarray(officer.convert("L"))[..., None]]) == [Answer("military uniform", "")]
     (empty,) = classifier.classify([np.zeros((8, 8, 3), np.uint8)])
     assert empty.failure == "unknown"
+
+
+def test_another_process_converts_the_model_ahead(tmp_path, monkeypatch):
+    monkeypatch.setenv("HF_HUB_CACHE", HF_HUB_CACHE)
+    monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path))
+    with preparing_labeller(LabellingSpec(provider="model", model=CONVNEXT)):
+        (converted,) = until(lambda: list(tmp_path.rglob("convnext-*.onnx")))
+    (weights,) = ConvNext().weights()
+    assert weights.tobytes() == converted.read_bytes()
 
 
 def test_opening_it_does_not_import_torch():
