@@ -19,7 +19,7 @@ from transformers.utils import cached_file
 
 from fedbus.agents.core.schemas.run_config import CONVNEXT, EXAMPLE_MODEL
 from fedbus.agents.labeller.convnext_graph import PIXELS, convnext_graph
-from fedbus.agents.runtime.machine import cache_folder
+from fedbus.agents.labeller.known_models import CONVNEXT_CONVERSION
 from fedbus.artifacts.engines.sessions import InferenceSession, session_options
 from fedbus.artifacts.quantize import write_quantized
 from fedbus.artifacts.sources.hub import fetch_json, loading
@@ -81,7 +81,7 @@ def _weights_file() -> Path:
 def _int8_graph() -> bytes:
     """Return the ONNX model with its matrix products in int8. It takes seconds to write, so it is cached."""
     key = hashlib.sha256(f"{_BUILD} {_weights_file()}".encode()).hexdigest()
-    cached = cache_folder() / "models" / f"convnext-{key[:12]}.onnx"
+    cached = CONVNEXT_CONVERSION.file(key[:12])
     if not cached.exists():
         cached.parent.mkdir(parents=True, exist_ok=True)
         with temporary_folder("labeller") as folder:

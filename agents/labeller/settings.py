@@ -12,12 +12,11 @@ from pydantic import BeforeValidator, Field, SecretStr, ValidationError, WrapVal
 from pydantic_settings import BaseSettings, NoDecode, SettingsConfigDict
 
 from fedbus.agents.core.labels.errors import ApiAddressError, ApiKeyMissingError, ApiKeyUnusableError
-from fedbus.agents.core.schemas.run_config import CONVNEXT, EXAMPLE_MODEL
+from fedbus.agents.core.schemas.run_config import EXAMPLE_MODEL
+from fedbus.agents.labeller.known_models import CONVNEXT_MIN_PROBABILITY, traits_of
 from fedbus.agents.runtime.machine import cache_folder
 from fedbus.bus.process.logs import without_login
 
-CONVNEXT_MIN_PROBABILITY = 0.6
-"""Below this, ConvNeXt-tiny spoils as many right predictions of ViT-base as it corrects wrong ones."""
 OTHER_LABELLER = (
     " where you start fedbus up, fedbus demo or fedbus agent labeller, or use a labeller without a key: "
     f"--labeller model:{EXAMPLE_MODEL}"
@@ -107,8 +106,9 @@ class LabellerSettings(BaseSettings):
 
     def min_probability_of(self, model: str) -> float:
         """Return the probability below which this image classifier gives no label."""
-        if model == CONVNEXT and "min_probability" not in self.model_fields_set:
-            return CONVNEXT_MIN_PROBABILITY
+        own_default = traits_of(model).min_probability
+        if own_default is not None and "min_probability" not in self.model_fields_set:
+            return own_default
         return self.min_probability
 
     def base_url(self) -> str | None:

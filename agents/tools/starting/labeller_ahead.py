@@ -7,7 +7,8 @@ import sys
 from collections.abc import Iterator
 from contextlib import contextmanager
 
-from fedbus.agents.core.schemas.run_config import CONVNEXT, LabellingSpec
+from fedbus.agents.core.schemas.run_config import LabellingSpec
+from fedbus.agents.labeller.known_models import traits_of
 
 
 @contextmanager
@@ -15,12 +16,13 @@ def preparing_labeller(labelling: LabellingSpec) -> Iterator[None]:
     """Fill the cache for the labeller's model during the block, if that model has to be converted.
 
     A process does this, because the build holds Python's global lock. If it fails or is late, the labeller does the
-    work itself, and reports any error.
+    work itself, and reports any error. The labeller also converts again if the cached file is outdated.
     """
-    if labelling.model != CONVNEXT:
+    conversion = traits_of(labelling.model).conversion
+    if conversion is None or conversion.is_cached():
         yield
         return
-    command = [sys.executable, "-P", "-m", "fedbus.agents.labeller.convnext"]
+    command = [sys.executable, "-P", "-m", conversion.module]
     with subprocess.Popen(command, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL) as process:
         try:
             yield

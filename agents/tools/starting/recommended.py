@@ -15,11 +15,11 @@ from typing import NamedTuple, TypeVar
 from fedbus.agents.core.rounds.protected_settings import PROTECTION
 from fedbus.agents.core.schemas import fields
 from fedbus.agents.core.schemas.draft import Draft, SettingField
-from fedbus.agents.core.schemas.run_config import CONVNEXT
 from fedbus.agents.core.schemas.setting_list import all_settings
 from fedbus.agents.core.schemas.setting_tables import nested
 from fedbus.agents.core.strategies.fedavg import Anchored, FedAvg
 from fedbus.agents.core.strategies.whitened import Whitened
+from fedbus.agents.labeller.known_models import traits_of
 from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS, is_sample
 from fedbus.artifacts.manifest import VIT_PREFIX, load_manifest
 
@@ -71,8 +71,8 @@ def recommended_settings(chosen: Draft, users: Path, artifacts: Path) -> list[Re
             found.append(Recommendation(field.path, value, benefit))
 
     corrects_head = strategy == Whitened.NAME
-    # ConvNeXt-tiny gives few wrong labels, so plain averaging forgets little, and learns more (docs/examples/vit.md).
-    has_good_labels = corrects_head and _labels_with_convnext(chosen)
+    # With few wrong labels, plain averaging forgets little, and learns more (docs/examples/vit.md).
+    has_good_labels = corrects_head and traits_of(_label_model(chosen)).has_good_labels
     if has_good_labels and chosen.get(fields.STRATEGY) != Whitened.NAME:
         strategy = FedAvg.NAME
     else:
@@ -98,6 +98,9 @@ def recommended_settings(chosen: Draft, users: Path, artifacts: Path) -> list[Re
     return found
 
 
-def _labels_with_convnext(chosen: Draft) -> bool:
-    """Return whether the labeller is that of the main job, in either of the two ways to write it."""
-    return chosen.written(fields.LABELLER) == f"model:{CONVNEXT}" or chosen.get(fields.LABEL_MODEL) == CONVNEXT
+def _label_model(chosen: Draft) -> str:
+    """Return the name of the labeller's model, in either of the two ways to write it, or else an empty text."""
+    provider = chosen.written(fields.LABELLER)
+    if isinstance(provider, str) and provider.startswith("model:"):
+        return provider.removeprefix("model:")
+    return chosen.get(fields.LABEL_MODEL) or ""

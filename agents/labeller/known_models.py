@@ -1,0 +1,57 @@
+"""Describe the image classifiers that fedbus treats differently from others when they label."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from typing import NamedTuple
+
+from fedbus.agents.core.schemas.run_config import CONVNEXT
+from fedbus.agents.runtime.machine import cache_folder
+
+
+class Conversion(NamedTuple):
+    """Turns a model's published weights into an ONNX file in the cache, which runs without torch.
+
+    Attributes:
+        module: the module that does so. Running it as a program fills the cache.
+        model_class: the name of its ``VisionModel``.
+        stem: the start of the file's name.
+    """
+
+    module: str
+    model_class: str
+    stem: str
+
+    def file(self, version: str) -> Path:
+        """Return the path of one version of the converted model."""
+        return cache_folder() / "models" / f"{self.stem}-{version}.onnx"
+
+    def is_cached(self) -> bool:
+        """Return whether the cache has any version. Only the hub knows which one is current."""
+        pattern = self.file("*")
+        return any(pattern.parent.glob(pattern.name))
+
+
+class ModelTraits(NamedTuple):
+    """What is known about a labeller's model. The defaults describe any classifier of transformers.
+
+    Attributes:
+        conversion: how it runs without transformers.
+        min_probability: its own default for the labeller's setting of this name.
+        has_good_labels: it gives so few wrong labels that plain averaging forgets little (docs/examples/vit.md).
+    """
+
+    conversion: Conversion | None = None
+    min_probability: float | None = None
+    has_good_labels: bool = False
+
+
+CONVNEXT_CONVERSION = Conversion(module="fedbus.agents.labeller.convnext", model_class="ConvNext", stem="convnext")
+CONVNEXT_MIN_PROBABILITY = 0.6
+"""Below this, ConvNeXt-tiny spoils as many right predictions of ViT-base as it corrects wrong ones."""
+_KNOWN = {CONVNEXT: ModelTraits(CONVNEXT_CONVERSION, CONVNEXT_MIN_PROBABILITY, has_good_labels=True)}
+
+
+def traits_of(model: str) -> ModelTraits:
+    """Return the traits of the model with this name or folder."""
+    return _KNOWN.get(model, ModelTraits())
