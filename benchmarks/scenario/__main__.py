@@ -34,14 +34,16 @@ import fedbus
 from benchmarks.common import write
 from benchmarks.scenario.judge import GROUPS, OWN, Judge, Labels
 from benchmarks.scenario.photos import example_photos
-from fedbus.agents.core.schemas.run_config import CONVNEXT, EXAMPLE_MODEL, LabellingSpec
+from fedbus.agents.core.schemas import fields
+from fedbus.agents.core.schemas.draft import Draft
+from fedbus.agents.core.schemas.run_config import CONVNEXT, EXAMPLE_MODEL, LEARNING_RATE_DECAY, LabellingSpec
 from fedbus.agents.core.schemas.setting_tables import Settings, tables_merged
 from fedbus.agents.labeller.convnext import ConvNext, float32_graph
 from fedbus.agents.labeller.label_images import label_dataset
 from fedbus.agents.labeller.settings import LabellerSettings
 from fedbus.agents.runtime.run_control.data_preparation import prepare_data
 from fedbus.agents.runtime.run_control.pretrained_artifacts import DEFAULT_MODEL, LEARNING_RATE, build_pretrained
-from fedbus.agents.tools.starting.recommended import ENCODING
+from fedbus.agents.tools.starting.recommended import recommended_settings
 from fedbus.data.dataset import HELD_OUT, USERS
 from fedbus.data.preparing.options import Preparation
 
@@ -51,25 +53,29 @@ POOLED_BATCH = 32
 COMPARED_LABELS = 300
 """Photos that the labeller also labels in float32."""
 
-_TRAINING = {"encoding": f"{ENCODING}/768", "corrections": "fastest"}
-_WHITENED = {"strategy": "whitened", "training": _TRAINING}
-_DEMO = {"training": {**_TRAINING, "learning_rate_decay": 1.0}}
 _UNCHANGED = {"flip": False, "shift": 0, "brightness": 0, "contrast": 0, "per_image": True}
 _UPRIGHT = {"cos": [1 << 16], "sin": [0], "inverse_scale": [1 << 16]}
 # A copy that equals its photo does not change the step. With `augmentations` 0, no agreeing photos would be repeated.
 _NO_COPIES = {"corrections": "exact", "augmentations": 1, "augmentation": _UNCHANGED | _UPRIGHT}
 VARIANTS: dict[str, dict[str, Any]] = {
-    "demo": _DEMO,
-    "fast": tables_merged(_DEMO, {"training": {"corrections": "fast"}}),
-    "whitened": _WHITENED,
-    "decay": {"training": _TRAINING},
-    "no-copies": tables_merged(_DEMO, {"training": _NO_COPIES}),
-    "resnet": _WHITENED,
+    "demo": {},
+    "fast": {"training": {"corrections": "fast"}},
+    "whitened": {"strategy": "whitened"},
+    "decay": {"training": {"learning_rate_decay": LEARNING_RATE_DECAY}},
+    "no-copies": {"training": _NO_COPIES},
+    "resnet": {"training": {"corrections": "fastest"}},
 }
-"""The compared settings."""
+"""The settings that each variant chooses. The others are those that the demo would add."""
 LABELLERS = dict.fromkeys(VARIANTS, CONVNEXT) | {"resnet": EXAMPLE_MODEL}
 """The model that labels for each variant."""
 Head = NDArray[np.float32]
+
+
+def as_in_demo(settings: Settings, labeller: str, users: Path, artifacts: Path) -> Settings:
+    """Return the settings with the labeller's model, and with all that the demo recommends for them."""
+    chosen = Draft(settings).changed(fields.LABELLER.to("model"), fields.LABEL_MODEL.to(labeller))
+    recommended = [advice.draft for advice in recommended_settings(chosen, users, artifacts)]
+    return chosen.changed(*recommended).as_tables()
 
 
 def federated_head(settings: Settings) -> Head:
@@ -107,7 +113,8 @@ def compare_models(
         asyncio.run(label_dataset(copy / HELD_OUT, labelling, LabellerSettings(), drop_unlabelled=True))
         sources = {"data": copy / USERS, "artifacts": build_pretrained(DEFAULT_MODEL)}
         for name, settings in runs.items():
-            head = federated_head({**settings, "labelling": labelling.model_dump(), "sources": sources, "seed": seed})
+            completed = as_in_demo(settings, labeller, sources["data"], sources["artifacts"])
+            head = federated_head({**completed, "sources": sources, "seed": seed})
             yield name, judge.figures(judge.predictions(head), labels)
 
 
