@@ -14,7 +14,7 @@ from pathlib import Path
 
 import psutil
 
-from benchmarks.peers.environments import BUILD, environment, python_of
+from benchmarks.peers.environments import BUILD, environment, home_for_ray, python_of
 from fedbus.bus.process.temporary_folders import temporary_folder
 
 CALLER = "10.9.0.1"
@@ -106,7 +106,9 @@ def ray_cluster() -> Iterator[str]:
         # Later programs would find this cluster's address in Ray's usual folder, and try it outside the namespace.
         os.environ["RAY_TMPDIR"] = workers.enter_context(tempfile.TemporaryDirectory(ignore_cleanup_errors=True))
         workers.callback(_kill_children)
-        subprocess.run(head, env=environment(), check=True, capture_output=True)
+        # Only the head looks for the cloud in which it runs.
+        home = home_for_ray(Path(os.environ["RAY_TMPDIR"], "home"))
+        subprocess.run(head, env=environment() | home, check=True, capture_output=True)
         # In turn, because workers that start together choose the same name for a socket.
         for core in range(2):
             workers.enter_context(machine(worker, core, sees_data=True))

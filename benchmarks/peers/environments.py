@@ -47,6 +47,16 @@ def environment() -> dict[str, str]:
     return {**os.environ, **no_telemetry, "FLWR_DISABLE_UPDATE_CHECK": "1", "PYTHONPATH": str(ROOT)}
 
 
+def home_for_ray(home: Path) -> dict[str, str]:
+    """Create a home folder that describes a local cluster, and return the environment variable that selects it.
+
+    Without one, Ray asks the metadata services of three clouds where it runs, even if its telemetry is turned off.
+    """
+    home.mkdir(exist_ok=True)
+    (home / "ray_bootstrap_config.yaml").write_text("provider: {type: local}\n")
+    return {"HOME": str(home.absolute())}
+
+
 def usage_of(command: Sequence[str], out: Path) -> Usage:
     """Run a command with its cache in the folder ``out``, and return its resource usage.
 

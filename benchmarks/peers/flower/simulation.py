@@ -13,6 +13,7 @@ from flwr.app import Context
 from flwr.serverapp import Grid
 from flwr.simulation import run_simulation
 
+from benchmarks.peers.environments import home_for_ray
 from benchmarks.peers.flower.app import client_app, serve, server_app
 from benchmarks.peers.task import Task
 
@@ -23,18 +24,8 @@ def main(grid: Grid, context: Context) -> None:
     serve(grid, Path(sys.argv[1]), Path(sys.argv[2]))
 
 
-def stay_on_this_machine(home: Path) -> None:
-    """Give Ray a home folder that describes a local cluster.
-
-    Without one, Ray asks the metadata services of three clouds where it runs, even if its telemetry is turned off.
-    """
-    home.mkdir(exist_ok=True)
-    (home / "ray_bootstrap_config.yaml").write_text("provider: {type: local}\n")
-    os.environ["HOME"] = str(home.absolute())
-
-
 if __name__ == "__main__":
-    stay_on_this_machine(Path(sys.argv[2]).with_name("home"))
+    os.environ.update(home_for_ray(Path(sys.argv[2]).with_name("home")))
     # Flower recommends `flwr run`, which first starts a server that then does the same.
     run_simulation(
         server_app,
