@@ -190,10 +190,9 @@ class GatewayCore:
                 self.updates.complete(connection, message, now)
             case Ping():
                 self.effects.send(connection, Pong())
-            case Ready() if self.runs.needs_class_sums(connection):
-                # In all runs that the client could join, an update is the summed embeddings of each class instead of
-                # trained weights. This client has not announced support for that, so it would wait in vain.
-                self.presence.refuse_without_class_sums(connection, now)
+            case Ready() if setting := self.runs.too_new_for(connection):
+                # The client is too old for all runs that it could join, so it would wait in vain.
+                self.presence.refuse_for_setting(connection, setting, now)
             case Ready(tasks=tasks):
                 # The client asks for this number of further tasks.
                 self.pool.request(connection.client, now, tasks)

@@ -17,6 +17,8 @@ _NATIVE_ENGINES = frozenset({"onnxruntime-training native", "synthetic native"})
 """These two match the engine names of the clients that ``why_outdated`` looks for."""
 _ANY_NATIVE = _NATIVE_ENGINES | {"onnxruntime native", "onnxruntime native, converted"}
 """The engine names by which ``why_unable`` tells fedbus's own native clients from third-party ones."""
+_ANY_PAGE = "onnxruntime-web"
+"""The start of the engine names of fedbus's own pages."""
 
 
 def why_outdated(hello: Hello) -> str | None:
@@ -43,7 +45,7 @@ def why_unable(hello: Hello) -> str | None:
     """
     if hello.methods:
         return None
-    if hello.engine.startswith("onnxruntime-web"):
+    if hello.engine.startswith(_ANY_PAGE):
         return "this page is older than its gateway and does not know a run's training method: reload the page"
     if hello.engine in _ANY_NATIVE:
         return (
@@ -51,3 +53,12 @@ def why_unable(hello: Hello) -> str | None:
             "version of fedbus"
         )
     return None
+
+
+def lacks_fastest_corrections(hello: Hello) -> bool:
+    """Return whether this is a client of fedbus that cannot read a task spec with ``corrections=fastest``.
+
+    The releases without this value are those without class sums. A third-party client need not have these.
+    """
+    is_own = hello.engine in _ANY_NATIVE or hello.engine.startswith(_ANY_PAGE)
+    return is_own and not hello.class_sums

@@ -45,10 +45,7 @@ HELLO_S = 5.0
 """Seconds that a handshake may take. Until it ends, a connection without a valid token occupies a slot."""
 MAX_OUTDATED = 1_000
 """Maximum number of clients of earlier versions whose names are remembered, to show the operator their number."""
-_NO_CLASS_SUMS = (
-    "this client is too old for a run with --strategy class-sums: reload the page, or install the gateway's version of "
-    "fedbus-client or fedbus"
-)
+_UPGRADE = "reload the page, or install the gateway's version of fedbus-client or fedbus"
 
 
 class Presence:
@@ -114,12 +111,13 @@ class Presence:
                 self.refuse(connection, self._outdated(name, reason), now)
                 self._pool.take_back(name)
 
-    def refuse_without_class_sums(self, connection: ClientSession, now: float) -> None:
-        """Disconnect a client that is too old for all its runs, which need summed features instead of trained updates.
+    def refuse_for_setting(self, connection: ClientSession, setting: str, now: float) -> None:
+        """Disconnect a client that is too old for all its runs, and name a setting that it does not know.
 
         The client would otherwise wait for a task for ever, without any message.
         """
-        self.refuse(connection, self._outdated(connection.client, _NO_CLASS_SUMS), now)
+        reason = f"this client is too old for a run with {setting}: {_UPGRADE}"
+        self.refuse(connection, self._outdated(connection.client, reason), now)
 
     def _outdated(self, client: str, reason: str) -> ProtocolError:
         """Remember and log that a client is too old, and return the error for it."""

@@ -23,6 +23,7 @@ from fedbus.agents.core.client_protocol.absence import Attendance
 from fedbus.agents.core.client_protocol.connections import ClientSession
 from fedbus.agents.core.client_protocol.leases import TaskKey
 from fedbus.agents.core.client_protocol.open_run import Ended, OpenRunState, RoundUpdates
+from fedbus.agents.core.client_protocol.outdated_clients import lacks_fastest_corrections
 from fedbus.agents.core.client_protocol.run_lines import RunFacts, line_as_json
 from fedbus.agents.core.client_protocol.secret_sums import SecretSums
 from fedbus.agents.core.client_protocol.shared_model import ModelInUse
@@ -209,18 +210,27 @@ class Runs:
 
     def admits(self, client: ClientSession, run: str) -> bool:
         """Return whether a client can get tasks of a run."""
-        return self._is_meant_for(client, run) and not self._lacks_class_sums(client, run)
+        return self._is_meant_for(client, run) and not self._unknown_setting(client, run)
 
-    def needs_class_sums(self, client: ClientSession) -> bool:
-        """Return whether a client cannot send class sums, although all open runs that it could join need them."""
+    def too_new_for(self, client: ClientSession) -> str | None:
+        """Return a setting that a client does not know, if each open run that it could join has one."""
         if client.can_sum_classes:
-            return False
-        meant = [run for run in self._open if self._is_meant_for(client, run)]
-        return bool(meant) and all(self._lacks_class_sums(client, run) for run in meant)
+            # Such a client knows all settings.
+            return None
+        unknown = [self._unknown_setting(client, run) for run in self._open if self._is_meant_for(client, run)]
+        return unknown[0] if unknown and all(unknown) else None
 
-    def _lacks_class_sums(self, client: ClientSession, run: str) -> bool:
+    def _unknown_setting(self, client: ClientSession, run: str) -> str | None:
+        """Return the option of a run for which a client is too old, if there is one."""
         # A site gets its task in any case, because nobody else can do it. If it declines, the operator sees its reason.
-        return not client.can_sum_classes and client.site is None and self._facts_of(run).has_class_sums
+        if client.site is not None:
+            return None
+        if not client.can_sum_classes and self._facts_of(run).has_class_sums:
+            return "--strategy class-sums"
+        is_fastest = run in self._open and self._open[run].config.training.corrections == "fastest"
+        if is_fastest and client.hello and lacks_fastest_corrections(client.hello):
+            return "--corrections fastest"
+        return None
 
     def _is_meant_for(self, client: ClientSession, run: str) -> bool:
         """Return whether a client is of the kind that a run takes.

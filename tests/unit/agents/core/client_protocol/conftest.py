@@ -83,12 +83,21 @@ class Driver:
         at: float = NOW,
         engine: str = "test",
         protection: bool = False,
+        class_sums: bool = False,
         run: str | None = None,
         token: str = "token",
     ) -> ClientSession:
         """Connect a client with a valid token, for all runs or only for ``run``."""
         connection = self.core.presence.connected(address)
-        hello = Hello(protocol=1, client=name, engine=engine, resume=resume, speed=speed, protection=protection)
+        hello = Hello(
+            protocol=1,
+            client=name,
+            engine=engine,
+            resume=resume,
+            speed=speed,
+            protection=protection,
+            class_sums=class_sums,
+        )
         self.core.frame_received(connection, hello.model_dump_json(), at)
         self.core.presence.admit(connection, hello, Grant(token, "train", run=run), at, brought)
         return connection
