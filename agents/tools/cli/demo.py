@@ -37,7 +37,7 @@ from fedbus.agents.tools.analysis.model_export import (
 from fedbus.agents.tools.analysis.report import check_report_outputs
 from fedbus.agents.tools.cli.clients_option import given_clients
 from fedbus.agents.tools.cli.console import console, errors, print_notice, print_warnings
-from fedbus.agents.tools.cli.demo_folder import DATA_FOLDER, STATE_FOLDER, demo_folder
+from fedbus.agents.tools.cli.demo_folder import DATA_FOLDER, LOG_FOLDER, STATE_FOLDER, demo_folder, remove_earlier_logs
 from fedbus.agents.tools.cli.demo_outputs import export_round, record_demo, write_all
 from fedbus.agents.tools.cli.demo_summary import short_summary, summarised_round
 from fedbus.agents.tools.cli.expected_time import expected_time
@@ -167,6 +167,8 @@ def demo(
         sources = prepared.files
         # Find errors in the data before anything is started. ``start_run`` hashes the model's large files.
         read_sources(config, sources, verify_model=False)
+        if not continues:
+            remove_earlier_logs(out)
         work = _demo(
             run, config, sources, mix, out, threads=threads, port=port, photos=photos, is_pretrained=bool(model)
         )
@@ -174,7 +176,8 @@ def demo(
         if status is None:
             # The demo was interrupted. Exiting inside this block makes ``demo_folder`` keep the broker's data.
             errors.print(
-                f"{run}: stopped. Its logs are in {out / 'logs'}. Type the same command to continue.", soft_wrap=True
+                f"{run}: stopped. Its logs are in {out / LOG_FOLDER}. Type the same command to continue.",
+                soft_wrap=True,
             )
             raise typer.Exit(INTERRUPTED)
     if status != "completed":
@@ -205,19 +208,20 @@ async def _demo(
     is_pretrained: bool,
 ) -> str:
     """Run the demo and return the run's final status."""
-    _print(f"{run}: starting broker and agents; their logs are in {out / 'logs'}")
+    logs = out / LOG_FOLDER
+    _print(f"{run}: starting broker and agents; their logs are in {logs}")
     # The folder keeps the logins and tokens, so that a tab that stayed open during an interruption can continue.
     saved_connection = shared_connection(out / STATE_FOLDER)
-    async with running_system(out / STATE_FOLDER, out / "logs", gateway_port=port, agreed=saved_connection) as system:
+    async with running_system(out / STATE_FOLDER, logs, gateway_port=port, agreed=saved_connection) as system:
         console.print(f"clients {mix}; dashboard: {system.connection.page(f'runs/{run}')}", soft_wrap=True)
         system.start_clients(mix, threads=threads)
-        started_clients = StartedClients(mix, out / "logs", none_started=NO_CLIENT)
+        started_clients = StartedClients(mix, logs, none_started=NO_CLIENT)
         async with Bus.connect(system.connection.settings(), name="demo", wait_s=CONNECT_S) as bus:
             started = await _start_once(bus, run, config, sources)
             # Erase the live display at the end, because the report's table repeats its content.
             with run_display(run, stays=False) as display:
                 async with background(started_clients.report_failures(print_notice)):
-                    finished = await follow_to_the_end(bus, display, started_clients.none_joined, out / "logs")
+                    finished = await follow_to_the_end(bus, display, started_clients.none_joined, logs)
             await record_demo(bus, display.view, out / RECORDING)
             # A pretrained model gets a short summary of one round, at or near the best. ``chosen`` is None if the run
             # does not suit that summary, for instance because it has failed.

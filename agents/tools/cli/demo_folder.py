@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import os
+import re
 import shutil
 from collections.abc import Iterator
 from pathlib import Path
@@ -16,12 +17,18 @@ from fedbus.agents.core.schemas.setting_tables import Settings, flat
 from fedbus.agents.runtime.run_control.run_commands import new_run_name
 from fedbus.agents.tools.cli.console import print_notice
 from fedbus.agents.tools.cli.run_source import RECORDING
+from fedbus.agents.tools.system import AGENTS
 from fedbus.bus.process.files import write_atomically
 
 STATE_FOLDER = "state"
 """Folder below that of a demo, with the broker's data. It exists until the demo has ended."""
 DATA_FOLDER = "data"
 """Folder below that of a demo, with the data that it has prepared."""
+LOG_FOLDER = "logs"
+"""Folder below that of a demo, with the logs of its processes."""
+_PROCESSES = "|".join([*AGENTS, "traces", r"browser-\d+", r"native-\d+", r"helper-\w+"])
+_OWN_LOG = re.compile(rf"({_PROCESSES})\.log(\.1)?")
+"""Names of the logs that a demo writes. With ``--out .``, their folder may also have the logs of other programs."""
 _COMMAND = "command.json"
 """File in ``STATE_FOLDER`` that describes the command."""
 
@@ -80,6 +87,13 @@ def demo_folder(out: Path | None, settings: Settings) -> Iterator[DemoFolder]:
         _remove_state(demo.out)
         raise
     _remove_state(demo.out)
+
+
+def remove_earlier_logs(out: Path) -> None:
+    """Delete the logs of an earlier demo, whose errors a new one would report as its own. Other files stay."""
+    for path in (out / LOG_FOLDER).glob("*.log*"):
+        if _OWN_LOG.fullmatch(path.name):
+            path.unlink()
 
 
 def _new_or_interrupted(out: Path | None, options: dict[str, str]) -> DemoFolder:
