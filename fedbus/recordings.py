@@ -10,8 +10,10 @@ from typing import Any, Literal
 
 from fedbus.agents.core.learning.evaluation import EvaluationDetails
 from fedbus.agents.core.schemas.attacks import AttackSpec
+from fedbus.agents.core.schemas.events import ModelEvaluated
 from fedbus.agents.core.strategies.registry import name_of
 from fedbus.agents.core.strategies.strategy import Strategy
+from fedbus.agents.core.views.doubts import earlier_result
 from fedbus.agents.core.views.run import RunView
 from fedbus.agents.core.views.user_results import user_results
 from fedbus.agents.tools.analysis.replay import Replay, replay_run
@@ -48,6 +50,7 @@ class Recording:
     def report(self) -> Report:
         """Return the run's report."""
         self._note_details(every_round=False)
+        self.view.result_details = self._details_of(earlier_result(self.view))
         return report_of(self.view, self._details, self._recorded.events)
 
     def table(self, name: TableName) -> Any:
@@ -82,8 +85,10 @@ class Recording:
     @property
     def _details(self) -> EvaluationDetails | None:
         """The confusion matrices of the newest evaluation."""
-        newest = self.view.newest_evaluation
-        ref = newest.details if newest else None
+        return self._details_of(self.view.newest_evaluation)
+
+    def _details_of(self, evaluation: ModelEvaluated | None) -> EvaluationDetails | None:
+        ref = evaluation.details if evaluation else None
         content = self._recorded.objects.get(ref.sha256) if ref else None
         return EvaluationDetails.model_validate_json(content) if content else None
 

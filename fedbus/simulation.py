@@ -13,6 +13,8 @@ from functools import cached_property
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
+from fedbus.agents.core.views.contents import contents_of
+from fedbus.agents.core.views.doubts import earlier_result
 from fedbus.agents.core.views.run import RunView
 from fedbus.agents.runtime.driver import without_waiting
 from fedbus.agents.runtime.run_control.data_notices import DataNotice
@@ -232,5 +234,8 @@ def simulate(
         raise failure
     if not own_data:
         # Warn if the model is no better than guessing, or if faults in the data make its scores doubtful.
-        log_doubts(run_to_end(find_doubts(simulated.bus, simulated.started, simulated.finished.rounds)))
+        # The view takes time to build, and only a run with a labeller needs it here.
+        earlier = earlier_result(simulation.view) if contents_of(simulated.started).labeller else None
+        judged_round = earlier.round if earlier else simulated.finished.rounds
+        log_doubts(run_to_end(find_doubts(simulated.bus, simulated.started, judged_round)))
     return simulation

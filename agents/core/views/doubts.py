@@ -12,6 +12,7 @@ from __future__ import annotations
 from fedbus.agents.core.learning.evaluation import EvaluationDetails
 from fedbus.agents.core.schemas.events import ModelEvaluated, RunStarted
 from fedbus.agents.core.schemas.measures import ACCURACY, R2
+from fedbus.agents.core.views.agreement import agreement_of
 from fedbus.agents.core.views.contents import contents_of
 from fedbus.agents.core.views.real_user import doubts_of_users
 from fedbus.agents.core.views.run import RunView
@@ -34,12 +35,23 @@ FALLING_LOSS = 0.02
 def run_doubts(view: RunView, details: EvaluationDetails | None) -> tuple[str, ...]:
     """Return the doubts about a run, including those that its sites (``real_users``) have about their own data.
 
-    The newest model is judged only once the run has ended. ``details`` has its results by class.
+    A model is judged only once the run has ended. That is the newest one, whose results by class are in ``details``,
+    unless the result of a run with a labeller is an earlier one.
     """
     if view.started is None:
         return ()
-    last = view.newest_evaluation if view.finished else None
-    return model_doubts(view.started, last, details) + doubts_of_users(view.real_users.values())
+    judged = view.newest_evaluation if view.finished else None
+    if earlier := earlier_result(view):
+        judged = earlier
+        details = view.result_details
+    return model_doubts(view.started, judged, details) + doubts_of_users(view.real_users.values())
+
+
+def earlier_result(view: RunView) -> ModelEvaluated | None:
+    """Return the evaluation of the model that the summary of a run with a labeller names, unless it is the newest."""
+    agreement = agreement_of(view)
+    result = view.evaluations[agreement.round] if agreement else None
+    return None if result == view.newest_evaluation else result
 
 
 def model_doubts(

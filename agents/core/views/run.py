@@ -117,6 +117,7 @@ class RunView(RunPhase):
             parties unmask each round's sum.
         cost: the bytes and seconds of the rounds.
         by_class: the results by class of the rounds whose details were given to ``note_details``.
+        result_details: the details of the ``earlier_result`` of ``doubts.py``, once a report has fetched them.
     """
 
     run: str
@@ -134,6 +135,7 @@ class RunView(RunPhase):
     helper_keys: dict[str, str] = field(default_factory=dict)
     cost: RunCost = field(default_factory=RunCost)
     by_class: dict[int, ClassResults] = field(default_factory=dict)
+    result_details: EvaluationDetails | None = None
     real_users: dict[str, RealUserView] = field(default_factory=dict)
     visitors: VisitorsView | None = None
     _router: RoundRouter | None = field(default=None, repr=False)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import json
 from copy import deepcopy
 from pathlib import Path
@@ -10,6 +11,8 @@ import pytest
 from typer.testing import CliRunner
 
 import fedbus
+from fedbus.agents.core.labels.label_file import LabelFile
+from fedbus.agents.core.labels.sources import image_digest
 from fedbus.agents.core.learning.evaluation import EvaluationDetails
 from fedbus.agents.core.learning.scores import ClassScores
 from fedbus.agents.core.schemas.results import Score
@@ -20,6 +23,7 @@ from fedbus.agents.runtime.bundled_files import DEFAULT_USERS_DATA
 from fedbus.agents.runtime.run_control.data_findings import doubtful_findings
 from fedbus.agents.tools.analysis.model_export import check_model_outputs
 from fedbus.agents.tools.cli.main import app
+from fedbus.agents.tools.cli.saved_report import save_report
 from fedbus.data.dataset import load_dataset, write_dataset
 from fedbus.data.findings import Finding
 
@@ -90,6 +94,25 @@ def test_a_program_gets_the_doubts(data: Path, caplog: pytest.LogCaptureFixture)
     assert caplog.messages == [f"warning: {line}" for line in report.warnings]
     assert repr(report).startswith(f"warning: {GUESS}")
     assert "Warning: &lt;b&gt;kind" in report._repr_html_()
+
+
+def test_with_a_labeller_the_doubt_is_about_the_model_of_the_summary(
+    data: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
+) -> None:
+    users = load_dataset(data)
+    digests = {"a": image_digest(users.images[0])}
+    labels = LabelFile(
+        classes=users.classes, matched={"a": users.classes[0]}, ambiguous={}, rejected={}, images=digests
+    )
+    (tmp_path / "labels.json").write_text(labels.model_dump_json())
+    monkeypatch.setenv("FEDBUS_LABELS_FILE", str(tmp_path / "labels.json"))
+    run = fedbus.simulate(labelling={"provider": "recorded"}, data=data, users=2, rounds=2, workers=1)
+    assert GUESS in caplog.text
+    saved = asyncio.run(save_report(run._bus, run.name, None))
+    for report in (run.report(), saved.report):
+        assert report.agreement is not None
+        assert report.agreement.round == 1
+        assert report.warnings[0].startswith(GUESS)
 
 
 def test_a_comparison_names_each_finding_once(data: Path, tmp_path: Path) -> None:

@@ -1,7 +1,6 @@
 """Fetch the details of a run's evaluations from the bus, for its report.
 
 The *details* are an object with confusion matrices, to which an evaluation's event only refers. A ``RunView`` is the
-
 state that follows from a run's events. In a run with the visitors of a website, its pages use the *shared* model.
 """
 
@@ -11,6 +10,7 @@ import contextlib
 
 from fedbus.agents.core.learning.evaluation import EvaluationDetails
 from fedbus.agents.core.schemas.events import ModelEvaluated
+from fedbus.agents.core.views.doubts import earlier_result
 from fedbus.agents.core.views.run import RunView
 from fedbus.bus.errors import ObjectMissingError
 from fedbus.bus.interface import EventBus
@@ -19,7 +19,8 @@ from fedbus.bus.interface import EventBus
 async def read_details(bus: EventBus, view: RunView) -> EvaluationDetails | None:
     """Return the confusion matrices of the run's newest evaluation, or None before the first one.
 
-    As a side effect, this stores in ``view`` the results by class of that model and of the best one.
+    As a side effect, this stores in ``view`` the results by class of that model, of the best one, and of the one that
+    is the result of a run with a labeller.
     """
     newest = view.newest_evaluation
     best = view.best
@@ -28,6 +29,9 @@ async def read_details(bus: EventBus, view: RunView) -> EvaluationDetails | None
     if best is not None and 0 < best.round < newest.round:
         with contextlib.suppress(ObjectMissingError):
             await note_details(bus, view, view.evaluations[best.round])
+    if result := earlier_result(view):
+        with contextlib.suppress(ObjectMissingError):
+            view.result_details = await note_details(bus, view, result)
     try:
         return await note_details(bus, view, newest)
     except ObjectMissingError:
