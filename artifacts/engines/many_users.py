@@ -28,7 +28,7 @@ from onnx.external_data_helper import load_external_data_for_model
 
 from fedbus.artifacts.engines.batching import step_for
 from fedbus.artifacts.engines.separate_parameters import part_names
-from fedbus.artifacts.engines.sessions import OPEN_ERRORS, Floats, InferenceSession
+from fedbus.artifacts.engines.sessions import OPEN_ERRORS, Floats, InferenceSession, open_derived
 from fedbus.artifacts.engines.static_graph import NotBatchableError
 from fedbus.artifacts.engines.step import StepEngine, beside_weights, soft_targets
 from fedbus.artifacts.errors import EngineError
@@ -78,6 +78,7 @@ class ManyUsersEngine:
     def __init__(self, manifest: ArtifactManifest, files: Mapping[str, Path], *, threads: int = 1) -> None:
         self._manifest = manifest
         self._files = files
+        self._threads = threads
         self._single = StepEngine(manifest, files, threads=threads)
         """The ordinary engine. Its `task_feeds` keep what all users share: initial parameters and learning rate."""
         self.features = self._single.features
@@ -115,7 +116,7 @@ class ManyUsersEngine:
         self._single.begin(base, learning_rate)
         self._steps = np.zeros(users, np.int64)
         # `base` need not be copied for a single user, whose steps replace the tensors and never write into them.
-        self._parameters = [base[None] if users == 1 else np.tile(base, (users, 1))]
+        self._parameters = [base[None] if users == 1 else np.repeat(base[None], users, 0)]
         state = self._single.task_feeds().get(STATE)
         self._state = None if state is None else np.zeros((users, *state.shape), np.float32)
 
@@ -283,7 +284,7 @@ class ManyUsersEngine:
             if self._model is None:
                 self._model = read_step(self._files, most_weights=_MOST_WEIGHTS)
             step = step_for(self._model, batch, many=many)
-            return _Session(InferenceSession(step.model.SerializeToString(), self._single.options), step.sizes)
+            return _Session(open_derived(step.model.SerializeToString(), self._threads), step.sizes)
         except NotBatchableError:
             return None
         except OPEN_ERRORS as error:
@@ -292,17 +293,17 @@ class ManyUsersEngine:
             return None
 
 
-def read_step(files: Mapping[str, Path], *, most_weights: int) -> onnx.ModelProto:
-    """Return the training step with its frozen weights.
+def read_step(files: Mapping[str, Path], *, most_weights: int, role: str = "step") -> onnx.ModelProto:
+    """Return the training step, or the graph with another role, with its frozen weights.
 
     Raises:
         NotBatchableError: it has more than `most_weights` values, of which each session would need its own copy.
     """
     with beside_weights(files) as paths:
-        model: onnx.ModelProto = onnx.load(paths["step"], load_external_data=False)
+        model: onnx.ModelProto = onnx.load(paths[role], load_external_data=False)
         if sum(prod(tensor.dims) for tensor in model.graph.initializer) > most_weights:
             raise NotBatchableError("the model is too large")
-        load_external_data_for_model(model, str(Path(paths["step"]).parent))
+        load_external_data_for_model(model, str(Path(paths[role]).parent))
     return model
 
 

@@ -57,6 +57,14 @@ def separate_parameters(graph: StaticGraph) -> tuple[StaticGraph, tuple[int, ...
         return None
 
 
+def separate_inputs(graph: StaticGraph, sizes: Sequence[int]) -> StaticGraph | None:
+    """Return a graph that only reads the parameters, with an input for each tensor, or None if it needs the vector."""
+    try:
+        return _Separation(graph, sizes).result()
+    except _NeedsVectorError:
+        return None
+
+
 class _Separation:
     """Rewrites one graph node by node."""
 
@@ -79,12 +87,8 @@ class _Separation:
         """Return the new graph."""
         for node in self._graph.nodes:
             self._add(replace(node, input=tuple(self._renamed.get(name, name) for name in node.input)))
-        new = self._vectors[NEW_PARAMETERS]
-        for part, name in zip(self._values(new), part_names(NEW_PARAMETERS, len(self._sizes)), strict=True):
-            # Skip a final Reshape, which would copy the tensor. The outputs may have any shape.
-            maker = self._makers[part]
-            source = maker.input[0] if maker.kind == "Reshape" else part
-            self._emit("Identity", (source,), self._shapes[source], name)
+        if NEW_PARAMETERS in self._vectors:
+            self._emit_new_tensors()
         other_inputs = [name for name in self._graph.inputs if name not in self._inputs]
         parts = [part for name in self._inputs for part in self._vectors[name].parts]
         return replace(
@@ -94,6 +98,14 @@ class _Separation:
             shapes=self._shapes,
             constants=self._constants,
         )
+
+    def _emit_new_tensors(self) -> None:
+        new = self._vectors[NEW_PARAMETERS]
+        for part, name in zip(self._values(new), part_names(NEW_PARAMETERS, len(self._sizes)), strict=True):
+            # Skip a final Reshape, which would copy the tensor. The outputs may have any shape.
+            maker = self._makers[part]
+            source = maker.input[0] if maker.kind == "Reshape" else part
+            self._emit("Identity", (source,), self._shapes[source], name)
 
     def _add(self, node: Node) -> None:
         """Copy a node that uses no whole vector. Replace one that does by the same operation on each of its parts."""

@@ -51,6 +51,14 @@ def session_options(threads: int) -> Any:
     return options
 
 
+def open_derived(graph: bytes, threads: int) -> InferenceSession:
+    """Open a graph that an engine has derived from one of the artifacts'."""
+    options = session_options(threads)
+    # Without a fixed plan, a value gets memory that was just freed, and is still in the processor's cache.
+    options.enable_mem_pattern = False
+    return InferenceSession(graph, options)
+
+
 @contextmanager
 def opening(what: str = "the artifacts") -> Iterator[None]:
     """Turn the errors of a block that looks up files by their role and opens them into an EngineError."""

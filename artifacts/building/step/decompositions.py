@@ -59,9 +59,10 @@ def convolution_backward(
     # A plain convolution has a stride and a dilation of 1, and one group.
     is_plain = not transposed and {*stride, *dilation, groups} == {1}
     if is_plain and winograd.saves_time(images, weight):
-        of_images, of_weight = winograd.gradients(gradient, images, weight, padding)
+        of_images, of_weight, of_bias = winograd.gradients(gradient, images, weight, padding)
         images_gradient = of_images if needs_images else None
         weight_gradient = of_weight if needs_weight else None
+        bias_gradient = of_bias if needs_bias else None
     else:
         if needs_images and transposed:
             # This is an ordinary convolution: no bias (None), not transposed (False), and no output padding ([0]).
@@ -71,8 +72,8 @@ def convolution_backward(
         if needs_weight:
             inputs, results = (gradient, images) if transposed else (images, gradient)
             weight_gradient = _weight_gradient(inputs, results, weight.shape, stride, padding, dilation, groups)
-    if needs_bias:
-        bias_gradient = gradient.sum([0, *range(2, gradient.ndim)])
+        if needs_bias:
+            bias_gradient = gradient.sum([0, *range(2, gradient.ndim)])
     return images_gradient, weight_gradient, bias_gradient
 
 

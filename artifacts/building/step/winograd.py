@@ -1,4 +1,4 @@
-"""Compute both gradients of a convolution with a fraction of the multiplications, by Winograd's minimal filtering.
+"""Compute the gradients of a convolution with a fraction of the multiplications, by Winograd's minimal filtering.
 
 A convolution multiplies polynomials. Their values at six points determine the product, so a tile of 4 x 4 pixels and a
 kernel of 3 x 3 take 36 multiplications instead of 144 (Lavin and Gray 2016, arXiv 1509.09308).
@@ -40,8 +40,10 @@ def saves_time(images: Tensor, weight: Tensor) -> bool:
     )
 
 
-def gradients(gradient: Tensor, images: Tensor, weight: Tensor, padding: Sequence[int]) -> tuple[Tensor, Tensor]:
-    """Return the gradients of images [n, channels, height, width] and weight, from that of the convolution's result."""
+def gradients(
+    gradient: Tensor, images: Tensor, weight: Tensor, padding: Sequence[int]
+) -> tuple[Tensor, Tensor, Tensor]:
+    """Return the gradients of images [n, channels, height, width], weight and bias, from that of the result."""
     outputs, channels, kernel_size, _ = weight.shape
     side = _WINDOW + 1 - kernel_size
     points = _WINDOW**2
@@ -56,10 +58,14 @@ def gradients(gradient: Tensor, images: Tensor, weight: Tensor, padding: Sequenc
         dilation = (1, 1)
         return extract_windows(pixels, size, stride, edges, dilation, tiles).reshape(extent**2, -1)
 
-    # 1. Evaluate each tile of the results' gradient at the points. Both gradients need these values.
+    # 1. Evaluate each tile of the results' gradient at the points. Both later steps need these values.
     evaluate_kernel = _on_both_axes(_powers(kernel_size))
     interpolation = np.linalg.inv(_powers(_WINDOW))
-    tile_values = _transformed(windows(gradient, side, (0, 0)), _powers(side)).reshape(points, -1, outputs)
+    in_tiles = windows(gradient, side, (0, 0))
+    tile_values = _transformed(in_tiles, _powers(side)).reshape(points, -1, outputs)
+    # Nothing else then reads the gradient in its own layout, so onnxruntime can skip a transposition.
+    tile_sums = torch.ones(1, side**2) @ in_tiles
+    bias_gradient = tile_sums.reshape(-1, outputs).sum(0)
 
     # 2. The gradient of the weight: at each point, multiply the tiles' values by the transformed windows of the images,
     # and sum over all tiles. The products are [points, channels, outputs].
@@ -76,7 +82,7 @@ def gradients(gradient: Tensor, images: Tensor, weight: Tensor, padding: Sequenc
     # Each term is [pixels, n * channels], with what one of its windows contributes to each pixel.
     first, *others = (in_windows.index_select(0, rows) for rows in overlaps)
     images_gradient = sum(others, first).T.reshape(images.shape)
-    return images_gradient, weight_gradient.permute(2, 1, 0).reshape(weight.shape)
+    return images_gradient, weight_gradient.permute(2, 1, 0).reshape(weight.shape), bias_gradient
 
 
 def _overlaps(extents: Sequence[int], padding: Sequence[int], tiles: Sequence[int], side: int) -> Iterator[Tensor]:

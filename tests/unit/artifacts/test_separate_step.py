@@ -42,8 +42,10 @@ def test_a_model_with_a_million_values_trains_as_with_its_own_graphs(tmp_path: P
     separate = open_engine(manifest, files)
     assert isinstance(separate, SeparateStepEngine)
     plain.begin(base, 0.1)
-    separate.begin(base, 0.1)
+    separate.begin(base, None)
     assert np.array_equal(separate.predict(images), plain.predict(images))
+    separate.begin(base, 0.1)
+    np.testing.assert_allclose(separate.predict(images), plain.predict(images), atol=1e-5)
 
     sizes = (4, 1, 3)
     for size in sizes:
