@@ -34,6 +34,8 @@ MAX_IN_MEMORY = 1 << 20
 memory at any time."""
 _INLINE_BYTES = 1 << 16
 """Bytes of the largest chunk that is written without a thread. Handing it to one would take longer than the write."""
+_INLINE_UPLOAD_BYTES = 8 << 20
+"""Bytes of the largest upload whose chunks are all written without a thread. The system keeps so few in memory."""
 _LEASE = re.compile(r"[^.]+\.\d+\.[^.]+\.\d+(\.[0-9a-f]+)?")
 """The name of a lease: run, round, user, attempt and perhaps a signature."""
 
@@ -94,7 +96,7 @@ class Spool:
     async def write(self, upload: Upload, offset: int, chunk: memoryview) -> int | OSError:
         """Write a chunk and return the offset after it, or the error of the disk."""
         try:
-            if len(chunk) <= _INLINE_BYTES:
+            if len(chunk) <= _INLINE_BYTES or upload.progress.size <= _INLINE_UPLOAD_BYTES:
                 _write(self._files[upload], offset, chunk)
             else:
                 await asyncio.to_thread(_write, self._files[upload], offset, chunk)

@@ -16,6 +16,7 @@ from typing import Any, TypeVar
 import nats.errors
 import nats.js.errors
 from nats.aio.client import Client
+from nats.aio.transport import TcpTransport
 
 from fedbus.bus.broker.nats_errors import TlsMissingError
 
@@ -86,6 +87,8 @@ class NatsClient(Client):
         await super()._connect_to_server(s)
         transport: Any = self._transport
         transport.writelines = lambda lines: transport.write(b"".join(lines))
+        if isinstance(transport, TcpTransport):
+            _receive_in_large_parts(transport)
         read = transport.read
         transport.read = lambda size: read(max(size, _READ_BYTES))
 
@@ -108,6 +111,11 @@ class NatsClient(Client):
     def _parse_header_lines(raw: bytes) -> dict[str, str]:
         # Every stored event has headers, and nats-py 2.16 checks each character of their names in Python.
         return {name.decode(): value.rstrip().decode("utf-8", "replace") for name, value in _HEADER.findall(raw)}
+
+
+def _receive_in_large_parts(transport: Any) -> None:
+    """Enlarge asyncio's buffer. With nats-py's limit, it would pause and resume the socket often for each chunk."""
+    transport._io_reader._limit = _READ_BYTES
 
 
 async def cancellable(call: Awaitable[T]) -> T:
