@@ -14,6 +14,7 @@ For a short run, pass ``--contenders "fedbus vit-wasm"``.
 from __future__ import annotations
 
 import argparse
+import asyncio
 import random
 import subprocess
 import tempfile
@@ -34,6 +35,9 @@ from transformers import AutoImageProcessor, ViTConfig, ViTForImageClassificatio
 from benchmarks.common import OUT, write
 from benchmarks.scenario.photos import example_photos
 from benchmarks.steps.browser import PROGRAMS, tab
+from fedbus.agents.core.schemas.run_config import CONVNEXT, LabellingSpec
+from fedbus.agents.labeller.providers import model_labeller
+from fedbus.agents.labeller.settings import LabellerSettings
 from fedbus.agents.runtime.machine import available_cores
 from fedbus.agents.runtime.run_control.pretrained_artifacts import DEFAULT_MODEL, build_pretrained
 from fedbus.artifacts.engines.step import StepEngine
@@ -113,6 +117,16 @@ def predict_natively(folder: Path, batches: int) -> tuple[float, NDArray[np.int6
     return 1000 * median(seconds), np.concatenate(classes)
 
 
+async def find_labelled(folder: Path, photos: list[Path]) -> NDArray[np.bool_]:
+    """Return which photos the main job's labeller is sure of. The job predicts only these."""
+    manifest = load_manifest((folder / "artifacts").resolve(), verify=False)
+    size = (manifest.images.width, manifest.images.height)
+    images = np.stack([np.asarray(Image.open(path).convert("RGB").resize(size)) for path in photos])
+    labelling = LabellingSpec(provider="model", model=CONVNEXT)
+    async with model_labeller(manifest.model.classes, labelling, LabellerSettings()) as labeller:
+        return np.array([not answer.failure for answer in await labeller.answers(images)])
+
+
 def sample_photos(folder: Path, count: int) -> list[Path]:
     """Return at most so many photos from a folder and those below it, and always the same ones."""
     photos = sorted(path for path in folder.rglob("*") if path.suffix.lower() in Image.registered_extensions())
@@ -141,7 +155,7 @@ def main() -> None:
     """Print the times, and how often the own kernels and the native engine predict the same class as float32."""
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--photos", type=Path, help="folder of photos; default: those of make scenario")
-    parser.add_argument("--compared", type=int, default=300, help="photos whose predictions are compared")
+    parser.add_argument("--compared", type=int, default=600, help="photos whose predictions are compared")
     parser.add_argument("--turns", type=int, default=3)
     parser.add_argument("--contenders", nargs="+", choices=CONTENDERS, default=list(CONTENDERS))
     arguments = parser.parse_args()
@@ -165,6 +179,7 @@ def main() -> None:
                     limit = limit_ms(page, model.config)
                     ours = [predict(page, OURS, cores, batch)[1] for batch in range(batches)]
         native_ms, native = predict_natively(Path(folder), batches)
+        is_labelled = asyncio.run(find_labelled(Path(folder), photos[: len(expected)]))
     table = Table("ms a photo", *times)
     for name in arguments.contenders:
         table.add_row(name, *(f"{column[name]:.0f}" for column in times.values()))
@@ -176,6 +191,9 @@ def main() -> None:
     print(f"{OURS} predicts the same class as float32 for {same} of {len(expected)} photos")
     same_natively = int((native == expected).sum())
     print(f"the native engine does so for {same_natively}, and takes {native_ms:.0f} ms a photo on one thread")
+    for name, classes in ((OURS, np.concatenate(ours)), ("the native engine", native)):
+        agrees = (classes == expected)[is_labelled]
+        print(f"of the {len(agrees)} photos that get a label, {name} does so for {agrees.sum()}")
     results = {"milliseconds": times, "limit": limit, "same": same, "photos": len(expected)}
     write("passes", results | {"native": {"milliseconds": native_ms, "same": same_natively}})
 
