@@ -137,7 +137,7 @@ def test_users_are_trained_one_by_one_if_onnxruntime_rejects_the_faster_step(
     def reject(*_: object) -> None:
         raise RuntimeError("no kernel")
 
-    monkeypatch.setattr("fedbus.artifacts.engines.many_users.InferenceSession", reject)
+    monkeypatch.setattr("fedbus.artifacts.engines.many_users.open_derived", reject)
     manifest = load_manifest(DEFAULT_DIRECTORY)
     files, kind = artifact_paths(manifest, DEFAULT_DIRECTORY), open_task_type(manifest.kind, manifest.model)
     (task, *_), clock = tasks_for(manifest, DEFAULT_DIRECTORY, 4), itertools.count().__next__
