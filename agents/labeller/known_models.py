@@ -33,7 +33,7 @@ class Conversion(NamedTuple):
 
 
 class ModelTraits(NamedTuple):
-    """What is known about a labeller's model. The defaults describe any classifier of transformers.
+    """Describes a labeller's model. The defaults describe any classifier of transformers.
 
     Attributes:
         conversion: how it runs without transformers.

@@ -131,7 +131,7 @@ async def label_dataset(
         labels = {entry.id: entry.label for entry in entries if entry.label is not None}
     else:
         if spec.provider == "openai":
-            # There is no model to load, and the first answer can take long.
+            # Show the progress bar at once, because the API's first answer can take long.
             progress(0, total)
         images = {entry.id: image for entry, image in zip(entries, dataset.images, strict=True)}
         labels = (await label_images(images, dataset.classes, spec, settings, on_answers=advance)).matched

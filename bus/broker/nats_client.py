@@ -89,8 +89,6 @@ class NatsClient(Client):
         transport.writelines = lambda lines: transport.write(b"".join(lines))
         if isinstance(transport, TcpTransport):
             _receive_in_large_parts(transport)
-        read = transport.read
-        transport.read = lambda size: read(max(size, _READ_BYTES))
 
     async def _process_info(self, info: dict[str, Any], initial_connection: bool = False) -> None:
         """Send the login only over TLS if one of the addresses begins with ``tls://``, also when reconnecting.
@@ -114,7 +112,10 @@ class NatsClient(Client):
 
 
 def _receive_in_large_parts(transport: Any) -> None:
-    """Enlarge asyncio's buffer. With nats-py's limit, it would pause and resume the socket often for each chunk."""
+    """Let a transport read up to ``_READ_BYTES`` at a time."""
+    read = transport.read
+    transport.read = lambda size: read(max(size, _READ_BYTES))
+    # With nats-py's limit, asyncio would pause and resume the socket several times for each chunk.
     transport._io_reader._limit = _READ_BYTES
 
 

@@ -97,7 +97,7 @@ class ClassScores(Frozen):
         """The diagonal of the confusion matrix, and the sums of its rows and of its columns."""
         correct = [row[label] for label, row in enumerate(self.confusion)]
         examples = self.examples
-        # Of a thousand classes, most have no examples. Skipping their rows saves most of the time.
+        # Skip the classes without examples. With ImageNet, these are most of the thousand rows.
         filled = list(compress(self.confusion, examples)) or self.confusion
         return Counts(correct, examples, list(map(sum, zip(*filled, strict=True))))
 

@@ -35,8 +35,8 @@ FALLING_LOSS = 0.02
 def run_doubts(view: RunView, details: EvaluationDetails | None) -> tuple[str, ...]:
     """Return the doubts about a run, including those that its sites (``real_users``) have about their own data.
 
-    A model is judged only once the run has ended. That is the newest one, whose results by class are in ``details``,
-    unless the result of a run with a labeller is an earlier one.
+    Once the run has ended, this judges the model that its summary names. ``details`` has the results by class of the
+    newest model.
     """
     if view.started is None:
         return ()

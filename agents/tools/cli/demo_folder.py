@@ -90,7 +90,7 @@ def demo_folder(out: Path | None, settings: Settings) -> Iterator[DemoFolder]:
 
 
 def remove_earlier_logs(out: Path) -> None:
-    """Delete the logs of an earlier demo, whose errors a new one would report as its own. Other files stay."""
+    """Delete an earlier demo's logs, so that a new demo does not report the errors in them."""
     for path in (out / LOG_FOLDER).glob("*.log*"):
         if _OWN_LOG.fullmatch(path.name):
             path.unlink()
