@@ -108,8 +108,8 @@ def find(contents: Mapping[str, bytes], ref: Ref) -> bytes:
     """
     data = contents.get(ref.sha256)
     if data is None and isinstance(ref, RefWithin):
-        # This reference is to a range of bytes inside a larger object, whose digest is in ``ref.name``.
-        whole = contents.get(ref.name.removeprefix("sha256-"))
+        # This reference is to a range of bytes inside a larger object.
+        whole = contents.get(ref.object_sha256)
         if whole:
             # A range that does not match its digest becomes empty, so that the size check below reports it as corrupt.
             data = part_of(whole, ref) or b""

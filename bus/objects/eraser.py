@@ -149,7 +149,7 @@ class Eraser:
         for reference in references(data) if data else ():
             part = reference.ref
             if isinstance(part, RefWithin):
-                whole = part.name.removeprefix("sha256-")
+                whole = part.object_sha256
                 self._needed_parts[whole].add(part)
                 digests.discard(whole)
         await self._needed.mark(digests, data)

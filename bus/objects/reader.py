@@ -80,7 +80,7 @@ class ObjectReader:
         if self._last_whole[0] != ref.name:
             # Callers usually read the neighbouring ranges next.
             try:
-                self._last_whole = ref.name, await self.get(ref.name.removeprefix("sha256-"))
+                self._last_whole = ref.name, await self.get(ref.object_sha256)
             except ObjectMissingError:
                 # To erase one range, the whole object is deleted, and its other ranges are stored separately.
                 # `ref.alone` refers to such a separate copy.

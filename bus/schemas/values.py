@@ -76,6 +76,11 @@ class Ref(Frozen):
     media_type: str = Field(default="application/octet-stream", max_length=100)
 
     @property
+    def object_sha256(self) -> str:
+        """SHA-256 of the whole stored object. It differs from ``sha256`` if this refers to a range of its bytes."""
+        return self.name.removeprefix("sha256-")
+
+    @property
     def edge(self) -> str:
         """Name of the edge site that stores the object on its own disk; empty if it is in the object store."""
         return self.bucket.removeprefix(_EDGE_PREFIX) if self.bucket.startswith(_EDGE_PREFIX) else ""

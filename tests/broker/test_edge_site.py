@@ -51,6 +51,7 @@ from tests.builders import subject_example
 from tests.chaos.proxy import Proxy, proxy
 from tests.chaos.system import environment, small
 from tests.conftest import wait_for
+from tests.downloads import path_of
 
 pytestmark = pytest.mark.usefixtures("programs_with_fedbus")
 RUN_S = 150.0
@@ -166,7 +167,7 @@ async def test_pictures_stay_at_their_site_and_a_cut_link_changes_no_model(tmp_p
         token = {"Authorization": f"Bearer {both.at_edge.join_token}"}
         async with httpx.AsyncClient(base_url=both.at_edge.gateway_url, headers=token, timeout=30) as http:
             for ref, status in ((of_hub, 200), (dataset.users[0].shard, 200), (dataset.held_out, 404)):
-                assert (await http.get(f"/objects/{ref.name.removeprefix('sha256-')}")).status_code == status
+                assert (await http.get(path_of(ref))).status_code == status
 
         async def cut() -> None:
             both.line.refusing = True

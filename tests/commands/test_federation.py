@@ -35,6 +35,7 @@ from fedbus.agents.core.schemas.events import (
 from tests.commands.conftest import Shell
 from tests.commands.federation import Federation, only, patients
 from tests.conftest import wait_for
+from tests.downloads import path_of
 
 SITES = ("bern", "graz", "lyon", "oslo")
 CODE = ("--code", "study.py")
@@ -197,7 +198,7 @@ async def test_a_token_opens_only_its_own_site_and_can_be_replaced_during_a_run(
     async with federation.http(federation.tokens["bern"]) as bern:
         statuses = {
             f"/objects/{only(ModelPublished, events)[0].model.sha256}": 200,
-            **{f"/objects/{ref.sha256}": 404 for ref in (update.update, answer.sums, shop.base_model)},
+            **{path_of(ref): 404 for ref in (update.update, answer.sums, shop.base_model)},
             "/runs/shop/events": 404,
             **dict.fromkeys(("/runs", "/sites", "/clients", "/metrics", "/helpers/own/runs"), 403),
         }

@@ -20,6 +20,7 @@ from fedbus.bus.schemas.values import Ref
 from tests.commands.conftest import Shell, shared_forks
 from tests.commands.federation import STUDY, Federation, only
 from tests.conftest import wait_for
+from tests.downloads import path_of
 
 FIT = ("--like", "schema.json", "--model", "linear")
 
@@ -104,10 +105,6 @@ async def until_refused(federation: Federation, token: str) -> None:
             return (await http.get("/research/runs")).status_code == 401
 
     await wait_for(is_refused, within_s=30)
-
-
-def path_of(ref: Ref) -> str:
-    return f"/objects/{ref.name.removeprefix('sha256-')}"
 
 
 async def check_nothing_foreign_opens(http: httpx.AsyncClient, events: list) -> None:

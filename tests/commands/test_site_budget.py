@@ -11,6 +11,7 @@ import pytest
 from fedbus.agents.core.schemas.events import ModelEvaluated, RunStarted, UpdateSubmitted, UserEvaluated, UserJoined
 from tests.commands.conftest import Shell
 from tests.commands.federation import Federation, only, patients
+from tests.downloads import download
 
 
 @pytest.mark.large
@@ -38,8 +39,8 @@ async def test_two_studies_use_up_a_budget_that_a_restart_does_not_forget(shell:
     assert only(ModelEvaluated, events)[0].updated.auc > 0.85
     admin = (await shell.run("token", "create", "--role", "admin")).split()[0]
     async with federation.http(admin) as coordinator, federation.http(federation.tokens["lyon"]) as lyon:
-        update = await coordinator.get(f"/objects/{only(UpdateSubmitted, events)[0].update.sha256}")
-        assert np.median(np.abs(np.frombuffer(update.raise_for_status().content, "<i8") / 2**63)) > 0.1
+        update = await download(coordinator, only(UpdateSubmitted, events)[0].update)
+        assert np.median(np.abs(np.frombuffer(update, "<i8") / 2**63)) > 0.1
         (draft,) = (shell.folder / "bern/.budget").glob("summary-*")
         assert (await lyon.get(f"/objects/{draft.stem.removeprefix('summary-')}")).status_code == 404
     await bern.says("exact scores that stay here, alone")

@@ -32,7 +32,7 @@ async def data_of_bern(bus: Bus) -> tuple[dict[str, bytes], list[bytes]]:
         if data.user == "bern" and (ref := data.update if isinstance(data, UpdateSubmitted) else data.sums):
             refs.append(ref)
             events.append((await bus.connection.message_at("EVENTS", stored.sequence)).data)
-    return {ref.name.removeprefix("sha256-"): await bus.objects.get(ref) for ref in refs}, events
+    return {ref.object_sha256: await bus.objects.get(ref) for ref in refs}, events
 
 
 async def test_a_site_is_withdrawn_and_a_run_deleted(shell: Shell) -> None:

@@ -48,6 +48,5 @@ class SecretSums:
                 self.open_runs.discard(data.run)
 
     def _add(self, ref: Ref) -> None:
-        # Several small updates can be stored in one object. Then ``ref.sha256`` is the digest of the update, and
-        # ``ref.name`` contains that of the whole object. Both must be hidden.
-        self._digests.update((ref.sha256, ref.name.removeprefix("sha256-")))
+        # Several small updates can be stored in one object. Both the update and that object must be hidden.
+        self._digests.update((ref.sha256, ref.object_sha256))

@@ -38,8 +38,8 @@ class SiteDataIndex:
             kind = "updates" if isinstance(data, UpdateSubmitted) else "scores"
             for reference in references(data):
                 # Several small updates can be stored in one object. A reader can then ask for the digest of the update
-                # or for that of the whole object, which is in its name.
-                for digest in (reference.ref.sha256, reference.ref.name.removeprefix("sha256-")):
+                # or for that of the whole object.
+                for digest in (reference.ref.sha256, reference.ref.object_sha256):
                     self._objects[digest].add(SiteData(data.user, data.run, kind))
 
     def in_event(self, data: Payload) -> list[SiteData]:

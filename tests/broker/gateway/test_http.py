@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import hashlib
 import json
 import re
 import socket
@@ -35,6 +36,7 @@ from tests.broker.gateway.conftest import (
 )
 from tests.builders import config, labelled, run_started
 from tests.conftest import wait_for
+from tests.downloads import download
 
 DATA = bytes(range(256)) * 5_000
 
@@ -49,6 +51,15 @@ async def test_an_object_is_served_with_its_digest_as_etag(gateway: Gateway, htt
     assert (again.status_code, again.content) == (304, b"")
     head = await http.head(f"/objects/{ref.sha256}")
     assert (head.headers["content-length"], head.content) == (str(len(DATA)), b"")
+
+
+async def test_parts_are_served_within_their_shared_object(gateway: Gateway, http: httpx.AsyncClient) -> None:
+    contents = [b"first update", b"second update"]
+    digests = [hashlib.sha256(content).hexdigest() for content in contents]
+    first, second = await gateway.bus.objects.put_parts(contents, digests=digests)
+
+    assert first.object_sha256 == second.object_sha256
+    assert [await download(http, first), await download(http, second)] == contents
 
 
 @pytest.mark.parametrize(

@@ -35,6 +35,7 @@ from tests.broker.gateway.conftest import (
     talking,
     update,
 )
+from tests.downloads import path_of
 
 PATHS = tomllib.loads((Path(__file__).parents[3] / "docs" / "http_paths.toml").read_text())
 OF_RUN = (
@@ -77,7 +78,7 @@ async def start_blog(shop: Gateway) -> Blog:
 
 
 async def statuses(http: httpx.AsyncClient, *refs: Ref) -> list[int]:
-    return [(await http.head(f"/objects/{ref.sha256}")).status_code for ref in refs]
+    return [(await http.head(path_of(ref))).status_code for ref in refs]
 
 
 def test_only_a_record_for_one_run_has_the_field_which_earlier_gateways_refuse() -> None:

@@ -50,6 +50,7 @@ from tests.broker.commands import run_command
 from tests.broker.gateway import test_visitor_store, test_visitors
 from tests.broker.gateway.test_visitor_store import prune, replayed
 from tests.conftest import wait_for
+from tests.downloads import path_of
 from tests.small_data import few_held_out
 
 site = test_visitors.site
@@ -280,7 +281,7 @@ async def test_tokens_for_training_and_watching_read_no_sums_and_no_trusted_exam
     async def check() -> None:
         assert await shop.status(train, f"/objects/{published.model.sha256}") == 200
         for token in (site.token, train, watch):
-            assert [await shop.status(token, f"/objects/{ref.sha256}") for ref in secrets] == [404] * 4
+            assert [await shop.status(token, path_of(ref)) for ref in secrets] == [404] * 4
 
     await check()
     await cancel_run(shop.bus, site.run)
