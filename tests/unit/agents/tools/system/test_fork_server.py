@@ -60,4 +60,6 @@ async def test_forked_processes_end_with_the_fork_server_and_are_restarted_witho
         await wait_for(lambda: running.pids().get("dispatcher") not in (None, first))
         second = running.pids()["dispatcher"]
         assert not is_alive(first)
-        assert b"fedbus.agents.dispatcher" in Path(f"/proc/{second}/cmdline").read_bytes()
+        # Linux shows an empty command line until it has loaded the program.
+        command_line = await wait_for(Path(f"/proc/{second}/cmdline").read_bytes)
+        assert b"fedbus.agents.dispatcher" in command_line
