@@ -35,7 +35,7 @@ memory at any time."""
 _INLINE_BYTES = 1 << 16
 """Bytes of the largest chunk that is written without a thread. Handing it to one would take longer than the write."""
 _INLINE_UPLOAD_BYTES = 8 << 20
-"""Bytes of the largest upload whose chunks are all written without a thread. The system keeps so few in memory."""
+"""Bytes of the largest upload whose chunks are all written without a thread. These writes fit in the page cache."""
 _LEASE = re.compile(r"[^.]+\.\d+\.[^.]+\.\d+(\.[0-9a-f]+)?")
 """The name of a lease: run, round, user, attempt and perhaps a signature."""
 

@@ -26,10 +26,11 @@ async def read_details(bus: EventBus, view: RunView) -> EvaluationDetails | None
     best = view.best
     if newest is None:
         return None
-    if best is not None and 0 < best.round < newest.round:
+    result = earlier_result(view)
+    if best is not None and 0 < best.round < newest.round and view.evaluations[best.round] != result:
         with contextlib.suppress(ObjectMissingError):
             await note_details(bus, view, view.evaluations[best.round])
-    if result := earlier_result(view):
+    if result is not None:
         with contextlib.suppress(ObjectMissingError):
             view.result_details = await note_details(bus, view, result)
     try:

@@ -1,4 +1,4 @@
-"""A released client gets no task whose settings it cannot read, and is told to upgrade."""
+"""The gateway tells an old client to upgrade instead of sending it a task with unknown settings."""
 
 import pytest
 
