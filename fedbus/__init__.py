@@ -122,9 +122,9 @@ if not TYPE_CHECKING:
     # Import a module when a program uses it: building a model needs no broker, and loading a recording needs no torch.
     def __getattr__(name: str) -> object:
         if name == "__version__":
-            from importlib.metadata import version
+            from fedbus.bus.process.installation import installed_version
 
-            value = version("fedbus")
+            value = installed_version()
         elif name in ("events", "strategies", "testing"):
             value = import_module(f"fedbus.{name}")
         else:

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import importlib.metadata
 import logging
 import platform
 import time
@@ -24,6 +23,7 @@ from fedbus.agents.runtime.settings import MetricsSettings
 from fedbus.agents.runtime.storage import storage_problem
 from fedbus.agents.runtime.web import listening, serving
 from fedbus.bus.client import Bus
+from fedbus.bus.process.installation import installed_version
 from fedbus.bus.workers.measuring import Measured
 
 SHOWN_UNREADABLE_EVENTS = 20
@@ -101,7 +101,7 @@ class Telemetry:
         """Return all current metrics. Without a connection to the broker, only three basic ones exist."""
         build = {
             "role": self._role,
-            "version": importlib.metadata.version("fedbus"),
+            "version": installed_version(),
             "python": platform.python_version(),
         }
         values = [

@@ -12,12 +12,59 @@ from pathlib import Path
 from types import ModuleType
 
 from fedbus.bus.errors import FedbusError
+from fedbus.bus.process.site_packages import SITE_DISTRIBUTION, SITE_EXTRAS
 
 
 class PackageMissingError(FedbusError):
     """A table or export needs another package. The hint contains the command that installs it."""
 
     code = "package_missing"
+
+
+def installed_distribution() -> Distribution:
+    """Return the metadata of ``fedbus``, or else of ``fedbus-site``.
+
+    Raises:
+        PackageNotFoundError: the code runs from a checkout that is not installed.
+    """
+    try:
+        return distribution("fedbus")
+    except PackageNotFoundError:
+        return distribution(SITE_DISTRIBUTION)
+
+
+def installed_version() -> str:
+    """Return the version of this fedbus."""
+    return installed_distribution().version
+
+
+def is_site_install() -> bool:
+    """Return whether only the small distribution for sites is installed."""
+    try:
+        return installed_distribution().name == SITE_DISTRIBUTION
+    except PackageNotFoundError:
+        return False
+
+
+def require_extra(extra: str) -> None:
+    """Check that a small install has the packages for a kind of data, without importing them.
+
+    Raises:
+        PackageMissingError: one is missing. The message names the extra.
+    """
+    if not is_site_install():
+        return
+    for package in SITE_EXTRAS[extra]:
+        try:
+            distribution(package)
+        except PackageNotFoundError:
+            raise _missing_extra(package, [extra]) from None
+
+
+def _missing_extra(package: str, extras: list[str]) -> PackageMissingError:
+    names = " or ".join(f"{SITE_DISTRIBUTION}[{extra}]" for extra in extras)
+    hint = install_command(f"fedbus[{extras[0]}]")
+    return PackageMissingError(f"this needs the package {package}, which comes with {names}", hint=hint)
 
 
 def import_package(name: str, source: str) -> ModuleType:
@@ -49,7 +96,7 @@ def install_command(requirement: str) -> str:
     if extra is None:
         return _install(requirement)
     try:
-        installed = distribution("fedbus")
+        installed = installed_distribution()
     except PackageNotFoundError:
         return "make setup-dev"
     return _install(*requirements_of(installed, extra[1]))

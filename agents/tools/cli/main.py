@@ -145,9 +145,9 @@ app = typer.Typer(
 
 def _print_version(wanted: bool) -> None:
     if wanted:
-        from importlib.metadata import version
+        from fedbus.bus.process.installation import installed_version
 
-        typer.echo(f"fedbus {version('fedbus')}")
+        typer.echo(f"fedbus {installed_version()}")
         raise typer.Exit
 
 

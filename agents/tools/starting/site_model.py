@@ -10,7 +10,6 @@ small one that suits the schema, the *suggested* model.
 from __future__ import annotations
 
 import hashlib
-from importlib.metadata import version
 from pathlib import Path
 from typing import Any
 
@@ -24,6 +23,7 @@ from fedbus.agents.tools.starting.listener import PreparationListener
 from fedbus.artifacts.example_form import form_of
 from fedbus.artifacts.manifest import MANIFEST_NAME, load_manifest
 from fedbus.artifacts.suggested_build import build_command, build_suggested, describe_suggested
+from fedbus.bus.process.installation import installed_version
 from fedbus.data.dataset import SCHEMA_NAME, DatasetManifest
 from fedbus.data.sites.schema_files import read_schema
 
@@ -91,7 +91,7 @@ def _suggested_artifacts(
         listener.note("this run trains a perceptron; `sources.model=additive` has nothing to tune, and needs no torch")
     # The graph of a table's model recognises missing cells by the numbers that fill them. These numbers depend on the
     # columns and their scaling, so both are part of the key.
-    key = (version("fedbus"), dataset.form, dataset.classes, dataset.table, dataset.scaling, for_code)
+    key = (installed_version(), dataset.form, dataset.classes, dataset.table, dataset.scaling, for_code)
     folder = cache_folder() / "suggested" / hashlib.sha256(repr(key).encode()).hexdigest()[:16]
     if not (folder / MANIFEST_NAME).exists():
         with listener.building() as stage:
