@@ -17,7 +17,8 @@ from datetime import UTC, datetime
 from typing import Literal
 
 from fedbus.agents.core.schemas.events import SITES_EVERY_S, SitesSeen
-from fedbus.agents.core.schemas.real_users import MAX_SITES, Problem, SiteState, SiteStatus
+from fedbus.agents.core.schemas.real_users import Problem, SiteState, SiteStatus
+from fedbus.agents.core.schemas.site_limits import MAX_SITES
 from fedbus.agents.gateway.core_driver import CoreDriver
 from fedbus.bus.errors import ConflictingEventError, FedbusError
 from fedbus.bus.process.tasks import background

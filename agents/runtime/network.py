@@ -54,6 +54,17 @@ def is_this_machine(url: str) -> bool:
     return is_loopback(urlsplit(url).hostname or "")
 
 
+def keeps_secrets(url: str) -> bool:
+    """Return whether a token may be sent to this address: it is valid, and uses HTTPS or stays on this machine."""
+    try:
+        parts = urlsplit(url)
+        if not parts.hostname or parts.port == 0:
+            return False
+    except ValueError:
+        return False
+    return parts.scheme == "https" or (parts.scheme == "http" and is_loopback(parts.hostname))
+
+
 def uses_proxy(url: str) -> bool:
     """Return the ``trust_env`` argument of an httpx client for this URL: False for this machine.
 

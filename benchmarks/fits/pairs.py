@@ -25,7 +25,7 @@ from fedbus.agents.core.fits.local import fitted_alone
 from fedbus.agents.core.fits.model import TableModel
 from fedbus.agents.core.fits.study import Rows as FitRows
 from fedbus.agents.core.fits.study import Variable, study_of
-from fedbus.agents.tools.sites.learner import MIN_COUNT
+from fedbus.agents.core.schemas.site_limits import MIN_COUNT
 from fedbus.data.sites.schema_files import read_schema
 
 PAIRS = 5

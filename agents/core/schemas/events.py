@@ -31,16 +31,7 @@ from fedbus.agents.core.schemas.engine_kinds import EngineKind, kind_of
 from fedbus.agents.core.schemas.fits import MAX_SUMS, Calibration, FitProgress, RowsDescription
 from fedbus.agents.core.schemas.manifest_files import ManifestFiles
 from fedbus.agents.core.schemas.protection import MAX_BAD_SEALS, RoundPrivacy, RoundProtection, Seals, SignedStatement
-from fedbus.agents.core.schemas.real_users import (
-    DOUBTS,
-    MAX_SITES,
-    PROBLEMS,
-    ColumnName,
-    Doubt,
-    Problem,
-    SiteState,
-    UserSums,
-)
+from fedbus.agents.core.schemas.real_users import DOUBTS, PROBLEMS, ColumnName, Doubt, Problem, SiteState, UserSums
 from fedbus.agents.core.schemas.results import (
     LARGEST_LOSS,
     Count,
@@ -57,6 +48,7 @@ from fedbus.agents.core.schemas.results import (
 )
 from fedbus.agents.core.schemas.run_config import MAX_LABEL_MODEL, CriterionText, RunConfig
 from fedbus.agents.core.schemas.run_dataset import Findings, PartitionName, RunDataset
+from fedbus.agents.core.schemas.site_limits import MAX_SITES
 from fedbus.agents.core.schemas.task_spec import TaskSpec
 from fedbus.bus.schemas.audit import Person
 from fedbus.bus.schemas.payload import (

@@ -15,10 +15,9 @@ from pydantic import FailFast, Field, StringConstraints, model_validator
 
 from fedbus.agents.core.schemas.fits import MAX_ROW_EPSILON, Calibration
 from fedbus.agents.core.schemas.results import MAX_METRICS, Count, Loss, MetricName
+from fedbus.agents.core.schemas.site_limits import MAX_SITES
 from fedbus.bus.schemas.values import Frozen, Name, Ref, Sha256, optional
 
-MAX_SITES = 500
-"""Most sites of a run, and of a coordinator."""
 MAX_WEIGHT = 1_000_000
 """Largest weight of a real user's update. A user with more examples trains on all, and counts as so many."""
 MAX_CELLS = 100_000

@@ -34,8 +34,8 @@ from fedbus.agents.core.schemas.counting import number_of
 from fedbus.agents.core.schemas.criterion import DEFAULT_CRITERION, MAX_CRITERION, Criterion
 from fedbus.agents.core.schemas.fits import MAX_ROW_EPSILON, MIN_ROW_EPSILON, SUMS, FitName
 from fedbus.agents.core.schemas.protection import DEFAULT_CLIP_NORM, MASKED, ProtectionSpec, switched
-from fedbus.agents.core.schemas.real_users import MAX_SITES
 from fedbus.agents.core.schemas.setting import setting
+from fedbus.agents.core.schemas.site_limits import MAX_SITES
 from fedbus.agents.core.schemas.visitors import NO_LAST_ROUND, VisitorSpec
 from fedbus.artifacts.task_type_names import DEFAULT_TASK_TYPE, OWN_CODE
 from fedbus.bus.schemas.values import MAX_IMAGES_PER_USER, MAX_SIMULATED_USERS, Frozen, Name, Sha256, SiteName, optional

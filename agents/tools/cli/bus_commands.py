@@ -10,13 +10,12 @@ from __future__ import annotations
 import os
 from contextlib import AbstractAsyncContextManager
 from typing import TYPE_CHECKING
-from urllib.parse import urlsplit
 
 from fedbus.agents.client.settings import ClientSettings
 from fedbus.agents.runtime.address import Address
 from fedbus.agents.runtime.connection import use_running_fedbus
 from fedbus.agents.runtime.errors import WrongUsageError
-from fedbus.agents.runtime.network import is_loopback
+from fedbus.agents.runtime.network import keeps_secrets
 from fedbus.agents.runtime.run_control.removals import restore_warning
 from fedbus.agents.runtime.run_control.run_lookup import CONNECT_S
 from fedbus.agents.runtime.settings import variable
@@ -78,17 +77,6 @@ def researchers_address() -> Address | None:
             hint="plain HTTP works only on this machine, because others on the network could read the token",
         )
     return Address(url.rstrip("/"), token, ClientSettings().ca)
-
-
-def keeps_secrets(url: str) -> bool:
-    """Return whether a token may be sent to this address: it is valid, and uses HTTPS or stays on this machine."""
-    try:
-        parts = urlsplit(url)
-        if not parts.hostname or parts.port == 0:
-            return False
-    except ValueError:
-        return False
-    return parts.scheme == "https" or (parts.scheme == "http" and is_loopback(parts.hostname))
 
 
 async def warn_of_restore(bus: Bus | GatewayBus) -> None:

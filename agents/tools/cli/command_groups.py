@@ -193,6 +193,7 @@ def lazy(
     Args:
         paths: for each heading in the help, the commands by name with their import paths, ``module:attribute``.
         overview: names and descriptions by heading. ``--help`` prints these, so that it need not import any command.
+            If they describe every command, ``--help-all`` does the same.
     """
 
     class Group(AliasGroup):
@@ -203,10 +204,14 @@ def lazy(
             return list(self.commands)
 
         def format_help(self, ctx: Any, formatter: Any, *, everything: bool = False) -> None:
-            if everything or overview is None:
+            sections = {heading: rows.items() for heading, rows in (overview or {}).items()}
+            described = {name for rows in sections.values() for name, _ in rows}
+            if described.issuperset(self.commands):
+                print_help(self, ctx, sections)
+            elif everything or overview is None:
                 super().format_help(ctx, formatter)
             else:
                 last_line = f"{ctx.command_path} COMMAND --help explains a command. --help-all describes all of them."
-                print_help(self, ctx, {heading: rows.items() for heading, rows in overview.items()}, last_line)
+                print_help(self, ctx, sections, last_line)
 
     return Group

@@ -60,7 +60,7 @@ async def schema(
     out: Annotated[Path, typer.Option("--out", "-o", dir_okay=False, help="File to write.")] = Path("schema.json"),
 ) -> None:
     """Agree on how the sites encode their data, from their counts and sums, and name conflicts."""
-    # Imported here, because the other commands of sites need no reader of files.
+    # Imported here, because ``--help`` needs no reader of files.
     from fedbus.agents.runtime.run_control.site_budgets import SiteBudgets
     from fedbus.agents.tools.sites.common_schema import merged_schema
     from fedbus.data.sites.merged_label import REPAIR

@@ -19,6 +19,7 @@ from numpy.typing import NDArray
 from fedbus.agents.core.schemas.events import RunStarted
 from fedbus.agents.core.schemas.real_users import Problem, ScoreSums, UserSums
 from fedbus.agents.core.schemas.run_dataset import RunDataset
+from fedbus.agents.core.schemas.site_limits import MIN_COUNT
 from fedbus.agents.core.schemas.task_spec import TaskSpec
 from fedbus.agents.tools.sites.budget import Budget
 from fedbus.artifacts.code_manifest import AnyManifest
@@ -26,8 +27,6 @@ from fedbus.bus.errors import FedbusError
 from fedbus.bus.schemas.values import Ref
 
 Vector = NDArray[np.float32]
-MIN_COUNT = 10
-"""Default of ``SiteSetup.min_count``."""
 
 
 class SiteProblemError(FedbusError):

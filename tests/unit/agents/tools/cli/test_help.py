@@ -8,6 +8,7 @@ import pytest
 from typer.main import get_command
 from typer.testing import CliRunner
 
+from fedbus.agents.tools.cli import site
 from fedbus.agents.tools.cli.console import console
 from fedbus.agents.tools.cli.main import COMMANDS, OVERVIEW, app
 
@@ -55,3 +56,8 @@ def test_a_command_that_starts_runs_shows_the_main_settings(command: str) -> Non
     described = set(re.findall(r"(?m)^  --([\w-]+)", screen(*command.split(), "--help")))
     assert {"data", "model", "users", "examples", "rounds", "labeller", "strategy", "quorum", "seed"} <= described
     assert "ditto" not in described
+
+
+def test_the_help_of_sites_describes_each_of_their_commands() -> None:
+    for heading, commands in site.COMMANDS.items():
+        assert list(site.OVERVIEW[heading]) == list(commands)

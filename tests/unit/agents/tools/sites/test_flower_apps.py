@@ -13,7 +13,7 @@ import pytest
 import fedbus
 from benchmarks.peers.environments import PEERS
 from fedbus.agents.runtime.own_code.source import code_digest
-from fedbus.agents.tools.cli.site_join import read_node_config
+from fedbus.agents.tools.cli.site_start import read_node_config
 from fedbus.agents.tools.sites.export import STATE_FILE
 from fedbus.agents.tools.sites.learner import SiteProblemError, SiteSetup
 from tests.own_code import opened, python_from_pypi, python_with, task

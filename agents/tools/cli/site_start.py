@@ -1,0 +1,152 @@
+"""Read the values of the options of ``fedbus site join``, and run the site. ``site_join.py`` defines the terms."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import re
+import tomllib
+from collections.abc import Coroutine, Iterable, Sequence
+from dataclasses import replace
+from pathlib import Path
+from typing import Any
+from urllib.parse import urlsplit
+
+import typer
+
+from fedbus.agents.client.settings import ClientSettings, read_demands
+from fedbus.agents.core.privacy.client_rules import ClientPolicy
+from fedbus.agents.core.schemas.fits import MAX_ROW_EPSILON, MIN_ROW_EPSILON
+from fedbus.agents.runtime.address import Address
+from fedbus.agents.runtime.crash_points import check_crash_points
+from fedbus.agents.runtime.network import keeps_secrets
+from fedbus.agents.tools.cli.console import errors
+from fedbus.agents.tools.sites.budget import Budget, Ledger
+from fedbus.agents.tools.sites.data_watch import DataWatch
+from fedbus.agents.tools.sites.learner import SiteSetup
+from fedbus.agents.tools.sites.opening import first_summary, open_learner
+from fedbus.agents.tools.sites.service import serve_site
+from fedbus.bus.process.logs import escaped
+from fedbus.bus.process.tasks import EXIT_TIMEOUT_S, run_until, set_by_signals
+from fedbus.bus.schemas.subjects import valid_token
+from fedbus.bus.schemas.tokens import id_of
+
+
+def run_site(
+    setup: SiteSetup,
+    address: Address | None,
+    out: Path,
+    *,
+    mapping: Sequence[str],
+    ask: bool | None,
+    policy: ClientPolicy,
+    run: str | None,
+) -> None:
+    """Run the site until a signal stops it. Without an address, only print what it would send."""
+    _print_logs()
+    # Tests can make the site crash at named points. This rejects a misspelt name.
+    check_crash_points()
+    if mapping:
+        setup = _with_mapping(setup, tuple(mapping))
+    if address is None:
+        # This is ``--show``, which does not connect.
+        typer.echo(first_summary(setup) or "Your own code reads the data, so the site sends no summary of them.")
+        errors.print(_what_runs_send(setup), soft_wrap=True)
+        return
+    only_run = valid_token(run) if run else run
+    watch = DataWatch(setup, out, first_summary)
+    site = serve_site(address, setup, out, open_learner, data=watch, asks=ask, policy=policy, only_run=only_run)
+    asyncio.run(_until_signal(site))
+
+
+def policy_with(helpers: list[str] | None) -> ClientPolicy:
+    """Return the protection that the site demands of runs, from ``--helper`` and the environment."""
+    demands = read_demands(helpers=helpers)
+    return ClientPolicy(
+        demands.require_protection, demands.pins, demands.min_noise, demands.min_users, demands.max_epsilon
+    )
+
+
+def _what_runs_send(setup: SiteSetup) -> str:
+    """Return the note of ``--show`` on what the site would send besides its summary."""
+    if setup.budget:
+        return "Nothing was sent or spent. All that the site sends in a run has noise too."
+    scores = "no scores" if setup.keeps_scores else "sums of its scores"
+    return (
+        "Nothing was sent. In a run, the site also sends its numbers of examples, an update of the model in each "
+        f"round, and {scores} (docs/guides/sites.md)."
+    )
+
+
+def budget_of(folder: Path, epsilon: float | None, share_noise: int) -> Budget | None:
+    """Return the site's budget, or None. Without ``--epsilon``, the budget stored in the folder still applies."""
+    if epsilon is None:
+        ledger = Ledger.of_site(folder)
+        return Budget(folder, ledger.epsilon, share_noise) if ledger else None
+    if not MIN_ROW_EPSILON <= epsilon <= MAX_ROW_EPSILON:
+        raise typer.BadParameter(f"--epsilon takes {MIN_ROW_EPSILON:g} to {MAX_ROW_EPSILON:g}; usual values are 1 to 8")
+    return Budget(folder, epsilon, share_noise)
+
+
+def _with_mapping(setup: SiteSetup, rules: tuple[str, ...]) -> SiteSetup:
+    """Return the setup with the rules of ``--map``, which must fit the data."""
+    from fedbus.agents.tools.sites.data_files import check_mapping
+    from fedbus.data.sites.mapping import new_names
+
+    setup = replace(setup, mapping=rules, allowed=new_names(setup.allowed, rules))
+    check_mapping(setup)
+    return setup
+
+
+def read_node_config(options: Iterable[str]) -> dict[str, bool | int | float | str]:
+    """Read the values of ``--node-config``. As in flower-supernode, one option can have several, between spaces."""
+    config: dict[str, bool | int | float | str] = {}
+    for option in options:
+        for pair in re.split(r"\s+(?=[\w.-]+=)", option.strip()):
+            name, equals, text = pair.partition("=")
+            if not (name and equals):
+                raise typer.BadParameter(f"--node-config takes NAME=VALUE, and not {pair!r}")
+            config[name] = _plain_value(text)
+    return config
+
+
+def _plain_value(text: str) -> bool | int | float | str:
+    """Read a number, a truth value or a quoted text as TOML does. Anything else is a text."""
+    try:
+        value = tomllib.loads(f"value = {text}")["value"]
+    except tomllib.TOMLDecodeError:
+        return text
+    return value if isinstance(value, bool | int | float | str) else text
+
+
+def checked_address(url: str, token: str) -> Address:
+    """Return the coordinator's address with the token. Refuse an unencrypted remote URL, and a malformed token."""
+    if not keeps_secrets(url):
+        raise typer.BadParameter(
+            "name the coordinator as in https://fl.example; plain HTTP works only on this machine, because others on "
+            "the network could read the token and the updates"
+        )
+    if not (id_of(token) and token.isascii() and token.isprintable()):
+        raise typer.BadParameter("--token takes the token of your invitation, which begins with fb_")
+    bare_url = urlsplit(url)._replace(query="", fragment="").geturl()
+    return Address(bare_url.rstrip("/"), token, ClientSettings().ca)
+
+
+class _Lines(logging.Formatter):
+    """Writes the time and the message. It escapes control characters, because messages can quote the coordinator."""
+
+    def format(self, record: logging.LogRecord) -> str:
+        return "\n".join(map(escaped, super().format(record).splitlines()))
+
+
+def _print_logs() -> None:
+    handler = logging.StreamHandler()
+    handler.setFormatter(_Lines("%(asctime)s  %(message)s", "%H:%M:%S"))
+    logging.basicConfig(level=logging.WARNING, handlers=[handler], force=True)
+    logging.getLogger("fedbus.agents.tools.sites").setLevel(logging.INFO)
+
+
+async def _until_signal(work: Coroutine[Any, Any, None]) -> None:
+    stop = asyncio.Event()
+    with set_by_signals(stop, gone_s=EXIT_TIMEOUT_S):
+        await run_until(stop, work)
