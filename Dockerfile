@@ -32,6 +32,8 @@ COPY agents/ /app/agents/
 COPY artifacts/ /app/artifacts/
 COPY data/ /app/data/
 COPY fedbus/ /app/fedbus/
+COPY README.md /app/manual/
+COPY docs/ /app/manual/docs/
 COPY --from=page /page/dist /app/browser_client/dist/
 ENV PATH=/opt/fedbus/bin:$PATH PYTHONPATH=/app PYTHONUNBUFFERED=1 PYTHONDONTWRITEBYTECODE=1
 # There is no git here: a digest of the source tells one version from another in `fedbus --version` and in metrics.

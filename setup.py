@@ -70,6 +70,13 @@ def build_dashboard() -> None:
             raise SystemExit(f"building the dashboard failed: npm {' '.join(command)} in {CLIENT}/ (see above)")
 
 
+def copy_manual(folder: Path) -> None:
+    """Copy the pages to which messages point. They keep their paths, so that links between them work."""
+    for page in [Path("README.md"), *Path("docs").rglob("*.md")]:
+        (folder / page).parent.mkdir(parents=True, exist_ok=True)
+        shutil.copyfile(page, folder / page)
+
+
 class CompleteBuild(build_py):
     """Copy the packages, the dashboard and the hook for old names, without leftovers of an earlier build."""
 
@@ -83,6 +90,7 @@ class CompleteBuild(build_py):
         shutil.rmtree(self.build_lib, ignore_errors=True)
         super().run()
         shutil.copytree(DASHBOARD, Path(self.build_lib) / "fedbus" / "agents" / "gateway" / "page")
+        copy_manual(Path(self.build_lib) / "fedbus" / "manual")
         (Path(self.build_lib) / "fedbus-old-names.pth").write_text(OLD_NAMES)
 
 

@@ -5,6 +5,8 @@ from __future__ import annotations
 import errno
 import socket
 
+from fedbus.bus.manual import with_local_pages
+
 
 class FedbusError(Exception):
     """Base of all errors that fedbus raises on purpose.
@@ -21,7 +23,7 @@ class FedbusError(Exception):
         self.hint = hint
         if hint:
             # Tracebacks show notes, so the hint is visible even if the program does not catch the error.
-            self.add_note(hint)
+            self.add_note(with_local_pages(hint))
 
     @property
     def message(self) -> str:

@@ -29,6 +29,7 @@ from fedbus.agents.runtime.storage import storage_problem
 from fedbus.bus.broker.settings import BusSettings
 from fedbus.bus.client import Bus
 from fedbus.bus.errors import BrokerUnavailableError, FedbusError
+from fedbus.bus.manual import with_local_pages
 from fedbus.bus.process.garbage import keep_freed_memory
 from fedbus.bus.process.logs import configure
 from fedbus.bus.process.tasks import EXIT_TIMEOUT_S, background, set_by_signals
@@ -76,7 +77,9 @@ def main(role: str, body: Body) -> None:
     argparse.ArgumentParser(
         prog=f"python -m fedbus.agents.{role}",
         description=f"Run the {role} until Ctrl-C.",
-        epilog="Its settings come from the environment: see docs/reference/settings.md.",
+        epilog=with_local_pages("Its settings come from the environment: see docs/reference/settings.md."),
+        # The default would wrap the line within the path.
+        formatter_class=argparse.RawDescriptionHelpFormatter,
     ).parse_args()
     # Logging is configured twice, so that an error in the settings for logging can be logged too.
     configure(role)

@@ -10,6 +10,8 @@ import time
 from datetime import UTC, datetime
 from typing import TextIO
 
+from fedbus.bus.manual import with_local_pages
+
 CONTEXT = ("run", "round", "user", "trace")
 """Attributes of log records that are added to the line if they are set."""
 _LOGIN = re.compile(r"//[^/\s]*@")
@@ -63,7 +65,8 @@ class LineFormatter(logging.Formatter):
         """Return the record as one line, with its traceback below."""
         level = "" if record.levelno <= logging.INFO else f"{record.levelname}: "
         clock = time.strftime("%H:%M:%S", time.localtime(record.created))
-        parts = [f"{clock} {self._role:<10} {level}{escaped(record.getMessage())}"]
+        message = with_local_pages(record.getMessage())
+        parts = [f"{clock} {self._role:<10} {level}{escaped(message)}"]
         parts += [f"{key}={escaped(str(value))}" for key, value in _context(record).items()]
         line = "  ".join(parts)
         traceback = self.formatException(record.exc_info).split("\n") if record.exc_info else []
@@ -84,7 +87,7 @@ class JsonFormatter(logging.Formatter):
             "level": record.levelname.lower(),
             "role": self._role,
             "logger": record.name,
-            "message": record.getMessage(),
+            "message": with_local_pages(record.getMessage()),
             **_context(record),
         }
         if record.exc_info:

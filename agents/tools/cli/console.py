@@ -8,6 +8,7 @@ from typing import Any
 from rich.console import Console
 from rich.text import Text
 
+from fedbus.bus.manual import with_local_pages
 from fedbus.bus.process.logs import escaped
 
 
@@ -22,8 +23,8 @@ class PlainConsole(Console):
         super().__init__(highlight=False, markup=False, emoji=False, **options)
 
     def render_str(self, text: str, **options: Any) -> Text:
-        """Escape a ``str`` before rich measures or prints it."""
-        return super().render_str(escaped(text), **options)
+        """Escape a ``str`` before rich measures or prints it, and complete its pointers to the manual."""
+        return super().render_str(escaped(with_local_pages(text)), **options)
 
 
 def one_line(*parts: str | tuple[str, str], wraps: bool = False) -> Text:
@@ -32,7 +33,7 @@ def one_line(*parts: str | tuple[str, str], wraps: bool = False) -> Text:
     A line that is wider than the terminal is cut, unless it ``wraps``.
     """
     pairs = ((part, "") if isinstance(part, str) else part for part in parts)
-    escaped_pairs = ((escaped(text), style) for text, style in pairs)
+    escaped_pairs = ((escaped(with_local_pages(text)), style) for text, style in pairs)
     return Text.assemble(*escaped_pairs, no_wrap=not wraps, overflow="fold" if wraps else "ellipsis")
 
 

@@ -15,6 +15,7 @@ from typing import Any
 from rich.console import RenderableType
 
 from fedbus.agents.tools.cli.console import console, one_line
+from fedbus.bus.manual import with_local_pages
 
 MAX_LINES = 60
 """Lines of a command's ``--help`` in a terminal with 80 columns. Typer adds an empty one."""
@@ -118,4 +119,5 @@ def _lines(command: Any, context: Any, sections: Mapping[str, Iterable[Row]], la
 
 def _wrapped(text: str, indent: int = 0) -> list[str]:
     width = min(max(console.width, MIN_COLUMNS), MAX_COLUMNS) - indent
+    text = with_local_pages(text)
     return [" " * indent + line for line in textwrap.wrap(text, width, break_on_hyphens=False, break_long_words=False)]

@@ -54,7 +54,7 @@ def agent(
 ) -> None:
     """Run one agent until Ctrl-C. It waits for the broker if that is not running yet.
 
-    Agents are configured with environment variables, which docs/reference/settings.md lists.
+    Agents are configured with environment variables: see docs/reference/settings.md.
     FEDBUS_GATEWAY_PORT sets the port of the dashboard. The default is 8700, and 0 means any free port.
     """
     if name not in AGENTS:

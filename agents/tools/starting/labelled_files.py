@@ -16,6 +16,7 @@ from fedbus.agents.runtime.run_control.data_preparation import prepare_data
 from fedbus.agents.tools.starting.listener import PreparationListener
 from fedbus.artifacts.model_specs import ImageSpec, ModelFacts, TextClassifierSpec
 from fedbus.bus.errors import FedbusError
+from fedbus.bus.manual import with_local_pages
 from fedbus.data.dataset import Dataset
 from fedbus.data.formats.archives import is_archive
 from fedbus.data.preparing.options import Preparation
@@ -51,7 +52,7 @@ def read_labelled(path: Path, preparation: Preparation, model: ModelFacts, liste
             if _OPTION.search(error.hint):
                 error.hint = _instead_of_options(error.hint) or _usual_form(model)
                 # Tracebacks show the hint from the exception's notes, which still contain the old one.
-                error.__notes__ = [error.hint]
+                error.__notes__ = [with_local_pages(error.hint)]
             raise
     # The preparation does not split the examples, so there is only one dataset.
     dataset = data.datasets[-1]
