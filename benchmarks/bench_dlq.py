@@ -14,8 +14,9 @@ from pathlib import Path
 from benchmarks.common import report
 from fedbus.bus.broker.server import EmbeddedServer, embedded_server
 from fedbus.bus.broker.stream_contents import stream_state
-from fedbus.bus.broker.topology import DLQ_STREAM, MAX_DEAD_LETTER_BYTES, MAX_DEAD_LETTERS
+from fedbus.bus.broker.topology import MAX_DEAD_LETTER_BYTES, MAX_DEAD_LETTERS
 from fedbus.bus.client import Bus
+from fedbus.bus.schemas.subjects import DLQ_STREAM
 from fedbus.bus.stream.dead_letters import REASON
 
 REPEATS = 5

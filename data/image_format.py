@@ -9,6 +9,11 @@ from pydantic import AfterValidator, Field, model_validator
 
 from fedbus.bus.schemas.values import Frozen
 
+PHOTO_SIZE = 64
+"""Maximum pixels per side of photos. A user's twenty examples then have 250 KB, and a step takes milliseconds on a
+phone."""
+RESAMPLING_FILTERS = {0: "NEAREST", 1: "LANCZOS", 2: "BILINEAR", 3: "BICUBIC", 4: "BOX", 5: "HAMMING"}
+"""The names of Pillow's filters, by the numbers that models store."""
 _Side = Annotated[int, Field(ge=1)]
 MAX_SIDE = 1024
 """Maximum height and width of prepared images in pixels. Usual models take much smaller ones."""

@@ -17,10 +17,8 @@ from math import inf, isfinite
 from types import MappingProxyType
 from typing import Any
 
-from PIL import Image
-
 from fedbus.data.errors import PreparationError
-from fedbus.data.image_format import MAX_SIDE, Resizing
+from fedbus.data.image_format import MAX_SIDE, RESAMPLING_FILTERS, Resizing
 
 PLAIN_PROCESSOR = "ViTImageProcessor"
 """Processor that resizes, crops and normalises images without special rules."""
@@ -345,7 +343,7 @@ def _enlarged(length: int, share: object) -> int:
 
 
 def _filter(value: object) -> int:
-    if not isinstance(value, int) or value not in {member.value for member in Image.Resampling}:
+    if not isinstance(value, int) or value not in RESAMPLING_FILTERS:
         raise _invalid_error("resample", value)
     return value
 

@@ -51,13 +51,13 @@ from fedbus.agents.core.schemas.visitors import NO_LAST_ROUND, SURVIVED_FAILURES
 from fedbus.agents.core.views.classes import FEW_CLASS_EXAMPLES, RARE_SHARE, SHOWN_RARE_CLASSES
 from fedbus.agents.core.views.doubts import BETTER_RECALL, GUESSED_AUC, USEFUL_AUC
 from fedbus.agents.core.views.metric import HIDDEN_GAP
+from fedbus.agents.core.views.photos import Photos
 from fedbus.agents.core.views.privacy import BLANK_METRICS, NOTES
 from fedbus.agents.core.views.round import SHORTEST_PAUSE_S
 from fedbus.agents.core.views.status import RunStatus
 from fedbus.agents.core.views.user_statistics import BINS, MOST_LISTED_USERS, UserSummary
 from fedbus.agents.core.views.visitors import MOST_POOLS, POOLED_EXAMPLES
 from fedbus.agents.gateway.client_paths import ClientInfo
-from fedbus.agents.runtime.photos import Photos
 from fedbus.agents.runtime.run_control.data_summary import SMALL_MODEL, DataSummary
 from fedbus.agents.tools.analysis.report.class_text import UNEVEN_RATIO
 from fedbus.agents.tools.dashboard.data_folder import ID, Entry

@@ -37,12 +37,11 @@ from fedbus.agents.gateway.uvicorn_protocols import abort_connection
 from fedbus.agents.runtime.address import PROCESS_HEADER
 from fedbus.agents.runtime.network import is_loopback
 from fedbus.bus.broker.settings import BusSettings
-from fedbus.bus.broker.tokens import POLL_S
 from fedbus.bus.client import Bus
 from fedbus.bus.process.logs import escaped
 from fedbus.bus.process.tasks import background
 from fedbus.bus.schemas.payload import GATEWAY
-from fedbus.bus.schemas.tokens import id_of, operators_token, own_helpers_token
+from fedbus.bus.schemas.tokens import POLL_S, id_of, operators_token, own_helpers_token
 
 log = logging.getLogger(__name__)
 GRANT = "fedbus.grant"

@@ -27,6 +27,7 @@ from fedbus.agents.core.schemas.events import RunStarted, TaskAssigned, UpdateSu
 from fedbus.agents.core.schemas.run_dataset import on_server
 from fedbus.agents.core.schemas.task_spec import TaskSpec
 from fedbus.agents.core.views.contents import contents_of
+from fedbus.agents.core.views.photos import Correction, Photo, PhotoGroup, Photos
 from fedbus.agents.core.views.predictions import (
     Compared,
     Outcome,
@@ -44,7 +45,6 @@ from fedbus.bus.interface import EventBus, stored_events
 from fedbus.bus.recording.documents import read_document
 from fedbus.bus.schemas.payload import Payload
 from fedbus.bus.schemas.subjects import filter_of
-from fedbus.bus.schemas.values import Frozen
 from fedbus.data.user_dataset import decode_examples
 
 MAX_PHOTOS = 12
@@ -61,43 +61,6 @@ MAX_ROUNDS = 5
 MAX_READ_BYTES = 256 << 20
 """Most bytes of examples that are read."""
 GROUPS: tuple[Outcome, ...] = ("corrected", "wrong", "lost")
-
-
-class Photo(Frozen):
-    """A user's photo as JPEG in base64, with its label and the predictions of the base model and the trained one."""
-
-    user: str
-    image: str
-    label: int
-    before: int
-    after: int
-
-
-class PhotoGroup(Frozen):
-    """The number of photos with one outcome, and some of them."""
-
-    outcome: Outcome
-    count: int
-    photos: tuple[Photo, ...]
-
-
-class Correction(Frozen):
-    """A training step of round 1: a photo and the first of its augmented copies, as PNG in base64."""
-
-    photo: Photo
-    copies: int
-    is_thinned: bool  # Whether clients may skip some patches of each copy.
-    images: tuple[str, ...]
-
-
-class Photos(Frozen):
-    """The `total` photos that the base model and the model of `round` predicted, or else why they are `missing`."""
-
-    missing: str = ""
-    round: int = 0
-    total: int = 0
-    groups: tuple[PhotoGroup, ...] = ()
-    correction: Correction | None = None
 
 
 async def read_photos(bus: EventBus, started: RunStarted) -> Photos:

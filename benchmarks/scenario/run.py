@@ -25,7 +25,8 @@ from fedbus.agents.runtime.machine import cache_folder
 from fedbus.agents.runtime.run_control.pretrained_artifacts import DEFAULT_MODEL
 from fedbus.bus.errors import FedbusError
 from fedbus.data.formats.part_names import TEST, TRAIN
-from fedbus.data.images.decoding import image_suffixes, read_shape
+from fedbus.data.images.decoding import read_shape
+from fedbus.data.images.recognising import image_suffixes
 
 PER_USER = 25
 """A user gets 20 photos, and 5 more are held out."""

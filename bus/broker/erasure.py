@@ -20,9 +20,8 @@ from pydantic import TypeAdapter, ValidationError
 from fedbus.bus.broker.connection import BrokerConnection
 from fedbus.bus.broker.direct_get import REPLY_HEADER, read_at_leader
 from fedbus.bus.broker.stream_contents import stream_state
-from fedbus.bus.broker.topology import DELETION_STREAM
 from fedbus.bus.errors import FedbusError
-from fedbus.bus.schemas.subjects import EVENT_STREAM, deletion_subject
+from fedbus.bus.schemas.subjects import DELETION_STREAM, EVENT_STREAM, deletion_subject
 
 NOTES = deletion_subject("events")
 """Subject of the notes. Each lists the sequences of events, and is written before these are erased."""

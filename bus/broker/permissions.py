@@ -32,15 +32,19 @@ from collections.abc import Mapping
 
 from fedbus.bus.broker.leaf import map_to_hub_domain
 from fedbus.bus.broker.settings import inbox_prefix
-from fedbus.bus.broker.topology import BUCKET, DELETION_STREAM, DLQ_STREAM, OBJECT_STREAM, TOKEN_STREAM
 from fedbus.bus.schemas.audit import ALL_AUDIT_ENTRIES, AUDIT_STREAM, GATEWAY_ACTIONS, audit_filter
 from fedbus.bus.schemas.payload import EDGE, GATEWAY, GC, OPERATOR, live_messages, messages_of, roles
 from fedbus.bus.schemas.subjects import (
     ALL_DELETIONS,
     ALL_TOKENS,
+    BUCKET,
+    DELETION_STREAM,
+    DLQ_STREAM,
     EVENT_STREAM,
     EVENTS,
     LINK_SUBJECT,
+    OBJECT_STREAM,
+    TOKEN_STREAM,
     dlq_filter,
     filter_of,
     flood_subject,

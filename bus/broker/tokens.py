@@ -18,13 +18,9 @@ from pydantic import ValidationError
 
 from fedbus.bus.broker.connection import BrokerConnection
 from fedbus.bus.broker.direct_get import is_broker_reply, is_broker_reply_at, read_stored
-from fedbus.bus.broker.topology import TOKEN_STREAM
 from fedbus.bus.errors import FedbusError, MalformedSubjectError
-from fedbus.bus.schemas.subjects import ALL_TOKENS, token_subject
-from fedbus.bus.schemas.tokens import TokenRecord
-
-POLL_S = 1.0
-"""Seconds between checks for changed tokens, so that a revoked token stops working soon."""
+from fedbus.bus.schemas.subjects import ALL_TOKENS, TOKEN_STREAM, token_subject
+from fedbus.bus.schemas.tokens import POLL_S, TokenRecord
 
 
 class TokenUnknownError(FedbusError):

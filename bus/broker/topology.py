@@ -23,13 +23,19 @@ from fedbus.bus.broker.nats_errors import is_outage
 from fedbus.bus.errors import NoStreamsError, StreamRefusedError, StreamTakenError
 from fedbus.bus.schemas.audit import ALL_AUDIT_ENTRIES, AUDIT_STREAM, KEPT_ENTRIES
 from fedbus.bus.schemas.envelope import MAX_EVENT_BYTES
-from fedbus.bus.schemas.subjects import ALL_DELETIONS, ALL_TOKENS, DEAD_LETTERS, EVENT_STREAM, EVENTS
+from fedbus.bus.schemas.subjects import (
+    ALL_DELETIONS,
+    ALL_TOKENS,
+    BUCKET,
+    DEAD_LETTERS,
+    DELETION_STREAM,
+    DLQ_STREAM,
+    EVENT_STREAM,
+    EVENTS,
+    OBJECT_STREAM,
+    TOKEN_STREAM,
+)
 
-DLQ_STREAM = "DLQ"
-TOKEN_STREAM = "TOKENS"
-DELETION_STREAM = "DELETIONS"
-BUCKET = "objects"
-OBJECT_STREAM = f"OBJ_{BUCKET}"
 MARK = {"fedbus": "stream"}
 """Stream metadata that distinguishes fedbus's streams from those of other applications."""
 OTHER_SERVER_HINT = (

@@ -35,8 +35,7 @@ from fedbus.bus.broker.erasure import erase_message
 from fedbus.bus.broker.nats_errors import WRONG_LAST_SEQUENCE
 from fedbus.bus.broker.pipelining import Pipeline, Publication, PublishAck
 from fedbus.bus.broker.stream_contents import stream_state
-from fedbus.bus.broker.topology import BUCKET, DELETION_STREAM, OBJECT_STREAM
-from fedbus.bus.schemas.subjects import deletion_subject
+from fedbus.bus.schemas.subjects import BUCKET, DELETION_STREAM, OBJECT_STREAM, deletion_subject
 from fedbus.bus.schemas.values import Ref
 
 CHUNK_BYTES = 512 * 1024

@@ -19,11 +19,11 @@ from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable
 from pathlib import Path
 from typing import IO, TypeVar
 
-from fedbus.bus.broker.topology import BUCKET, OBJECT_STREAM
 from fedbus.bus.errors import ObjectCorruptError, ObjectMissingError, ObjectTimeoutError
 from fedbus.bus.interface import DEFAULT_TYPE, part_of, reference_to
 from fedbus.bus.objects.bucket import MEDIA_TYPE, Bucket, Claim, Meta
 from fedbus.bus.process.files import replacing
+from fedbus.bus.schemas.subjects import BUCKET, OBJECT_STREAM
 from fedbus.bus.schemas.values import Ref, RefWithin
 
 IN_MEMORY_BYTES = 8 << 20

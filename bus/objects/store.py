@@ -28,13 +28,12 @@ from fedbus.bus.broker.connection import BrokerConnection
 from fedbus.bus.broker.direct_get import STALL_S
 from fedbus.bus.broker.nats_errors import is_outage
 from fedbus.bus.broker.pipelining import MAX_BATCH, Pipeline
-from fedbus.bus.broker.topology import BUCKET
 from fedbus.bus.errors import FedbusError, ObjectCorruptError, ObjectMissingError, ObjectTimeoutError
 from fedbus.bus.interface import DEFAULT_TYPE, part_of, reference_to
 from fedbus.bus.objects.bucket import CHUNK_BYTES, Bucket
 from fedbus.bus.objects.reader import CHUNKS_PER_THREAD, ObjectReader
 from fedbus.bus.process.batches import in_batches
-from fedbus.bus.schemas.subjects import upload_name
+from fedbus.bus.schemas.subjects import BUCKET, upload_name
 from fedbus.bus.schemas.values import Ref, RefWithin
 
 MIN_BATCH = 8

@@ -28,6 +28,11 @@ from fedbus.bus.schemas.values import NAME_PATTERN
 EVENTS = "ev.>"
 EVENT_STREAM = "EVENTS"
 """Name of the stream that stores the events."""
+DLQ_STREAM = "DLQ"
+TOKEN_STREAM = "TOKENS"
+DELETION_STREAM = "DELETIONS"
+BUCKET = "objects"
+OBJECT_STREAM = f"OBJ_{BUCKET}"
 LINK_SUBJECT = "ev.site"
 """A subject that edge sites are both allowed and denied to publish on, so that it stays unused.
 

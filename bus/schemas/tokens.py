@@ -23,6 +23,8 @@ _RESEARCH_MARK = "research-"
 _ID_BYTES = 6
 _SECRET_BYTES = 32
 
+POLL_S = 1.0
+"""Seconds between checks for changed tokens, so that a revoked token stops working soon."""
 COMMAND_NOTE = "fedbus clients"
 """Note of the tokens that commands create to request the list of clients from the gateway, and revoke afterwards."""
 

@@ -29,8 +29,8 @@ from datetime import datetime
 from fedbus.bus.broker.connection import BrokerConnection
 from fedbus.bus.broker.direct_get import DirectMessage, is_broker_reply, is_broker_reply_at, read_stored
 from fedbus.bus.broker.stream_contents import stream_state
-from fedbus.bus.broker.topology import DLQ_STREAM
 from fedbus.bus.schemas.subjects import (
+    DLQ_STREAM,
     NO_CONSUMER,
     DlqMessageKind,
     DlqSubject,

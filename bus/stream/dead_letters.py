@@ -23,9 +23,15 @@ from nats.js.api import RawStreamMsg
 from fedbus.bus.broker.connection import BrokerConnection
 from fedbus.bus.broker.direct_get import DirectMessage, is_broker_reply, read_stored
 from fedbus.bus.broker.erasure import erase_message, erased_sequences
-from fedbus.bus.broker.topology import DLQ_STREAM
 from fedbus.bus.process.logs import escaped
-from fedbus.bus.schemas.subjects import EVENT_STREAM, DlqSubject, flood_subject, parse_dlq_subject, sender_of
+from fedbus.bus.schemas.subjects import (
+    DLQ_STREAM,
+    EVENT_STREAM,
+    DlqSubject,
+    flood_subject,
+    parse_dlq_subject,
+    sender_of,
+)
 
 REASON = "Fedbus-Reason"
 SUBJECT = "Fedbus-Subject"

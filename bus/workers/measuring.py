@@ -17,8 +17,7 @@ import nats.errors
 
 from fedbus.bus.broker.connection import BrokerConnection
 from fedbus.bus.broker.stream_contents import stream_state
-from fedbus.bus.broker.topology import DLQ_STREAM
-from fedbus.bus.schemas.subjects import EVENT_STREAM
+from fedbus.bus.schemas.subjects import DLQ_STREAM, EVENT_STREAM
 from fedbus.bus.stream.dead_letter_index import count_open
 from fedbus.bus.workers.backlogs import Backlog, backlog_in, list_consumers
 from fedbus.bus.workers.consumer import PullConsumer

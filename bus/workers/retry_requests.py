@@ -22,11 +22,18 @@ from nats.js.api import AckPolicy, ConsumerConfig, ConsumerInfo
 
 from fedbus.bus.broker.connection import BrokerConnection
 from fedbus.bus.broker.direct_get import is_broker_reply
-from fedbus.bus.broker.topology import DLQ_STREAM
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.process.crash_points import crash_point
 from fedbus.bus.schemas.envelope import Stored
-from fedbus.bus.schemas.subjects import EVENT_STREAM, NO_CONSUMER, DlqSubject, dlq_filter, matches, parse_dlq_subject
+from fedbus.bus.schemas.subjects import (
+    DLQ_STREAM,
+    EVENT_STREAM,
+    NO_CONSUMER,
+    DlqSubject,
+    dlq_filter,
+    matches,
+    parse_dlq_subject,
+)
 from fedbus.bus.stream.dead_letters import DeadLetter, newest_on_dlq, put_if_last, send_to_dlq
 from fedbus.bus.stream.pull_reader import metadata_of
 from fedbus.bus.stream.valid_events import event_in

@@ -7,13 +7,10 @@ from contextlib import suppress
 from typing import Literal
 
 from fedbus.data.errors import ImageFileError
-from fedbus.data.image_format import ImageFormat, as_size
+from fedbus.data.image_format import PHOTO_SIZE, ImageFormat, as_size
 from fedbus.data.images.decoding import open_upright, read_shape
 from fedbus.data.images.image_sources import ImageSource
 
-PHOTO_SIZE = 64
-"""Maximum pixels per side of photos. A user's twenty examples then have 250 KB, and a step takes milliseconds on a
-phone."""
 _MIN_PHOTO_SIZE = 8
 """Minimum pixels per side. Smaller images are enlarged."""
 LONG_SIDE = 256

@@ -126,9 +126,8 @@ def read_shape(source: Path | IO[bytes]) -> tuple[int, int]:
         return min(image.size), 1 if image.mode in _GREY_MODES else 3
 
 
-@cache
-def image_suffixes() -> frozenset[str]:
-    """Return the file name endings of images, in lower case and with the dot."""
+def readable_suffixes() -> frozenset[str]:
+    """Return the file name endings of the images that Pillow reads, in lower case and with the dot."""
     _register_heif()
     return frozenset(suffix for suffix, name in Image.registered_extensions().items() if name in Image.OPEN)
 

@@ -11,8 +11,8 @@ from contextlib import contextmanager
 from typing import TypeVar
 
 from fedbus.data.image_format import ImageFormat
-from fedbus.data.images.decoding import image_suffixes
 from fedbus.data.images.image_sources import ImageSource
+from fedbus.data.images.recognising import image_suffixes
 
 T = TypeVar("T")
 _MOST_THREADS = 4

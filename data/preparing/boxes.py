@@ -13,8 +13,8 @@ from contextlib import suppress
 from pathlib import Path
 
 from fedbus.data.errors import PreparationError
-from fedbus.data.images.decoding import image_suffixes
 from fedbus.data.images.image_sources import ImageSource
+from fedbus.data.images.recognising import image_suffixes
 from fedbus.data.preparing.unlearned import OWN_CODE_HINT
 from fedbus.data.wording import Note, printable
 

@@ -26,7 +26,7 @@ from typing import NamedTuple
 
 from fedbus.data.errors import PreparationError, QuestionError
 from fedbus.data.formats.part_names import TRAIN, WHOLE, group_by_part, part_name
-from fedbus.data.images.decoding import image_suffixes
+from fedbus.data.images.recognising import image_suffixes
 from fedbus.data.wording import Note, some_of
 
 Folders = tuple[str, ...]

@@ -25,7 +25,7 @@ from fedbus.data.formats.mnist import is_mnist_images, read_mnist_folder
 from fedbus.data.formats.part_names import WHOLE, group_by_part
 from fedbus.data.formats.table_files import has_table, read_table
 from fedbus.data.formats.text_files import read_texts
-from fedbus.data.images.decoding import image_suffixes
+from fedbus.data.images.recognising import image_suffixes
 from fedbus.data.preparing.cifar import is_batch, read_cifar
 from fedbus.data.preparing.class_folders import read_image_parts
 from fedbus.data.preparing.joined_tables import read_tables

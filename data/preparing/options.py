@@ -19,7 +19,7 @@ from typing import Any, Literal, get_args, get_origin, get_type_hints
 
 from fedbus.data.dataset import HELD_OUT, USERS
 from fedbus.data.errors import PreparationError
-from fedbus.data.images.choosing_format import PHOTO_SIZE
+from fedbus.data.image_format import PHOTO_SIZE
 from fedbus.data.splits import MIN_USERS, ROW, Split
 from fedbus.data.tables.label_spellings import LabelMarks
 from fedbus.data.tables.notation import Decimal

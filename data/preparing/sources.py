@@ -15,14 +15,13 @@ other types have texts or finished examples. `SourceOptions` contains the option
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
 
 import numpy as np
 
 from fedbus.data.encodings import ENCODING_HINT, is_text, read_beginning
-from fedbus.data.errors import ImageFileError, PreparationError
+from fedbus.data.errors import PreparationError
 from fedbus.data.file_access import files_below
 from fedbus.data.formats.arrays import array_format
 from fedbus.data.formats.child_process import one_child
@@ -31,7 +30,7 @@ from fedbus.data.formats.part_names import WHOLE
 from fedbus.data.formats.table_files import read_table
 from fedbus.data.formats.text_files import join_texts, read_texts
 from fedbus.data.formats.typed_tables import is_saved, read_saved
-from fedbus.data.images.decoding import open_upright
+from fedbus.data.images.recognising import is_image
 from fedbus.data.preparing.boxes import BOXES_HINT, BOXES_REASON, box_format
 from fedbus.data.preparing.cifar import is_batch, read_cifar
 from fedbus.data.preparing.folders import read_folder
@@ -255,8 +254,7 @@ def _unsupported_error(source: Path) -> PreparationError:
         return PreparationError(f"{source} is empty", hint=hint)
     if is_sound(source.name) or is_sound(start):
         return sound_error(source)
-    with suppress(ImageFileError):
-        open_upright(source)
+    if is_image(source):
         return PreparationError(f"{source} is a single image", hint="use the folder that contains the images")
     if start.startswith(_ARCHIVE_STARTS):
         return PreparationError(f"{source} is an archive", hint="unpack it, and prepare the file or folder in it")

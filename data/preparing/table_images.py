@@ -32,8 +32,8 @@ from fedbus.data.errors import ImageFileError, QuestionError, TableError
 from fedbus.data.examples import Examples
 from fedbus.data.file_access import files_below, is_hidden
 from fedbus.data.formats.table_files import TABLE_ENDINGS, read_table
-from fedbus.data.images.decoding import image_suffixes
 from fedbus.data.images.image_sources import ImageSource, image_file
+from fedbus.data.images.recognising import image_suffixes
 from fedbus.data.preparing.row_labels import row_entries
 from fedbus.data.tables.table import Table
 from fedbus.data.wording import OTHER_DATA, printable, short, some_of

@@ -19,7 +19,6 @@ from fedbus.bus.schemas.values import MAX_CLASS_NAME, MAX_CLASSES, ClassName, Fr
 from fedbus.data.errors import TableError
 from fedbus.data.examples import Examples
 from fedbus.data.image_format import ImageFormat, as_size
-from fedbus.data.images.choosing_format import oblong_format, photo_format
 from fedbus.data.images.image_sources import ImageSource
 from fedbus.data.preparing.table_use import TEXT_COLUMN
 from fedbus.data.sites.column_kinds import is_free_text, is_id_column
@@ -138,6 +137,9 @@ def _example_fields(data: list[ImageSource] | Examples, rows: Rows, min_count: i
     counts = Counter(filter(None, (entries[row].label for row in rows.tolist())))
     label = ColumnSummary(name="label", type="words", count=counts.total(), frequent=_frequent(counts, min_count))
     if isinstance(data, list):
+        # Imported here, because only sites with photos install Pillow.
+        from fedbus.data.images.choosing_format import oblong_format, photo_format
+
         # Images of one oblong shape, such as spectrograms, keep their proportions. Photos get a square format.
         return {"data": "images", "image": oblong_format(data) or photo_format(data), "columns": (label,)}
     # The form is "images" with the shape [height, width, channels], "tokens" with the shape [length], or "vectors".

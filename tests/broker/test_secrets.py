@@ -24,9 +24,8 @@ from fedbus.agents.tools.system.client_mix import ClientMix
 from fedbus.agents.tools.system.local_system import System, running_system
 from fedbus.artifacts.manifest import load_manifest
 from fedbus.bus.broker.settings import BusSettings
-from fedbus.bus.broker.topology import DLQ_STREAM, TOKEN_STREAM
 from fedbus.bus.client import Bus
-from fedbus.bus.schemas.subjects import EVENT_STREAM, events_of_type
+from fedbus.bus.schemas.subjects import DLQ_STREAM, EVENT_STREAM, TOKEN_STREAM, events_of_type
 from fedbus.bus.schemas.tokens import new_token
 from tests.broker.commands import run_module
 from tests.chaos.system import environment

@@ -17,10 +17,9 @@ from fedbus.agents.runtime.run_control.run_setup import start_run
 from fedbus.agents.tools.analysis.replay import replay_run
 from fedbus.agents.tools.analysis.verify import verify_run
 from fedbus.bus.broker.server import EmbeddedServer, embedded_server
-from fedbus.bus.broker.topology import OBJECT_STREAM
 from fedbus.bus.client import Bus
 from fedbus.bus.recording.files import read_needed_objects
-from fedbus.bus.schemas.subjects import events_of
+from fedbus.bus.schemas.subjects import OBJECT_STREAM, events_of
 from tests.broker.agents_at_work import BODIES, DEADLINE_S, answer_all, events, of, running, small
 from tests.small_data import sources
 

@@ -12,8 +12,8 @@ import pytest
 
 from fedbus.agents.runtime.connection import FILE_NAME, read_connection
 from fedbus.bus.broker.settings import BusSettings
-from fedbus.bus.broker.topology import OBJECT_STREAM
 from fedbus.bus.client import Bus
+from fedbus.bus.schemas.subjects import OBJECT_STREAM
 from tests.broker.bus.conftest import any_server
 from tests.commands.conftest import Shell
 

@@ -18,7 +18,9 @@ IMPORTED_LATE = ("anyio._backends._asyncio", "httpcore", "fedbus.agents.helper.s
 def import_what_commands_need() -> None:
     """Import all commands, and keep only their dependencies. A command's console reads variables during its import."""
     commands = import_module(f"{COMMANDS}.main")
-    for group in (commands.RUN_COMMANDS, *commands.COMMANDS.values()):
+    # Released versions import the commands of sites with their group.
+    site_commands = getattr(import_module(f"{COMMANDS}.site"), "COMMANDS", {})
+    for group in (commands.RUN_COMMANDS, *commands.COMMANDS.values(), *site_commands.values()):
         for path in group.values():
             import_module(path.partition(":")[0])
     for name in [name for name in sys.modules if name.startswith(COMMANDS)]:

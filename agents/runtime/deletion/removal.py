@@ -25,12 +25,12 @@ from fedbus.agents.runtime.run_control.run_commands import cancel_run
 from fedbus.agents.runtime.run_control.run_lookup import RunStartLostError, end_of, events_so_far, find_run, is_deleted
 from fedbus.agents.runtime.run_control.site_lookup import site_states
 from fedbus.bus.broker.erasure import check_erasable
-from fedbus.bus.broker.tokens import POLL_S
 from fedbus.bus.client import Bus
 from fedbus.bus.errors import ConflictingEventError
 from fedbus.bus.interface import stored_events
 from fedbus.bus.objects.eraser import Eraser
 from fedbus.bus.schemas.subjects import EVENT_STREAM, filter_of
+from fedbus.bus.schemas.tokens import POLL_S
 from fedbus.bus.stream.dead_letters import erase_dead_letters
 
 SHUT_OUT_S = 2 * POLL_S

@@ -14,7 +14,6 @@ import httpx
 import typer
 
 from fedbus.agents.client.settings import ClientSettings
-from fedbus.agents.gateway.settings import GatewaySettings
 from fedbus.agents.runtime.address import (
     Address,
 )
@@ -29,6 +28,8 @@ from fedbus.agents.runtime.settings import variable
 
 RETRY_S = 0.5
 """Seconds between two attempts to reach the gateway."""
+_PORT_VARIABLE = "FEDBUS_GATEWAY_PORT"
+"""Spelt out, because a helper's small install lacks the gateway and its settings."""
 
 
 def _checked_address(url: str) -> str:
@@ -66,7 +67,7 @@ def find_gateway(gateway: str, token: str, store: Path = DEFAULT_STORE) -> Insta
 def _local_url(stored: InstanceInfo | None) -> str:
     """Return the address of the gateway of this folder's fedbus, or the one at which it would start."""
     url = stored.gateway_url if stored and stored.gateway_url else DEFAULT_GATEWAY_URL
-    port = os.environ.get(variable(GatewaySettings, "port"), "")
+    port = os.environ.get(_PORT_VARIABLE, "")
     is_valid_port = port.isdecimal() and 0 < int(port) <= 65_535
     if url == DEFAULT_GATEWAY_URL and is_valid_port:
         return f"{url.rpartition(':')[0]}:{int(port)}"

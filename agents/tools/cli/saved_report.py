@@ -12,10 +12,11 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from fedbus.agents.core.schemas.fits import FitResult
+from fedbus.agents.core.views.photos import Photos
 from fedbus.agents.core.views.run import RunView
 from fedbus.agents.core.views.user_results import NoUserResultsError, user_results
 from fedbus.agents.core.views.user_statistics import UserResults
-from fedbus.agents.runtime.photos import Photos, read_photos
+from fedbus.agents.runtime.photos import read_photos
 from fedbus.agents.runtime.run_control.run_lookup import events_so_far
 from fedbus.agents.tools.analysis.fit_result import read_result
 from fedbus.agents.tools.analysis.fit_tables import write_coefficients

@@ -8,16 +8,19 @@ from __future__ import annotations
 
 import logging
 import re
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from functools import cache
 
 from fedbus.agents.tools.sites.learner import SiteProblemError, SiteSetup
 from fedbus.bus.errors import FedbusError
+from fedbus.bus.process.installation import require_extra
 from fedbus.data import errors
+from fedbus.data.preparing.table_use import TEXT_COLUMN
 from fedbus.data.sites.mapping import check_values, mapped
 from fedbus.data.sites.reading import open_source
-from fedbus.data.sites.source import SiteSource
+from fedbus.data.sites.source import SitePart, SiteSource
+from fedbus.data.tables.table import Table
 from fedbus.data.wording import Note
 
 log = logging.getLogger(__name__)
@@ -36,7 +39,8 @@ def check_mapping(setup: SiteSetup) -> None:
 def opened_data(setup: SiteSetup) -> Iterator[tuple[SiteSource, Note]]:
     """Yield the site's data, and a function that logs each note once.
 
-    An error about the data becomes a SiteProblemError, also if the caller's block raises it.
+    An error about the data becomes a SiteProblemError, also if the caller's block raises it. PackageMissingError
+    says that a small install could not train on such data. So a site learns that when it starts, and not in a run.
     """
 
     @cache
@@ -49,7 +53,9 @@ def opened_data(setup: SiteSetup) -> Iterator[tuple[SiteSource, Note]]:
 
     try:
         with open_source(setup.data, setup.held_out, setup.without, note) as source:
-            yield mapped(source, setup.mapping, setup.allowed), note
+            renamed = mapped(source, setup.mapping, setup.allowed)
+            require_extra(_extra_for(renamed.data))
+            yield renamed, note
     except FedbusError as error:
         # The errors of the data readers are recognised by the module that defines them.
         is_about_data = type(error).__module__ == errors.__name__
@@ -57,3 +63,18 @@ def opened_data(setup: SiteSetup) -> Iterator[tuple[SiteSource, Note]]:
             raise
         hint = _PLAIN_HINT if OTHER_OPTION.search(error.hint) else error.hint
         raise SiteProblemError("unfit_data", error.message, hint=hint) from error
+
+
+def _extra_for(data: SitePart) -> str:
+    """Return the extra of ``fedbus-site`` with which a site trains on these data, and exports the model.
+
+    A table whose texts are in a column of another name shows its need for a tokenizer only when a run asks for them.
+    """
+    match data:
+        case list():
+            return "photos"
+        case Mapping():
+            return "texts"
+        case Table() if TEXT_COLUMN in data.columns:
+            return "texts"
+    return "tables"

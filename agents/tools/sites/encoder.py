@@ -15,6 +15,7 @@ from collections.abc import Iterable, Sequence
 from dataclasses import replace
 from pathlib import Path
 from tempfile import TemporaryDirectory
+from typing import TYPE_CHECKING
 
 import numpy as np
 
@@ -32,7 +33,6 @@ from fedbus.data.examples import Examples, standardise
 from fedbus.data.formats.text_files import Texts, join_texts
 from fedbus.data.image_format import ImageFormat, Resizing
 from fedbus.data.images.image_sources import ImageSource, origin_of
-from fedbus.data.images.writing import Target, prepare
 from fedbus.data.preparing.options import SourceOptions
 from fedbus.data.preparing.row_labels import labels_of
 from fedbus.data.preparing.table_rows import vectors_like
@@ -46,6 +46,9 @@ from fedbus.data.tables.schema import CategoryColumn, ClassLabel, Column, TableS
 from fedbus.data.tables.table import Table
 from fedbus.data.tokens import Tokenizer, open_tokenizer
 from fedbus.data.wording import Note, count_of, listed, quoted
+
+if TYPE_CHECKING:
+    from fedbus.data.images.writing import Target
 
 _WINDOWS_PER_LENGTH = 8
 """A window of running text starts at each eighth of the previous one, as with ``fedbus data prepare``."""
@@ -182,6 +185,9 @@ class Encoder:
 
     def _images(self, images: list[ImageSource], image_format: ImageFormat) -> Examples:
         """Decode image files to the model's input format, or to ``image_format`` if the model prescribes none."""
+        # Imported here, because only sites with photos install Pillow.
+        from fedbus.data.images.writing import Target, prepare
+
         # Decoding takes long, so the classes are checked first.
         self._check_classes(image.label for image in images)
         model_input = input_of(self._graph) if self._graph else None

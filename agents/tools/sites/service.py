@@ -42,10 +42,10 @@ from fedbus.agents.tools.sites.seed_secret import with_secret
 from fedbus.agents.tools.sites.site_client import SiteClient
 from fedbus.agents.tools.sites.study_book import OPEN, StudyBook, operator
 from fedbus.agents.tools.sites.summary_offer import SummaryOffer
-from fedbus.bus.broker.tokens import POLL_S
 from fedbus.bus.process.file_locks import try_lock
 from fedbus.bus.process.logs import without_login
 from fedbus.bus.process.tasks import raise_first
+from fedbus.bus.schemas.tokens import POLL_S
 
 _NEW_TOKEN = "ask the coordinator for a new token: fedbus site invite NAME"
 log = logging.getLogger(__name__)

@@ -21,7 +21,7 @@ from fedbus.data.class_names import labels_in, sorted_names
 from fedbus.data.dataset import JOURNAL_NAME, MANIFEST_NAME, USERS
 from fedbus.data.errors import PreparationError
 from fedbus.data.formats.archives import is_archive, unpack
-from fedbus.data.images.decoding import image_suffixes
+from fedbus.data.images.recognising import image_suffixes
 from fedbus.data.preparing.options import HELD_OUT_SHARE, Preparation, SourceOptions
 from fedbus.data.preparing.sources import read_source, read_sources
 from fedbus.data.preparing.text_examples import LabelledTexts

@@ -19,9 +19,9 @@ from nats.js import JetStreamContext
 from fedbus.agents.core.schemas.events import RoundFailed
 from fedbus.bus.broker.permissions import new_passwords
 from fedbus.bus.broker.server import EmbeddedServer, embedded_server, find_nats_server
-from fedbus.bus.broker.topology import BUCKET
 from fedbus.bus.client import Bus
 from fedbus.bus.objects.bucket import meta_subject
+from fedbus.bus.schemas.subjects import BUCKET
 from tests.conftest import wait_for
 
 

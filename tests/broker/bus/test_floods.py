@@ -12,9 +12,9 @@ import pytest
 from fedbus.agents.core.schemas.events import RoundStarted
 from fedbus.bus.broker.server import embedded_server
 from fedbus.bus.broker.stream_contents import stream_state
-from fedbus.bus.broker.topology import DLQ_STREAM, MAX_DEAD_LETTER_BYTES, MAX_DEAD_LETTERS, NEWEST_DEAD_LETTERS
+from fedbus.bus.broker.topology import MAX_DEAD_LETTER_BYTES, MAX_DEAD_LETTERS, NEWEST_DEAD_LETTERS
 from fedbus.bus.client import Bus, CaughtUp
-from fedbus.bus.schemas.subjects import EVENTS, flood_subject, sender_of
+from fedbus.bus.schemas.subjects import DLQ_STREAM, EVENTS, flood_subject, sender_of
 from fedbus.bus.stream.dead_letter_index import count_open
 from fedbus.bus.stream.dead_letters import COUNT, MAX_BODY_BYTES, MAX_OWN_SUBJECTS, REASON, SEQUENCE, SUBJECT
 

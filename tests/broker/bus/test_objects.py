@@ -11,12 +11,12 @@ from nats.js import JetStreamContext
 
 from fedbus.bus.broker.direct_get import read_stored
 from fedbus.bus.broker.server import EmbeddedServer, embedded_server
-from fedbus.bus.broker.topology import OBJECT_STREAM
 from fedbus.bus.client import Bus
 from fedbus.bus.errors import ObjectCorruptError, ObjectMissingError, ObjectTimeoutError
 from fedbus.bus.objects.bucket import CHUNK_BYTES, meta_subject
 from fedbus.bus.objects.reader import IN_MEMORY_BYTES
 from fedbus.bus.objects.store import ObjectStore
+from fedbus.bus.schemas.subjects import OBJECT_STREAM
 from fedbus.bus.schemas.values import Ref
 from tests.broker.bus.conftest import plant
 from tests.conftest import wait_for

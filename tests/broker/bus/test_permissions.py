@@ -15,13 +15,13 @@ from fedbus.agents.core.schemas.events import ROLES, Heartbeat, ImagesLabelled, 
 from fedbus.bus.broker.permissions import new_passwords
 from fedbus.bus.broker.server import EmbeddedServer, embedded_server
 from fedbus.bus.broker.settings import BusSettings, inbox_prefix
-from fedbus.bus.broker.topology import OBJECT_STREAM, STREAMS
+from fedbus.bus.broker.topology import STREAMS
 from fedbus.bus.client import Bus, CaughtUp
 from fedbus.bus.errors import BrokerUnavailableError, FedbusError, PermissionDeniedError
 from fedbus.bus.process.tasks import background
 from fedbus.bus.schemas.envelope import Stored, new_event
 from fedbus.bus.schemas.payload import GC, OPERATOR, payloads, roles
-from fedbus.bus.schemas.subjects import DlqSubject, event_subject, events_of, live_subject
+from fedbus.bus.schemas.subjects import OBJECT_STREAM, DlqSubject, event_subject, events_of, live_subject
 from fedbus.bus.stream.dead_letters import DeadLetter
 from fedbus.bus.stream.event_reader import EventReader
 from fedbus.bus.workers.retry_requests import RetryConsumer, read_event_at

@@ -16,11 +16,10 @@ from nats.js import JetStreamContext
 from fedbus.agents.core.schemas.events import RoundStarted
 from fedbus.bus.broker.server import EmbeddedServer, embedded_server
 from fedbus.bus.broker.stream_contents import stream_state
-from fedbus.bus.broker.topology import DLQ_STREAM
 from fedbus.bus.client import Bus
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.schemas.envelope import Stored, new_event
-from fedbus.bus.schemas.subjects import event_subject, events_of
+from fedbus.bus.schemas.subjects import DLQ_STREAM, event_subject, events_of
 from fedbus.bus.stream.dead_letter_index import count_open
 from fedbus.bus.stream.dead_letters import DeadLetter
 from fedbus.bus.workers.consumer import PullConsumer

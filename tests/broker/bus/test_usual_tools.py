@@ -16,9 +16,10 @@ from pydantic import SecretStr
 from fedbus.bus.broker.permissions import authorization, new_passwords
 from fedbus.bus.broker.server import EmbeddedServer, embedded_server
 from fedbus.bus.broker.settings import BusSettings
-from fedbus.bus.broker.topology import DLQ_STREAM, EVENT_STREAM, STREAMS
+from fedbus.bus.broker.topology import EVENT_STREAM, STREAMS
 from fedbus.bus.client import Bus
 from fedbus.bus.schemas.payload import OPERATOR
+from fedbus.bus.schemas.subjects import DLQ_STREAM
 from tests.broker.bus.conftest import any_server
 from tests.builders import config, run_started
 

@@ -14,11 +14,10 @@ from fedbus.agents.core.schemas.events import RoundStarted
 from fedbus.agents.tools.analysis.verify import verify_runs
 from fedbus.bus.broker.cluster import choose_members, embedded_cluster, store_of
 from fedbus.bus.broker.server import embedded_server
-from fedbus.bus.broker.topology import OBJECT_STREAM
 from fedbus.bus.client import Bus
 from fedbus.bus.errors import ObjectCorruptError, ObjectMissingError, ServerStartError
 from fedbus.bus.schemas.envelope import Stored
-from fedbus.bus.schemas.subjects import EVENT_STREAM, EVENTS, events_of
+from fedbus.bus.schemas.subjects import EVENT_STREAM, EVENTS, OBJECT_STREAM, events_of
 from fedbus.bus.stream.event_reader import EventReader
 from tests.chaos.torn import leader_of
 from tests.conftest import wait_for

@@ -11,10 +11,9 @@ import pytest
 
 from fedbus.agents.core.schemas.events import RoundStarted
 from fedbus.bus.broker import connection, permissions
-from fedbus.bus.broker.topology import OBJECT_STREAM
 from fedbus.bus.client import Bus
 from fedbus.bus.errors import ObjectMissingError
-from fedbus.bus.schemas.subjects import EVENT_STREAM
+from fedbus.bus.schemas.subjects import EVENT_STREAM, OBJECT_STREAM
 from tests.chaos.torn import Torn, leader_of, torn_cluster
 from tests.conftest import wait_for
 

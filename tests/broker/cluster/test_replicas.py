@@ -12,10 +12,10 @@ import pytest
 from fedbus.agents.core.schemas.events import RoundStarted
 from fedbus.bus.broker import connect
 from fedbus.bus.broker.cluster import EmbeddedCluster
-from fedbus.bus.broker.topology import OBJECT_STREAM, STREAMS, TOKEN_STREAM, ensure_topology
+from fedbus.bus.broker.topology import STREAMS, ensure_topology
 from fedbus.bus.client import Bus
 from fedbus.bus.schemas.envelope import Stored
-from fedbus.bus.schemas.subjects import EVENT_STREAM, event_subject, events_of
+from fedbus.bus.schemas.subjects import EVENT_STREAM, OBJECT_STREAM, TOKEN_STREAM, event_subject, events_of
 from fedbus.bus.schemas.tokens import new_token
 from fedbus.bus.workers.consumer import EventDelivery, PullConsumer
 from fedbus.bus.workers.retry_requests import RetryConsumer

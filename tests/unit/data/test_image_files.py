@@ -17,7 +17,8 @@ from fedbus.artifacts.model_input import read_model_input
 from fedbus.data.errors import ImageFileError, PreparationError
 from fedbus.data.image_format import ImageFormat, Resizing
 from fedbus.data.images import decoding as image_files
-from fedbus.data.images.decoding import image_suffixes, open_upright, read_image, read_levels
+from fedbus.data.images.decoding import open_upright, read_image, read_levels
+from fedbus.data.images.recognising import image_suffixes
 from tests.unit.data.pictures import picture, save
 
 RGB = ImageFormat(size=16, channels=3)

@@ -10,9 +10,9 @@ from collections.abc import Sequence
 from html import escape
 from pathlib import Path
 
+from fedbus.agents.core.views.photos import Photos
 from fedbus.agents.core.views.user_statistics import UserSummary
 from fedbus.agents.runtime.bundled_files import PAGE
-from fedbus.agents.runtime.photos import Photos
 from fedbus.agents.tools.analysis.report.content import RunReport
 from fedbus.bus.process.outputs import check_output
 

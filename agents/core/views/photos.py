@@ -1,0 +1,45 @@
+"""Describe the photos that a run's page and its report show. ``agents/runtime/photos.py`` chooses and encodes them."""
+
+from __future__ import annotations
+
+from fedbus.agents.core.views.predictions import (
+    Outcome,
+)
+from fedbus.bus.schemas.values import Frozen
+
+
+class Photo(Frozen):
+    """A user's photo as JPEG in base64, with its label and the predictions of the base model and the trained one."""
+
+    user: str
+    image: str
+    label: int
+    before: int
+    after: int
+
+
+class PhotoGroup(Frozen):
+    """The number of photos with one outcome, and some of them."""
+
+    outcome: Outcome
+    count: int
+    photos: tuple[Photo, ...]
+
+
+class Correction(Frozen):
+    """A training step of round 1: a photo and the first of its augmented copies, as PNG in base64."""
+
+    photo: Photo
+    copies: int
+    is_thinned: bool  # Whether clients may skip some patches of each copy.
+    images: tuple[str, ...]
+
+
+class Photos(Frozen):
+    """The `total` photos that the base model and the model of `round` predicted, or else why they are `missing`."""
+
+    missing: str = ""
+    round: int = 0
+    total: int = 0
+    groups: tuple[PhotoGroup, ...] = ()
+    correction: Correction | None = None
