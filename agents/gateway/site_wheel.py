@@ -15,10 +15,12 @@ import zipfile
 from collections.abc import Iterator
 from dataclasses import dataclass
 from fnmatch import fnmatchcase
+from functools import cached_property
 from importlib.metadata import Distribution, distribution
 from importlib.resources import files as package_files
 from pathlib import Path
 
+from fedbus.agents.core.client_protocol.site_wheel_info import SiteWheelInfo
 from fedbus.bus.process.site_packages import SERVER_ONLY, SITE_DISTRIBUTION, SITE_EXTRAS, SITE_PACKAGES
 
 Files = dict[str, bytes]
@@ -57,6 +59,11 @@ class SiteWheel:
     def sha256(self) -> str:
         """The digest of the file, in hexadecimal."""
         return hashlib.sha256(self.content).hexdigest()
+
+    @cached_property
+    def info(self) -> SiteWheelInfo:
+        """What an invitation states about the wheel."""
+        return SiteWheelInfo(file=self.name, sha256=self.sha256)
 
 
 def pack_site_wheel() -> SiteWheel:

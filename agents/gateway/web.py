@@ -35,6 +35,7 @@ from fedbus.agents.gateway.second_process import for_first_process
 from fedbus.agents.gateway.security_headers import WithHeaders, headers_for
 from fedbus.agents.gateway.shared_model import ModelPath
 from fedbus.agents.gateway.site_presence import SitePresence
+from fedbus.agents.gateway.site_wheel_paths import SiteWheelPaths
 from fedbus.agents.gateway.sites import SitePaths
 from fedbus.agents.gateway.static_files import dashboard_route
 from fedbus.agents.gateway.websocket import ClientSocket
@@ -151,6 +152,7 @@ async def application(driver: CoreDriver, stop: asyncio.Event, routing: Routing)
         WebSocketRoute("/ws", ClientSocket(driver, origins).__call__),
         Route("/ws", not_upgraded),
         *package.routes(),
+        *SiteWheelPaths().routes(),
         # An earlier name of a path above, for dashboards that were opened before an upgrade.
         Route("/runs/{run}/scaling", guard("train", endpoint(info.standardisation), one_run=True)),
         dashboard_route(settings.static_dir),

@@ -1,0 +1,68 @@
+"""Write the part of an invitation that tells a site how to install the coordinator's version of fedbus."""
+
+from __future__ import annotations
+
+import asyncio
+import os
+from urllib.parse import quote
+
+import httpx
+
+from fedbus.agents.client.settings import ClientSettings
+from fedbus.agents.core.client_protocol.site_wheel_info import SITE_WHEEL_PATH, SiteWheelInfo
+from fedbus.agents.gateway.site_wheel import pack_site_wheel
+from fedbus.agents.runtime.address import Address
+from fedbus.agents.runtime.connection import read_connection
+from fedbus.agents.runtime.gateway_connection import GatewayConnection, http_client
+from fedbus.agents.tools.cli.console import errors
+from fedbus.bus.errors import FedbusError
+from fedbus.bus.process.site_packages import SITE_DISTRIBUTION
+
+ANSWER_S = 10.0
+"""Seconds to wait for the gateway, which may have to pack the wheel first."""
+_BEFORE_INSTALLING = """\
+# You need Python 3.11 to 3.14. Create an environment in a new folder, and activate it in each terminal:
+#   Linux, macOS:            python3 -m venv env && . env/bin/activate
+#   Windows Command Prompt:  py -m venv env && env\\Scripts\\activate
+# Install fedbus. Replace [tables] with [photos] or [texts], or leave it out if your own code reads the data.
+# This program comes from the coordinator, and can read your data. To check that it is unchanged, compare
+# its sha256 with the file SHA256SUMS of the release, which you get from somebody else."""
+
+
+async def install_instructions(url: str) -> str:
+    """Return the lines with which a site installs fedbus from the gateway at this public address."""
+    wheel = await _offered_wheel()
+    if wheel is None:
+        wheel = pack_site_wheel().info
+        errors.print(
+            "No gateway has confirmed the line that installs fedbus. It works once the gateway runs this version.",
+            soft_wrap=True,
+        )
+    return f"{_BEFORE_INSTALLING}\n{install_line(url, wheel)}"
+
+
+def install_line(url: str, wheel: SiteWheelInfo) -> str:
+    """Return the command for pip. Its double quotes work in the shells of Linux, macOS and Windows."""
+    address = quote(url, safe=":/@[]%")
+    # Python compiles the modules that a site uses. Compiling all others would take a quarter of the disk space.
+    return f'pip install --no-compile "{SITE_DISTRIBUTION}[tables] @ {address}/{wheel.file}#sha256={wheel.sha256}"'
+
+
+async def _offered_wheel() -> SiteWheelInfo | None:
+    """Ask the gateway, whose version can differ from this command's. Return None if it names no wheel."""
+    url = _nearest_gateway()
+    if not url:
+        return None
+    try:
+        async with asyncio.timeout(ANSWER_S), http_client(Address(url, authority=ClientSettings().ca)) as http:
+            return SiteWheelInfo.model_validate_json(await GatewayConnection(http).get(SITE_WHEEL_PATH, {}))
+    except (FedbusError, TimeoutError, ValueError, httpx.InvalidURL):
+        return None
+
+
+def _nearest_gateway() -> str | None:
+    """Return the gateway's address. Prefer that of ``fedbus up`` in this folder, because its proxy may not run yet."""
+    stored = read_connection()
+    if stored and os.environ.get("NATS_URL") in (None, stored.nats_url):
+        return stored.gateway_url
+    return os.environ.get("FEDBUS_GATEWAY_URL")
