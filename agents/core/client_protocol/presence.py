@@ -140,7 +140,10 @@ class Presence:
         if connection.welcomed:
             raise ProtocolError("twice", "send hello only once")
         if hello.protocol != PROTOCOL_VERSION:
-            raise ProtocolError("version", f"this gateway supports protocol version {PROTOCOL_VERSION}")
+            older = "the gateway" if hello.protocol > PROTOCOL_VERSION else "this client"
+            raise ProtocolError(
+                "version", f"this gateway supports protocol version {PROTOCOL_VERSION}: upgrade {older}"
+            )
         # An *outdated* client is too old for every task, and an *unable* one only for those with such a method.
         reason = why_outdated(hello)
         if reason is None and has_methods:

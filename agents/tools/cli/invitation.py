@@ -27,6 +27,7 @@ _BEFORE_INSTALLING = """\
 # Install fedbus. Replace [tables] with [photos] or [texts], or leave it out if your own code reads the data.
 # This program comes from the coordinator, and can read your data. To check that it is unchanged, compare
 # its sha256 with the file SHA256SUMS of the release, which you get from somebody else."""
+_AFTER_INSTALLING = "# Then run your line with your file or folder in place of FILE, and leave it running."
 
 
 async def install_instructions(url: str) -> str:
@@ -38,7 +39,7 @@ async def install_instructions(url: str) -> str:
             "No gateway has confirmed the line that installs fedbus. It works once the gateway runs this version.",
             soft_wrap=True,
         )
-    return f"{_BEFORE_INSTALLING}\n{install_line(url, wheel)}"
+    return f"{_BEFORE_INSTALLING}\n{install_line(url, wheel)}\n{_AFTER_INSTALLING}"
 
 
 def install_line(url: str, wheel: SiteWheelInfo) -> str:

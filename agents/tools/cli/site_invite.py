@@ -18,6 +18,7 @@ from fedbus.agents.tools.cli import edge_site
 from fedbus.agents.tools.cli.async_commands import asynchronous
 from fedbus.agents.tools.cli.bus_commands import connected
 from fedbus.agents.tools.cli.console import errors
+from fedbus.agents.tools.cli.invitation import install_instructions
 from fedbus.agents.tools.cli.site_revoke import revoke_tokens
 from fedbus.agents.tools.cli.token import Expires, end_after, public_url
 from fedbus.bus.schemas.invitations import invited_sites
@@ -28,7 +29,7 @@ from fedbus.bus.schemas.tokens import new_token
 async def invite(
     names: Annotated[list[str], typer.Argument(metavar="NAME...", help="Names of the sites.")], expires: Expires = ""
 ) -> None:
-    """Create a token for each site, and print the command with which it joins.
+    """Create a token for each site, and print the commands with which it installs fedbus and joins.
 
     A site that was invited before gets a new token. Its old one is revoked, and its runs go on.
     """
@@ -44,17 +45,21 @@ async def invite(
         with_valid_token = {site for site, is_valid in invited.items() if is_valid}
         if len(with_valid_token.union(sites)) > MAX_SITES:
             raise WrongUsageError(f"a coordinator has at most {MAX_SITES} sites", hint="fedbus site revoke NAME")
+        typer.echo(await install_instructions(url))
         for site in sites:
             token, record = new_token("site", site=site, expires=until)
             # Store the new token before revoking the old ones. If the site had no valid token for a moment, a round
             # could go on without it. ``records`` was read before, so it does not contain the new token.
             await store_token(bus, record)
             await revoke_tokens(bus, site, records)
-            typer.echo(f"# {site}{', whose earlier token is now revoked' if invited.get(site) else ''}")
+            typer.echo(f"\n# {site}{', whose earlier token is now revoked' if invited.get(site) else ''}")
             typer.echo(f"fedbus site join {url} --token {token} --data FILE --ask")
-    errors.print("Send each site its line privately. A token cannot be shown again.", soft_wrap=True)
+    errors.print(
+        "\nSend each site the first paragraph and its own line, privately. A token cannot be shown again.",
+        soft_wrap=True,
+    )
     errors.print("With --ask, a site approves each study first.", soft_wrap=True)
     if until:
         errors.print(f"From {until:%Y-%m-%d %H:%M} UTC on, each site needs a new invitation.", soft_wrap=True)
     if not url.startswith("https:"):
-        errors.print("Sites on other machines need your HTTPS address in it (FEDBUS_GATEWAY_URL).", soft_wrap=True)
+        errors.print("Sites on other machines need your HTTPS address in both (FEDBUS_GATEWAY_URL).", soft_wrap=True)

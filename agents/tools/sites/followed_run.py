@@ -50,9 +50,10 @@ from fedbus.agents.tools.sites.data_watch import DataVersion
 from fedbus.agents.tools.sites.export import export_models
 from fedbus.agents.tools.sites.learner import SiteProblemError, SiteRun
 from fedbus.agents.tools.sites.opening import check_noise, participant_with
+from fedbus.agents.tools.sites.outdated import outdated_error
 from fedbus.agents.tools.sites.participant import Measured, Participant
 from fedbus.agents.tools.sites.run_feed import RunFeed, RunRewoundError
-from fedbus.agents.tools.sites.run_objects import UPGRADE_HINT, RunObjects
+from fedbus.agents.tools.sites.run_objects import RunObjects
 from fedbus.agents.tools.sites.split_history import choose_split
 from fedbus.agents.tools.sites.study import describe_study
 from fedbus.agents.tools.sites.study_book import OPEN
@@ -229,7 +230,7 @@ class FollowedRun:
         site = self._site
         started = self.feed.started
         if started is None:
-            raise SiteProblemError("failed", "this site cannot read the start of the run", hint=UPGRADE_HINT)
+            raise outdated_error("this site cannot read the start of the run")
         if site.only_run not in (None, self._run):
             raise SiteProblemError("other_run", f"this site takes part only in {site.only_run}")
         # Helpers are the parties that unmask the sum in secure aggregation. A run without them sends plain updates.

@@ -17,13 +17,11 @@ from pydantic import BaseModel, ValidationError
 from fedbus.agents.runtime.address import GatewayUnreachableError
 from fedbus.agents.runtime.gateway_connection import patiently
 from fedbus.agents.tools.sites.context import SiteContext
-from fedbus.agents.tools.sites.learner import SiteProblemError
+from fedbus.agents.tools.sites.outdated import unreadable_error
 from fedbus.bus.errors import ObjectCorruptError
-from fedbus.bus.schemas.problems import describe_error
 from fedbus.bus.schemas.values import Ref
 
 M = TypeVar("M", bound=BaseModel)
-UPGRADE_HINT = "if the coordinator has a later version of fedbus, install that one"
 
 
 class RunObjects:
@@ -43,8 +41,7 @@ class RunObjects:
         try:
             return kind.model_validate_json(self.file_of(ref).read_bytes())
         except ValidationError as error:
-            message = f"this site cannot read the run's {kind.__name__}: {describe_error(error)}"
-            raise SiteProblemError("failed", message, hint=UPGRADE_HINT) from None
+            raise unreadable_error(f"this site cannot read the run's {kind.__name__}", error) from None
 
     def file_of(self, ref: Ref) -> Path:
         """Return the local file with an object. This blocks for as long as the gateway is unreachable."""

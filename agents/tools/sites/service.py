@@ -168,7 +168,7 @@ async def _introduce(gateway: SiteGateway) -> SiteRuns:
         except RequestRefusedError as error:
             refusal = GatewayRefusedError(error.message, hint=f"copy the whole token again, or {_NEW_TOKEN}")
         except ForeignAnswerError as error:
-            hint = "check the address, and that the coordinator has this version of fedbus"
+            hint = "check the address; if it is right, the coordinator has to check its proxy, or upgrade fedbus"
             refusal = GatewayRefusedError(error.message, hint=hint)
         except GatewayUnreachableError as error:
             await retries.pause(f"cannot reach the coordinator: {error.message}")

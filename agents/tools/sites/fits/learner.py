@@ -32,9 +32,9 @@ from fedbus.agents.tools.sites.fits.owner import GuardedOwner
 from fedbus.agents.tools.sites.fits.reading import read_rows
 from fedbus.agents.tools.sites.fits.rows import guarded_rows
 from fedbus.agents.tools.sites.learner import LocalTask, SiteProblemError, SiteRun, SiteSetup, Trained, Vector
+from fedbus.agents.tools.sites.outdated import unreadable_error
 from fedbus.agents.tools.sites.participant import Measured, Participant
 from fedbus.artifacts.fit_manifest import FitManifest
-from fedbus.bus.schemas.problems import describe_error
 from fedbus.bus.schemas.values import Ref
 
 _REMEDY = "ask the coordinator for a schema with fewer columns, or join with a lower --min-count"
@@ -51,8 +51,7 @@ def checked_model(parameters: Vector, name: FitName, study: Study) -> TableModel
     try:
         model = read_model(parameters.tobytes())
     except ValidationError as error:
-        hint = "if the coordinator has a later version of fedbus, install that one"
-        raise SiteProblemError("failed", f"the model is invalid: {describe_error(error)}", hint=hint) from None
+        raise unreadable_error("the model is invalid", error) from None
     if (model.fit, model.study) != (name, study):
         raise SiteProblemError("failed", "the model does not belong to the run's schema")
     return model
