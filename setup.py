@@ -82,6 +82,22 @@ def copy_manual(folder: Path) -> None:
         shutil.copyfile(page, folder / page)
 
 
+def show_to_type_checkers(path_file: Path) -> None:
+    """Let pyright and mypy find an editable installation from outside the checkout (ADR 51).
+
+    They search `sys.path`, and do not run the import hook of setuptools. The checkout itself must not be on that path,
+    because its `data` and `tests` would clash with modules of users. So the path gets a folder with a single link.
+    """
+    folder = Path("build/typed").resolve()
+    folder.mkdir(parents=True, exist_ok=True)
+    link = folder / "fedbus"
+    link.unlink(missing_ok=True)
+    link.symlink_to(Path("fedbus").resolve())
+    # Python itself skips the folder, so that tracebacks and `__file__` show the paths of the checkout.
+    finds_nothing = 'type("FedbusTypes", (), {"find_spec": lambda *_: None})'
+    path_file.write_text(f"{folder}\nimport sys; sys.path_importer_cache[{str(folder)!a}] = {finds_nothing}\n")
+
+
 class CompleteBuild(build_py):
     """Copy the packages, the dashboard and the hook for old names, without leftovers of an earlier build."""
 
@@ -89,7 +105,9 @@ class CompleteBuild(build_py):
         """Build for a wheel, or for an editable installation, which uses the dashboard in the checkout."""
         if self.editable_mode:
             super().run()
-            (Path(self.get_finalized_command("install").install_lib) / "fedbus-old-names.pth").write_text(OLD_NAMES)
+            installed = Path(self.get_finalized_command("install").install_lib)
+            (installed / "fedbus-old-names.pth").write_text(OLD_NAMES)
+            show_to_type_checkers(installed / "fedbus-types.pth")
             return
         build_dashboard()
         shutil.rmtree(self.build_lib, ignore_errors=True)
