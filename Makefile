@@ -106,6 +106,7 @@ docs: setup-dev  ## Write anew what of the documentation follows from the code.
 	@$(PY) docs/draw_architecture.py
 	@$(PY) docs/write_errors.py
 	@$(PY) docs/write_protocol.py
+	@$(PY) docs/write_setting_types.py
 	@$(PY) docs/write_reference.py
 	@$(PY) docs/write_typescript.py
 	@$(PY) docs/list_decisions.py

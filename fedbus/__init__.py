@@ -33,7 +33,8 @@ decisions of every agent in a recorded run and compares them with the recorded o
 
 ``Model`` describes the inputs of a torch module as ``Images``, ``Vectors`` or ``Text``, so that
 ``fedbus artifacts build --model FILE.py:function`` can prepare it for training. ``fedbus.strategies`` has the classes
-for writing a strategy, ``fedbus.events`` the classes of events, and ``fedbus.testing`` a kit for your tests.
+for writing a strategy, ``fedbus.events`` the classes of events, ``fedbus.settings`` the types of settings, and
+``fedbus.testing`` a kit for your tests.
 """
 
 from __future__ import annotations
@@ -47,7 +48,7 @@ from fedbus import old_names
 old_names.install()
 
 if TYPE_CHECKING:
-    from fedbus import events, strategies, testing
+    from fedbus import events, settings, strategies, testing
     from fedbus.agents.core.schemas.run_config import RunConfig
     from fedbus.agents.tools.analysis.replay import Difference, Replay
     from fedbus.agents.tools.simulation.custom_training import UserTask
@@ -96,6 +97,7 @@ __all__ = [
     "prepare",
     "recording",
     "replay",
+    "settings",
     "simulate",
     "strategies",
     "sweep",
@@ -125,7 +127,7 @@ if not TYPE_CHECKING:
             from fedbus.bus.process.installation import installed_version
 
             value = installed_version()
-        elif name in ("events", "strategies", "testing"):
+        elif name in ("events", "settings", "strategies", "testing"):
             value = import_module(f"fedbus.{name}")
         else:
             module = next((module for module, names in _MODULES.items() if name in names), None)

@@ -14,11 +14,11 @@ import atexit
 import inspect
 import logging
 import os
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Mapping
 from contextlib import ExitStack
 from html import escape
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import TYPE_CHECKING, Any, TypeVar, Unpack
 
 from fedbus.agents.runtime.run_control.data_preparation import prepare_data
 from fedbus.agents.runtime.run_control.data_summary import DataSummary, summarise
@@ -32,13 +32,16 @@ from fedbus.data.preparing.in_memory import with_tables
 from fedbus.data.preparing.options import HELD_OUT_SHARE, Preparation, options_of
 from fedbus.data.wording import some_of
 
+if TYPE_CHECKING:
+    from fedbus.settings import PrepareOptions
+
 _SHOWN_NAMES = 12
 """Number of classes, and of columns that were left out, that are printed by name. ``Dataset.summary`` has more."""
 _SHOWN_SKIPPED = 3
 """Most skipped rows or files that are listed. If there are more, only their number and one example are printed."""
 _INDENT = 10
 """Width of the headings, such as "classes", at the start of printed lines. The HTML table splits each line there."""
-_OPTIONS = {
+OPTIONS = {
     option.name: option
     for option in options_of(Preparation).values()
     if option.name not in ("out", "held_out", "like", "for_new_model")
@@ -107,12 +110,12 @@ def _with_options(function: _Function) -> _Function:
     """Put the options that ``function`` takes as ``**options`` into its signature and its docstring."""
     signature = inspect.signature(function)
     *parameters, _options_parameter = signature.parameters.values()
-    for option in _OPTIONS.values():
+    for option in OPTIONS.values():
         shown = str | os.PathLike[str] | None if option.is_path else option.value_type
         # Copying the last parameter makes the new one keyword-only too.
         parameters.append(parameters[-1].replace(name=option.name, default=option.default, annotation=shown))
     vars(function)["__signature__"] = signature.replace(parameters=parameters)
-    lines = [f"{option.name}: {option.description()}" for option in _OPTIONS.values()]
+    lines = [f"{option.name}: {option.description()}" for option in OPTIONS.values()]
     function.__doc__ = inspect.cleandoc(function.__doc__ or "").replace("**options", "\n    ".join(lines))
     return function
 
@@ -124,7 +127,7 @@ def prepare(
     *,
     held_out: float | str | os.PathLike[str] | object | None = None,
     like: str | os.PathLike[str] | Dataset | None = None,
-    **options: Any,
+    **options: Unpack[PrepareOptions],
 ) -> Dataset:
     """Convert data for a run, like ``fedbus data prepare``, whose options have the same names.
 
@@ -144,7 +147,7 @@ def prepare(
         QuestionError: The data can be read in several ways. The hint names the argument that decides.
         FedbusError: The data cannot be read, or an argument does not fit them.
     """
-    if unknown := options.keys() - _OPTIONS.keys():
+    if unknown := options.keys() - OPTIONS.keys():
         raise TypeError(f"prepare() got an unexpected keyword argument {min(unknown)!r}")
     # A text names the column with the users. Anything else is the user of each example.
     owners = None if isinstance(options.get("user"), str) else options.pop("user", None)
@@ -170,13 +173,13 @@ def prepare(
     return Dataset(folder, summarise(users.manifest.name, users, evaluated, prepared.notes))
 
 
-def _as_fields(options: dict[str, Any]) -> dict[str, Any]:
+def _as_fields(options: Mapping[str, Any]) -> dict[str, Any]:
     """Return arguments of ``prepare`` with the names and the types of the fields of ``Preparation``."""
     fields = {}
     for name, value in options.items():
         if value is None:
             continue
-        option = _OPTIONS[name]
+        option = OPTIONS[name]
         if option.is_repeated and isinstance(value, str):
             value = [value]
         fields[option.field_name] = Path(value) if option.is_path else value

@@ -15,7 +15,7 @@ from contextlib import nullcontext
 from dataclasses import replace
 from pathlib import Path
 from types import MappingProxyType
-from typing import TYPE_CHECKING, Any, Literal
+from typing import TYPE_CHECKING, Any, Literal, Unpack
 
 import numpy as np
 
@@ -48,9 +48,11 @@ from fedbus.run_settings import Settings, log_doubts, prepared_run, request_of, 
 
 if TYPE_CHECKING:
     from matplotlib.figure import Figure
+    from pandas import DataFrame
 
     from fedbus.datasets import Dataset, SuggestedModel
     from fedbus.run_settings import Artifacts, Data
+    from fedbus.settings import CompareSettings, ExperimentSettings, SweepSettings
 
 Watch = Callable[[str], object]
 """Receives lines about the progress of an experiment."""
@@ -117,7 +119,7 @@ class Sweep(_Experiment):
     def _repr_html_(self) -> str:
         return as_html(text_table(self._results))
 
-    def table(self, metric: Metrics = None) -> Any:
+    def table(self, metric: Metrics = None) -> DataFrame:
         """Return a data frame of pandas, with a row for each combination of settings.
 
         Numeric settings of the grid keep their type, so that the frame can be sorted and filtered by them.
@@ -128,11 +130,11 @@ class Sweep(_Experiment):
         """
         return as_frame(self._showing(metric).table(typed=True, only=measures_of(metric)))
 
-    def runs(self) -> Any:
+    def runs(self) -> DataFrame:
         """Return a data frame of pandas, with a row for each run and the SHA-256 of its final model."""
         return as_frame(self._results.run_table(typed=True))
 
-    def curves(self) -> Any:
+    def curves(self) -> DataFrame:
         """Return a data frame of pandas, with the costs so far and the scores for each round of each run."""
         return as_frame(self._results.curve_table(typed=True))
 
@@ -193,7 +195,7 @@ class Comparison(_Experiment):
     def __repr__(self) -> str:
         return f"<Comparison: {self.verdict}>"
 
-    def table(self) -> Any:
+    def table(self) -> DataFrame:
         """Return a data frame of pandas, with the results of both methods and their baselines for each seed."""
         columns: dict[str, type] = {"seed": int, "a": float, "b": float, "difference": float}
         columns |= {side.name.lower().replace(" ", "_"): float for side in self._comparison.baselines}
@@ -224,7 +226,7 @@ class CrossValidation(_Experiment):
     def __repr__(self) -> str:
         return f"<CrossValidation: {'; '.join(self._results.summaries)}>"
 
-    def table(self) -> Any:
+    def table(self) -> DataFrame:
         """Return a data frame of pandas, with the held-out users and the result of each fold."""
         return as_frame(self._results.table())
 
@@ -242,7 +244,7 @@ def sweep(
     workers: int | None = None,
     cluster: object = None,
     watch: Watch | None = None,
-    **settings: Any,
+    **settings: Unpack[SweepSettings],
 ) -> Sweep:
     """Simulate a run for each combination of settings and each seed::
 
@@ -300,7 +302,7 @@ def compare(
     workers: int | None = None,
     cluster: object = None,
     watch: Watch | None = None,
-    **settings: Any,
+    **settings: Unpack[CompareSettings],
 ) -> Comparison:
     """Simulate two methods with the same seeds, and return their mean difference with its 95% interval::
 
@@ -366,7 +368,7 @@ def cross_validate(
     workers: int | None = None,
     cluster: object = None,
     watch: Watch | None = None,
-    **settings: Any,
+    **settings: Unpack[ExperimentSettings],
 ) -> CrossValidation:
     """Divide the users into folds, and hold out each fold in one simulation::
 
@@ -391,9 +393,10 @@ def cross_validate(
         FedbusError: A setting is invalid, the data name no users or too few, or only one user has some class.
     """
     wanted = measures_of(metric)
+    chosen: dict[str, Any] = dict(settings)
     # These arguments say how to simulate, such as on which device. They are no settings of a run.
-    speed = Speed(**{name: settings.pop(name) for name in Speed._fields if name in settings})
-    with prepared_run(config, settings, data, model) as file, temporary_folder("folds") as folder:
+    speed = Speed(**{name: chosen.pop(name) for name in Speed._fields if name in chosen})
+    with prepared_run(config, chosen, data, model) as file, temporary_folder("folds") as folder:
         planned = plan_folds(file, folds, folder, speed=speed, central=central)
         # Refuse a metric that the runs will lack before any time is spent on them.
         choose_measure(wanted or [FINAL], [runs_of(planned)], watch or _ignore)

@@ -6,7 +6,7 @@ import os
 from collections.abc import Collection, Iterator, Mapping
 from functools import cached_property
 from pathlib import Path
-from typing import Any, Literal
+from typing import TYPE_CHECKING, Any, Literal
 
 from fedbus.agents.core.learning.evaluation import EvaluationDetails
 from fedbus.agents.core.schemas.attacks import AttackSpec
@@ -22,6 +22,9 @@ from fedbus.agents.tools.analysis.tables import TableName, table_of
 from fedbus.agents.tools.analysis.what_if import Influence, OtherAggregation, OtherRound, WhatIf
 from fedbus.bus.recording import files
 from fedbus.results import Event, Report, public_event, report_of
+
+if TYPE_CHECKING:
+    from pandas import DataFrame
 
 
 class Recording:
@@ -53,7 +56,7 @@ class Recording:
         self.view.result_details = self._details_of(earlier_result(self.view))
         return report_of(self.view, self._details, self._recorded.events)
 
-    def table(self, name: TableName) -> Any:
+    def table(self, name: TableName) -> DataFrame:
         """Return a table as a data frame of pandas.
 
         Args:
@@ -107,7 +110,7 @@ class Recording:
         clip_to_median: float | None = None,
         attack: str | None = None,
         without: Collection[str] = (),
-    ) -> Any:
+    ) -> DataFrame:
         """Return what the model of each round would have been with another aggregation, as a data frame.
 
         The recorded updates are aggregated again, without any training. Each round starts from its recorded model,
@@ -138,7 +141,7 @@ class Recording:
         rows = what_if.by_round(other)
         return as_frame(what_if.table(rows, OtherRound))
 
-    def influence(self, round: int | None = None) -> Any:
+    def influence(self, round: int | None = None) -> DataFrame:
         """Return how the update of each user changes the model of a round, as a data frame.
 
         The most helpful update comes first. The errors are those of ``what_if``.

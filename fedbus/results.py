@@ -6,7 +6,7 @@ import contextlib
 from collections.abc import Sequence
 from dataclasses import dataclass
 from datetime import datetime
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from fedbus.agents.core.learning.evaluation import EvaluationDetails
 from fedbus.agents.core.views.run import RunView
@@ -22,6 +22,9 @@ from fedbus.bus.process.logs import escaped
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.payload import Payload
 
+if TYPE_CHECKING:
+    from fedbus.simulation import Simulation
+
 
 class RunFailedError(FedbusError):
     """The run that a program waits for (`await run.wait()`) has failed; the message contains the reason.
@@ -31,7 +34,7 @@ class RunFailedError(FedbusError):
     """
 
     code = "run_failed"
-    run: Any = None
+    run: Simulation | None = None
 
 
 @dataclass(frozen=True)
@@ -41,17 +44,20 @@ class Event:
     Attributes:
         sequence: Sequence number in the stream, which all runs share.
         time: When the broker stored the event, in UTC.
-        data: The event's content, an instance of a class in ``fedbus.events``.
+        data: The event's content, an instance of a class in ``fedbus.events``. After ``isinstance``, editors and type
+            checkers know its fields.
     """
 
     sequence: int
     time: datetime
-    data: Payload
+    # With the base class Payload, type checkers would refuse every field in programs that select events by ``type``.
+    data: Any
 
     @property
     def type(self) -> str:
         """Return the event type, for example ``model.evaluated``."""
-        return self.data.TYPE
+        payload: Payload = self.data
+        return payload.TYPE
 
 
 class Report(report.RunReport):

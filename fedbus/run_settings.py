@@ -56,6 +56,8 @@ class ProtectionWarning(UserWarning):
 
 
 Settings = Mapping[str, Any] | str | os.PathLike[str] | RunConfig
+SHORTHANDS = (*SITE_SOURCES, "classes")
+"""The settings of the table ``sources`` that are keyword arguments too."""
 
 
 @contextmanager
@@ -116,7 +118,7 @@ def request_of(settings: Mapping[str, Any], data: Data, model: Artifacts) -> Run
 def _parse_arguments(settings: Mapping[str, Any]) -> Draft:
     """Parse keyword arguments. Some are shorthands, such as ``code=…`` for ``sources={"code": …}``."""
     tables = config_names(settings)
-    arguments = {name: tables.pop(name, None) for name in (*SITE_SOURCES, "classes")}
+    arguments = {name: tables.pop(name, None) for name in SHORTHANDS}
     sources = {name: value for name, value in arguments.items() if value is not None}
     return Draft(tables).changed(parse_draft({"sources": sources}))
 

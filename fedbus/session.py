@@ -12,7 +12,7 @@ import logging
 import os
 from collections.abc import AsyncIterator, Callable, Mapping
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Literal
+from typing import TYPE_CHECKING, Any, Literal, Unpack
 
 from fedbus.agents.core.schemas.events import RoundStarted, RunFinished
 from fedbus.agents.core.views.run import RunView
@@ -46,7 +46,10 @@ from fedbus.results import Event, Report, RunFailedError, public_event, report_o
 from fedbus.run_settings import Settings, config_or_settings, prepared_run, warn_of
 
 if TYPE_CHECKING:
+    from pandas import DataFrame
+
     from fedbus.datasets import Dataset, SuggestedModel
+    from fedbus.settings import StartSettings
 
 log = logging.getLogger(__name__)
 
@@ -90,7 +93,7 @@ class Fedbus:
         from_round: int | Literal["best"] | None = None,
         data: Dataset | str | os.PathLike[str] | None = None,
         model: SuggestedModel | str | os.PathLike[str] | None = None,
-        **settings: Any,
+        **settings: Unpack[StartSettings],
     ) -> Run:
         """Start a run and its first round.
 
@@ -258,7 +261,7 @@ class Run:
         details = await read_details(self._bus, self.view)
         return report_of(self.view, details, await events_so_far(self._bus, self.name))
 
-    def table(self, name: TableName) -> Any:
+    def table(self, name: TableName) -> DataFrame:
         """Return a table as a data frame of pandas: ``rounds``, ``users`` (one row per task) or ``clients``.
 
         Raises:

@@ -11,7 +11,7 @@ from collections.abc import Callable, Iterator, Mapping
 from dataclasses import replace
 from functools import cached_property
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Unpack
 
 from fedbus.agents.core.views.contents import contents_of
 from fedbus.agents.core.views.doubts import earlier_result
@@ -44,7 +44,10 @@ from fedbus.results import Event, Report, RunFailedError, public_event
 from fedbus.run_settings import Settings, WrongArgumentError, log_doubts, prepared_run, warn_of
 
 if TYPE_CHECKING:
+    from pandas import DataFrame
+
     from fedbus.datasets import Dataset, SuggestedModel
+    from fedbus.settings import RunSettings
 
 
 class Simulation:
@@ -85,7 +88,7 @@ class Simulation:
         """Return the run's report."""
         return self.recording.report()
 
-    def table(self, name: TableName) -> Any:
+    def table(self, name: TableName) -> DataFrame:
         """Return a table as a data frame of pandas.
 
         Args:
@@ -142,7 +145,7 @@ def simulate(
     own_data: bool = False,
     updates: bool = False,
     watch: Callable[[Event], object] | None = None,
-    **settings: Any,
+    **settings: Unpack[RunSettings],
 ) -> Simulation:
     """Simulate a run in this process and its workers, and return it when it has ended.
 

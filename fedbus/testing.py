@@ -26,7 +26,7 @@ from datetime import UTC, datetime
 from functools import cache
 from math import ceil, inf
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Unpack
 
 from fedbus.agents.core.schemas.events import TaskAssigned
 from fedbus.agents.core.schemas.run_config import RunConfig
@@ -48,6 +48,7 @@ from fedbus.simulation import Simulation
 
 if TYPE_CHECKING:
     from fedbus.datasets import Dataset, SuggestedModel
+    from fedbus.settings import RunSettings
 
 __all__ = [
     "START",
@@ -78,7 +79,7 @@ _FUNCTIONS: Mapping[type[Fault], str] = {
 class Trial(Simulation):
     """A simulated run with functions for assertions about its events."""
 
-    def find(self, type: str, **fields: Any) -> list[Event]:
+    def find(self, type: str, **fields: object) -> list[Event]:
         """Return the events of a type whose data have these values.
 
         ``run.find("update.rejected", user="user-003")`` returns all updates of a user that were rejected.
@@ -93,7 +94,7 @@ class Trial(Simulation):
 
         return list(filter(has_values, (event for event in self.events() if event.type == type)))
 
-    def one(self, type: str, **fields: Any) -> Event:
+    def one(self, type: str, **fields: object) -> Event:
         """Return the only event of a type whose data have these values.
 
         Raises:
@@ -116,14 +117,14 @@ def simulate(
     config: Settings | None = None,
     /,
     *,
-    data: Dataset | None = None,
+    data: Dataset | str | os.PathLike[str] | None = None,
     model: SuggestedModel | str | os.PathLike[str] | None = None,
     devices: str | Fleet = "equal",
     faults: Iterable[Fault] = (),
     train: TrainUser | None = None,
     starts_at: datetime = START,
     evaluated: int | None = EVALUATED,
-    **settings: Any,
+    **settings: Unpack[RunSettings],
 ) -> Trial:
     """Simulate a run for a test, in this process alone. The setting ``strategy`` can also be your own class.
 

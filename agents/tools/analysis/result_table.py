@@ -7,9 +7,12 @@ import importlib.util
 import io
 from collections.abc import Sequence
 from datetime import datetime
-from typing import Any, NamedTuple
+from typing import TYPE_CHECKING, Any, NamedTuple, cast
 
 from fedbus.bus.process.installation import PackageMissingError, import_package, install_command
+
+if TYPE_CHECKING:
+    from pandas import DataFrame
 
 _FORMULA_STARTS = ("=", "+", "-", "@", "\t", "\r")
 """First characters of texts that a spreadsheet would read as a formula."""
@@ -22,11 +25,11 @@ class ResultTable(NamedTuple):
     rows: Sequence[tuple[Any, ...]]
 
 
-def as_frame(table: ResultTable) -> Any:
+def as_frame(table: ResultTable) -> DataFrame:
     """Return the table as a data frame of pandas, which fedbus requires. If it was removed, polars takes its place."""
     for library, convert in (("pandas", as_pandas), ("polars", as_polars)):
         if importlib.util.find_spec(library) is not None:
-            return convert(table)
+            return cast("DataFrame", convert(table))
     raise PackageMissingError("tables need pandas or polars", hint=install_command("pandas"))
 
 
