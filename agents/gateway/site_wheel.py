@@ -21,6 +21,8 @@ from importlib.resources import files as package_files
 from pathlib import Path
 
 from fedbus.agents.core.client_protocol.site_wheel_info import SiteWheelInfo
+from fedbus.agents.runtime.bundled_files import PAGE
+from fedbus.bus.manual import is_checkout, manual_pages
 from fedbus.bus.process.site_packages import SERVER_ONLY, SITE_DISTRIBUTION, SITE_EXTRAS, SITE_PACKAGES
 
 Files = dict[str, bytes]
@@ -30,6 +32,8 @@ _STEM = SITE_DISTRIBUTION.replace("-", "_")
 WHEEL_NAME = f"{_STEM}-{{version}}-py3-none-any.whl"
 _SHIPPED = ("*.py", "*.pyi", "py.typed", "old_names.txt", "*/first_vocabulary.json", "services/*")
 """Patterns for the files that may go into the wheel. It is public, and a checkout can contain users' data."""
+_VIEWER = "viewer.html"
+"""The template of the reports that a site writes. It contains the licence notices of its scripts."""
 _SHARED_FIELDS = ("License-Expression", "Keywords", "Classifier", "Project-URL", "Requires-Python")
 """The fields of the metadata that are the same as for ``fedbus``."""
 _DESCRIPTION = """This is the part of fedbus that a site or a helper needs to take part in federated learning.
@@ -71,9 +75,13 @@ def pack_site_wheel() -> SiteWheel:
     whole = distribution("fedbus")
     package = Path(str(package_files("fedbus")))
     files = {f"fedbus/{name}": (package / name).read_bytes() for name in sorted(_site_files(package))}
+    for name, page in manual_pages().items():
+        files[f"fedbus/manual/{name}"] = page.read_bytes()
+    # A checkout may not have built its page. A site then writes no report.html, as the checkout itself.
+    if (PAGE / _VIEWER).is_file():
+        files[f"fedbus/agents/gateway/page/{_VIEWER}"] = (PAGE / _VIEWER).read_bytes()
 
-    # Only a checkout has links in its package (ADR 51).
-    if (package / "bus").is_symlink():
+    if is_checkout():
         version = _with_digest(whole.version, files)
         licence = (package.parent / "LICENSE").read_text(encoding="utf-8")
     else:

@@ -32,6 +32,8 @@ from functools import partial
 from pathlib import Path
 from typing import TypeVar
 
+from pydantic import ValidationError
+
 from fedbus.agents.client.trainer import TaskGivenUpError
 from fedbus.agents.core.privacy.client_rules import ProtectionRefusedError, check_task
 from fedbus.agents.core.privacy.client_uploads import TaskUpload, uploads_for
@@ -50,7 +52,7 @@ from fedbus.agents.tools.sites.data_watch import DataVersion
 from fedbus.agents.tools.sites.export import export_models
 from fedbus.agents.tools.sites.learner import SiteProblemError, SiteRun
 from fedbus.agents.tools.sites.opening import check_noise, participant_with
-from fedbus.agents.tools.sites.outdated import outdated_error
+from fedbus.agents.tools.sites.outdated import outdated_error, unreadable_error
 from fedbus.agents.tools.sites.participant import Measured, Participant
 from fedbus.agents.tools.sites.run_feed import RunFeed, RunRewoundError
 from fedbus.agents.tools.sites.run_objects import RunObjects
@@ -238,7 +240,10 @@ class FollowedRun:
             raise ProtectionRefusedError("the run does not mask updates, and this site requires it")
         dataset = self._objects.document(RunDataset, started.dataset)
         manifest_file = self._objects.file_of(started.artifacts)
-        manifest = parse_manifest(started.config.kind, manifest_file.read_bytes(), started.config.fit)
+        try:
+            manifest = parse_manifest(started.config.kind, manifest_file.read_bytes(), started.config.fit)
+        except ValidationError as error:
+            raise unreadable_error("this site cannot read the run's model", error) from None
         return SiteRun(
             site.name, started, dataset, manifest, self._work_folder, self._objects.file_of, self._check_active
         )
