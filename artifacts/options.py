@@ -137,3 +137,8 @@ def options_for(model: ModelFacts, options: BuildOptions) -> BuildOptions:
         raise ExportError("label smoothing is for classes, and the labels are quantities", hint="leave it out")
     # A quantity is encoded as levels. The three significant digits of float16 cannot distinguish 1,000 of them.
     return replace(options, engines=tuple(engine for engine in options.engines if engine != STEP_HALF))
+
+
+def is_function(source: str) -> bool:
+    """Return whether a model source is ``FILE.py:function``, or ``FILE.py`` with the function missing."""
+    return source.endswith(".py") or ".py:" in source

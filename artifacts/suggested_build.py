@@ -35,7 +35,7 @@ def build_suggested(
         from fedbus.artifacts.building.build import build_artifacts
         from fedbus.artifacts.sources.suggested_models import suggest_model
     except ModuleNotFoundError as error:
-        raise missing_package_error(error) from error
+        raise missing_package_error(error, for_hub=False) from error
     model = suggest_model(manifest, for_code=for_code)
     return build_artifacts(model, model.options, out, command=command or build_command(dataset, out), stage=stage)
 

@@ -10,6 +10,7 @@ import torch
 
 from fedbus.artifacts.building.trained_parameters import outside_base
 from fedbus.artifacts.errors import TrainModeError
+from fedbus.artifacts.missing_packages import missing_package_error
 from fedbus.artifacts.options import LORA_SCALE
 from fedbus.artifacts.train_mode import TrainMode
 
@@ -21,7 +22,10 @@ def add_lora(model: torch.nn.Module, mode: TrainMode, seed: int, head: Set[str])
     matrices. `seed` determines the initial matrices. Raises TrainModeError if the rank or the model is unsuitable.
     """
     # Imported here, because importing peft takes longer than building a small model, and only this mode needs it.
-    from peft import LoraConfig, get_peft_model
+    try:
+        from peft import LoraConfig, get_peft_model
+    except ModuleNotFoundError as error:
+        raise missing_package_error(error) from error
 
     width = getattr(getattr(model, "config", None), "hidden_size", None)
     if isinstance(width, int) and mode.size > width:

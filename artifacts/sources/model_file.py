@@ -24,11 +24,6 @@ _EXAMPLE = "def model(): return fedbus.Model(torch.nn.Linear(784, 10), fedbus.Ve
 _VARIADIC_KINDS = (inspect.Parameter.VAR_POSITIONAL, inspect.Parameter.VAR_KEYWORD)
 
 
-def is_function(source: str) -> bool:
-    """Return whether a model source is ``FILE.py:function``, or ``FILE.py`` with the function missing."""
-    return source.endswith(".py") or ".py:" in source
-
-
 def load_function(
     source: str,
     *,

@@ -83,7 +83,7 @@ def import_package(name: str, source: str) -> ModuleType:
         raise PackageMissingError(f"this needs the package {error.name}", hint=install_command(source)) from None
 
 
-def install_command(requirement: str) -> str:
+def install_command(requirement: str, *, without: tuple[str, ...] = ()) -> str:
     """Return the shell command that installs a requirement into the environment of this fedbus.
 
     No package index has this fedbus, so ``pip install 'fedbus[export]'`` would fail or install another package. The
@@ -91,6 +91,7 @@ def install_command(requirement: str) -> str:
 
     Args:
         requirement: a package such as ``pandas``, or an extra of fedbus such as ``fedbus[export]``.
+        without: packages of the extra that are not needed.
     """
     extra = re.fullmatch(r"fedbus\[(.+)\]", requirement)
     if extra is None:
@@ -99,7 +100,8 @@ def install_command(requirement: str) -> str:
         installed = installed_distribution()
     except PackageNotFoundError:
         return "make setup-dev"
-    return _install(*requirements_of(installed, extra[1]))
+    needed = [package for package in requirements_of(installed, extra[1]) if not package.startswith(without)]
+    return _install(*needed)
 
 
 def requirements_of(installed: Distribution, extra: str) -> list[str]:

@@ -24,6 +24,7 @@ from typing import IO, Any
 import numpy as np
 from numpy.typing import NDArray
 
+from fedbus.bus.process.site_packages import package_of
 from fedbus.data.compression import MAX_RATIO
 from fedbus.data.encodings import read_beginning
 from fedbus.data.errors import SourceMissingError, TableError
@@ -107,7 +108,7 @@ def read_arrays(path: Path) -> Arrays:
         # The child process starts faster without this module, which reads the metadata of packages.
         from fedbus.bus.process.installation import install_command
 
-        package = "fedbus[export]" if format_ == "PyTorch" else str(error.name)
+        package = package_of(str(error.name))
         raise SourceMissingError(
             f"reading the {format_} file {path} needs {error.name}",
             hint=f"{install_command(package)}; or where {error.name} is installed, {conversion_hint(path, format_)}",

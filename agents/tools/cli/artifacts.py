@@ -27,7 +27,7 @@ from fedbus.artifacts.manifest import (
     load_manifest,
 )
 from fedbus.artifacts.missing_packages import missing_package_error
-from fedbus.artifacts.options import FEW_PHOTOS_MODEL, BuildFlag, BuildOptions
+from fedbus.artifacts.options import FEW_PHOTOS_MODEL, BuildFlag, BuildOptions, is_function
 from fedbus.artifacts.progress import Stage
 from fedbus.artifacts.suggested_build import describe_suggested
 from fedbus.artifacts.train_mode import parse_mode
@@ -121,7 +121,8 @@ def build(
         from fedbus.artifacts.building.build import build_artifacts
         from fedbus.artifacts.sources.suggested_models import suggest_model
     except ModuleNotFoundError as error:
-        raise missing_package_error(error) from error
+        for_hub = model is not None and not is_function(model)
+        raise missing_package_error(error, for_hub=for_hub) from error
     # ``BuildOptions`` and a suggested model have their own defaults for the options that were left out.
     chosen = {name: value for name, value in settings.items() if value is not None}
     base: Buildable
@@ -157,7 +158,7 @@ def _load_model(model: str, labels: Path | None, window: int | None, options: Bu
         window: the number of tokens in an example, for models of text.
         stage: reports the present step to the progress display.
     """
-    from fedbus.artifacts.sources.model_file import is_function, load_function
+    from fedbus.artifacts.sources.model_file import load_function
 
     classes = None
     quantity = None

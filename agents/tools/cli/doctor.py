@@ -25,12 +25,12 @@ from fedbus.agents.tools.system.chromium import check_page, find_chromium
 from fedbus.agents.tools.system.settings import SystemSettings
 from fedbus.artifacts.engines import installed_builds, repair_command
 from fedbus.artifacts.manifest import load_manifest
+from fedbus.artifacts.missing_packages import install_hint
 from fedbus.bus.broker.connection import open_connection
 from fedbus.bus.broker.free_port import check_port_free
 from fedbus.bus.broker.server import find_nats_server
 from fedbus.bus.broker.server_version import UPGRADE_HINT, check_server_version
 from fedbus.bus.errors import FedbusError, ServerTooOldError
-from fedbus.bus.process.installation import install_command
 from fedbus.bus.schemas.payload import OPERATOR
 from fedbus.data.dataset import load_dataset
 
@@ -99,7 +99,7 @@ def examine() -> Iterator[Finding]:
     yield _checked("default artifacts", lambda: load_manifest(DEFAULT_ARTIFACTS).name)
     yield _checked("sample images", lambda: str(len(load_dataset(DEFAULT_USERS_DATA).images)))
     yield _checked("held-out images", lambda: str(len(load_dataset(DEFAULT_HELD_OUT_DATA).images)))
-    yield _imported("torch", "for building artifacts of other models", install_command("fedbus[export]"), needed=False)
+    yield _imported("torch", "for building artifacts of other models", install_hint(for_hub=False), needed=False)
     ports = {"dashboard": GatewaySettings().port, "broker": SystemSettings().broker_port}
     # With 0, the system chooses a free port.
     yield from (_port(name, port) for name, port in ports.items() if port)

@@ -12,9 +12,9 @@ from torch import Tensor, nn
 from fedbus.artifacts.building.build import build_artifacts
 from fedbus.artifacts.errors import ExportError
 from fedbus.artifacts.manifest import STEP
-from fedbus.artifacts.options import BuildOptions
+from fedbus.artifacts.options import BuildOptions, is_function
 from fedbus.artifacts.sources.declared_model import Images, Model, Text, Vectors
-from fedbus.artifacts.sources.model_file import is_function, load_function
+from fedbus.artifacts.sources.model_file import load_function
 
 
 class UserModel(nn.Module):
