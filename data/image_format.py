@@ -12,8 +12,6 @@ from fedbus.bus.schemas.values import Frozen
 PHOTO_SIZE = 64
 """Maximum pixels per side of photos. A user's twenty examples then have 250 KB, and a step takes milliseconds on a
 phone."""
-RESAMPLING_FILTERS = {0: "NEAREST", 1: "LANCZOS", 2: "BILINEAR", 3: "BICUBIC", 4: "BOX", 5: "HAMMING"}
-"""The names of Pillow's filters, by the numbers that models store."""
 _Side = Annotated[int, Field(ge=1)]
 MAX_SIDE = 1024
 """Maximum height and width of prepared images in pixels. Usual models take much smaller ones."""
@@ -107,3 +105,11 @@ class GreyRange(Frozen):
         if self.black >= self.white:
             raise ValueError("black must be less than white")
         return self
+
+
+def resampling_filters() -> dict[int, str]:
+    """Return the names of Pillow's filters, by the number that a `Resizing` stores."""
+    # Imported here, because only sites with photos install Pillow.
+    from PIL import Image
+
+    return {member.value: member.name for member in Image.Resampling}

@@ -18,7 +18,7 @@ from types import MappingProxyType
 from typing import Any
 
 from fedbus.data.errors import PreparationError
-from fedbus.data.image_format import MAX_SIDE, RESAMPLING_FILTERS, Resizing
+from fedbus.data.image_format import MAX_SIDE, Resizing, resampling_filters
 
 PLAIN_PROCESSOR = "ViTImageProcessor"
 """Processor that resizes, crops and normalises images without special rules."""
@@ -343,7 +343,7 @@ def _enlarged(length: int, share: object) -> int:
 
 
 def _filter(value: object) -> int:
-    if not isinstance(value, int) or value not in RESAMPLING_FILTERS:
+    if not isinstance(value, int) or value not in resampling_filters():
         raise _invalid_error("resample", value)
     return value
 

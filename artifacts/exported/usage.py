@@ -13,7 +13,7 @@ from fedbus.artifacts.graph_names import INPUTS, LOGITS, PIXELS, QUANTITY
 from fedbus.artifacts.manifest import POOLING_KEY, TOKENIZER, ArtifactManifest
 from fedbus.artifacts.model_input import input_of
 from fedbus.artifacts.model_specs import ImageSpec, ModelFacts, TextClassifierSpec, TextSpec, quantity_in
-from fedbus.data.image_format import RESAMPLING_FILTERS, ImageFormat, Resizing
+from fedbus.data.image_format import ImageFormat, Resizing, resampling_filters
 from fedbus.data.tables.schema import (
     Scaling,
     TableSchema,
@@ -148,7 +148,7 @@ def _resizing_program(resizing: Resizing, target: ImageFormat) -> str:
     Libraries differ in which length they round to the nearest pixel instead of down. `resizing.rounded` names it: the
     margin of the "crop", or the longer "edge".
     """
-    resample = f"Image.Resampling.{RESAMPLING_FILTERS[resizing.resample]}"
+    resample = f"Image.Resampling.{resampling_filters()[resizing.resample]}"
     size = (target.width, target.height)
     half = "round(({}) / 2)" if resizing.rounded == "crop" else "({}) // 2"
     if resizing.shortest_edge is not None:

@@ -16,28 +16,46 @@ SITE_PACKAGES = (
     "pydantic-settings",
     "rich",
     "safetensors",
-    "tenacity",
     "typer",
     "websockets",
 )
 """The packages that every site needs. They suffice for a site with its own code, and for a helper."""
 
+_TABLES = ("flatbuffers", "onnx", "onnxruntime", "pandas", "protobuf", "python-calamine", "rapidfuzz", "threadpoolctl")
 SITE_EXTRAS = {
-    "tables": ("onnx", "onnxruntime", "pandas", "python-calamine"),
-    "photos": ("onnx", "onnxruntime", "pi-heif", "pillow"),
-    "texts": ("onnx", "onnxruntime", "pandas", "python-calamine", "tokenizers"),
-    "parquet": ("polars",),
+    "tables": _TABLES,
+    # Photos and texts need the same engine, and their labels can be in a table.
+    "photos": ("pi-heif", "pillow", *_TABLES),
+    "texts": ("tokenizers", *_TABLES),
+    "parquet": ("polars", *_TABLES),
+    "arrow": ("nanoarrow", *_TABLES),
 }
 """The further packages for each kind of data."""
 
 SERVER_ONLY = (
     "agents/aggregator/*",
+    "agents/core/labels/*",
     "agents/dispatcher/*",
-    "agents/evaluator/*",
     "agents/gateway/*",
     "agents/labeller/*",
+    "agents/runtime/deletion/*",
+    "agents/tools/analysis/replay/*",
+    "agents/tools/dashboard/*",
+    "agents/tools/experiments/*",
+    "agents/tools/exports/*",
+    "agents/tools/lesson/*",
+    "agents/tools/simulation/*",
+    "agents/tools/starting/*",
+    "agents/tools/system/*",
+    "artifacts/building/*",
     "artifacts/default/*",
+    "artifacts/ort_training/building/*",
     "artifacts/perceptron/*",
+    "artifacts/sources/*",
+    "artifacts/torch_engine/*",
+    "bus/objects/*",
+    "bus/stream/*",
+    "bus/workers/*",
     "data/fashion_mnist/*",
 )
 """Patterns for the files of the package ``fedbus`` that sites do not get. A star also matches subfolders."""

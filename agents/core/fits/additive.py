@@ -142,6 +142,13 @@ class AdditiveFit(TableFit):
         return step.gain < _SMALL_GAIN
 
 
+class UnreportedAdditiveFit(AdditiveFit):
+    """Finds the same model, but computes no report. The report's intervals need scipy, which sites do not install."""
+
+    def _finished(self, model: TableModel, description: Description, step: Step, *notes: str) -> Solved:
+        return Solved(model.model_copy(update={"has_converged": True}).to_bytes())
+
+
 def _terms_with(most_knots: int, description: Description) -> Iterator[Term]:
     """Yield a term for each input that differs between the rows."""
     for index, tally in enumerate(description.inputs):

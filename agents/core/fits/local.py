@@ -12,6 +12,7 @@ from __future__ import annotations
 
 import numpy as np
 
+from fedbus.agents.core.fits.additive import UnreportedAdditiveFit
 from fedbus.agents.core.fits.derivatives import Derivatives
 from fedbus.agents.core.fits.families import family_of
 from fedbus.agents.core.fits.interface import Floats
@@ -64,21 +65,20 @@ def without_held_out(model: TableModel, training: Rows, held_out: Rows, sent: De
 
 def fitted_alone(model: TableModel, training: Rows) -> TableModel:
     """Return the same kind of model for these rows alone. Raise FitFailedError if they allow none."""
-    # ``fit`` is the algorithm that has made the pooled model, and ``model.vector`` contains that model's coefficients.
-    fit = fit_named(model.fit)
-    if fit.is_for_estimates:
+    # ``model.fit`` names the algorithm that has made the pooled model, and ``model.vector`` has its coefficients.
+    if fit_named(model.fit).is_for_estimates:
         # This is the linear model. Its optimum does not depend on the start, and the pooled coefficients are near it.
         own = derivatives_at(model, model.vector, training)
         return _refitted(model, training, model.vector, own, _ridge(_RIDGE_ALONE, model.vector), _MOST_PASSES)
     # The additive model chooses its knots and penalties from the rows. So repeat all its rounds with this site only.
+    fit = UnreportedAdditiveFit()
     # ``owner`` stands for a site with these rows that applies no privacy rules, and so never refuses a step.
     owner = fit.owner_of(training)
     solved = fit.start(model.study)
-    while solved.result is None:
+    while not read_model(solved.model).has_converged:
         # Play both roles of a round. The site computes its sums for the serialised model.
         sums = fit.sums(owner, solved.model)
-        # The server solves for the next model, and sets ``result`` at the end. The empty tuple says that no site is
-        # absent.
+        # The server solves for the next model. The empty tuple says that no site is absent.
         solved = fit.solve(sums, solved.model, ())
     return read_model(solved.model)
 

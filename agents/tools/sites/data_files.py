@@ -16,6 +16,7 @@ from fedbus.agents.tools.sites.learner import SiteProblemError, SiteSetup
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.process.installation import require_extra
 from fedbus.data import errors
+from fedbus.data.examples import Examples
 from fedbus.data.preparing.table_use import TEXT_COLUMN
 from fedbus.data.sites.mapping import check_values, mapped
 from fedbus.data.sites.reading import open_source
@@ -72,6 +73,8 @@ def _extra_for(data: SitePart) -> str:
     """
     match data:
         case list():
+            return "photos"
+        case Examples() if data.form.kind == "images":
             return "photos"
         case Mapping():
             return "texts"

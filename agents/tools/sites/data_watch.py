@@ -25,6 +25,8 @@ from fedbus.agents.tools.sites.audit import SENT_LOG
 from fedbus.agents.tools.sites.learner import SiteSetup
 from fedbus.agents.tools.sites.study_book import StudyBook
 from fedbus.bus.errors import FedbusError
+from fedbus.bus.process.installation import install_command, is_site_install
+from fedbus.data.errors import SourceMissingError
 
 if TYPE_CHECKING:
     from fedbus.agents.tools.sites.answered_data import ComparedRows
@@ -184,7 +186,7 @@ class DataWatch:
             # Own code reads this folder, so fedbus cannot tell what its rows are.
             return DataVersion(summary=None, rows=None)
         # Imported here, because code that reads a folder needs no reader of files.
-        from fedbus.agents.tools.sites.answered_data import compare_rows
+        from fedbus.agents.tools.sites.answered_data import ANSWERED, compare_rows
 
         try:
             return DataVersion(summary, compare_rows(self._setup, self._folder))
@@ -194,6 +196,11 @@ class DataWatch:
             should_be_readable = summary is not None or had_rows
             if should_be_readable or isinstance(error, WrongUsageError):
                 raise
+            if isinstance(error, ModuleNotFoundError | SourceMissingError):
+                # A site that has been comparing its rows must not lose that by moving to the small install.
+                if is_site_install() and (self._folder / ANSWERED).exists():
+                    raise
+                _warn_of_missing_reader(error)
             return DataVersion(summary=None, rows=None)
 
     def _report(self, reason: str) -> None:
@@ -237,3 +244,13 @@ class DataWatch:
                     if file.read(1) not in b"\r\n\0":
                         return True
         return False
+
+
+def _warn_of_missing_reader(error: ModuleNotFoundError | SourceMissingError) -> None:
+    """Say which install lets fedbus compare the rows of a file that own code reads."""
+    command = error.hint if isinstance(error, SourceMissingError) else install_command("fedbus[tables]")
+    log.warning(
+        "fedbus lacks the packages to read your file. If you change a few of its rows, the site's answers before and "
+        "after can reveal them. To have such a change held back: %s",
+        command,
+    )

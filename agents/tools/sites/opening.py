@@ -23,6 +23,8 @@ from fedbus.agents.tools.sites.code_learner import SiteCodeLearner, as_site_prob
 from fedbus.agents.tools.sites.learner import SiteLearner, SiteProblemError, SiteRun, SiteSetup
 from fedbus.agents.tools.sites.participant import Participant
 from fedbus.artifacts.code_manifest import CodeManifest
+from fedbus.artifacts.manifest import ArtifactManifest
+from fedbus.artifacts.model_specs import ImageSpec
 from fedbus.bus.process.installation import require_extra
 
 
@@ -63,9 +65,10 @@ def check_noise(setup: SiteSetup, run: SiteRun) -> None:
 def open_learner(setup: SiteSetup, run: SiteRun) -> SiteLearner:
     """Read the site's data, and return the learner that the run asks for. Raise SiteProblemError if it cannot."""
     source = _agreed_code(setup, run)
-    if not isinstance(run.manifest, CodeManifest):
-        # Even if own code trains such a model, the site exports it with onnx at the end.
-        require_extra("tables")
+    if isinstance(run.manifest, ArtifactManifest):
+        # Even if own code reads the data and trains, fedbus exports such a model at the end.
+        takes_images = isinstance(run.manifest.model, ImageSpec)
+        require_extra("photos" if takes_images else "tables")
     fit = run.started.config.fit
     if adds_noise(setup, run):
         from fedbus.agents.tools.sites.private.learner import NoisyLearner
