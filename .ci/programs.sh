@@ -3,7 +3,7 @@
 set -eu
 cd "$(dirname "$0")/.."
 
-PACKAGES="caddy chromium chromium-headless-shell firefox-esr haproxy nginx tuxpaint-stamps-default zsh"
+PACKAGES="caddy chromium chromium-headless-shell firefox-esr haproxy nginx systemd tuxpaint-stamps-default zsh"
 if [ "$(id -u)" -eq 0 ] && command -v apt-get >/dev/null; then
     apt-get update -q >/dev/null
     # At run level 1, Debian does not start the servers that it installs.

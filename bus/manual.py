@@ -40,6 +40,11 @@ def with_local_pages(text: str) -> str:
     return POINTER.sub(_local_pointer, text)
 
 
+def with_package_pages(text: str) -> str:
+    """Return a text for a file that people pass on. Its pointers fit every installation, and reveal no local path."""
+    return POINTER.sub(r"\g<lead>fedbus/manual/\g<page> of the installed package", text)
+
+
 def _local_pointer(pointer: re.Match[str]) -> str:
     file = INSTALLED_MANUAL / pointer["page"]
     return f"{pointer['lead']}{file}" if file.is_file() else pointer[0]

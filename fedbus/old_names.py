@@ -113,11 +113,18 @@ def find(package: str, callers: int = 2) -> ModuleSpec | None:
     if sys._getframe(3).f_code is importlib.util.find_spec.__code__:
         return None
     warnings.warn(
-        f"the package {package} is part of fedbus now: import fedbus.{package} (see docs/upgrading.md)",
+        f"the package {package} is part of fedbus now: import fedbus.{package} (see {_upgrading_page()})",
         DeprecationWarning,
         stacklevel=callers + 1,
     )
     return _spec(package)
+
+
+def _upgrading_page() -> str:
+    """Return where the manual explains the new names. The layers keep this module from importing ``bus.manual``."""
+    page = "docs/upgrading.md"
+    installed = Path(__file__).parent / "manual" / page
+    return str(installed) if installed.is_file() else page
 
 
 def redirect(package: str) -> None:

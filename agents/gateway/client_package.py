@@ -28,7 +28,8 @@ MODIFIED_TIME = 499_162_500
 class ClientNotBuiltError(FedbusError):
     """The files of the package `fedbus-client` are missing.
 
-    In a checkout, run `make setup`. `FEDBUS_GATEWAY_STATIC_DIR` must name a complete build of the dashboard.
+    In a checkout, run `make setup`, and otherwise install fedbus again. `FEDBUS_GATEWAY_STATIC_DIR` must name a
+    complete build of the dashboard.
     """
 
     code = "client_not_built"

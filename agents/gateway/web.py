@@ -27,6 +27,7 @@ from fedbus.agents.gateway.event_feed import EventFeed
 from fedbus.agents.gateway.helpers import HelperPaths, for_helper
 from fedbus.agents.gateway.host_guard import HostGuard, own_names
 from fedbus.agents.gateway.info_paths import InfoPaths
+from fedbus.agents.gateway.manual_pages import manual_route
 from fedbus.agents.gateway.objects import ObjectPaths
 from fedbus.agents.gateway.receipts import ReceiptPath
 from fedbus.agents.gateway.request_body import Handler
@@ -152,6 +153,7 @@ async def application(driver: CoreDriver, stop: asyncio.Event, routing: Routing)
         WebSocketRoute("/ws", ClientSocket(driver, origins).__call__),
         Route("/ws", not_upgraded),
         *package.routes(),
+        manual_route(),
         *SiteWheelPaths().routes(),
         # An earlier name of a path above, for dashboards that were opened before an upgrade.
         Route("/runs/{run}/scaling", guard("train", endpoint(info.standardisation), one_run=True)),

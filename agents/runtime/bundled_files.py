@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from pathlib import Path
 
+from fedbus.bus.manual import is_checkout
+
 PACKAGES = Path(__file__).resolve().parents[2]
 """Folder with the packages: the root of a checkout, or the package ``fedbus`` in site-packages."""
 
@@ -17,6 +19,13 @@ DEFAULT_HELD_OUT_DATA = PACKAGES / "data" / "fashion_mnist" / "held_out"
 _INSTALLED_PAGE = PACKAGES / "agents" / "gateway" / "page"
 PAGE = _INSTALLED_PAGE if _INSTALLED_PAGE.is_dir() else PACKAGES / "browser_client" / "dist"
 """Folder of the built dashboard. It does not exist in a checkout where the dashboard was not built."""
+
+
+def missing_page_hint() -> str:
+    """Return how to get the files of ``PAGE``."""
+    if is_checkout():
+        return "build it with: make setup"
+    return "install fedbus again, which includes it, and unset any FEDBUS_GATEWAY_STATIC_DIR"
 
 
 def artifacts_folder(name: Path, start: Path = Path()) -> Path:

@@ -99,3 +99,17 @@ async def test_a_dropped_table_becomes_a_run(system: System, chromium: Browser) 
         await expect(page.locator(".drop-area")).to_be_visible()
         await expect(choice).to_have_count(0)
     await page.close()
+
+
+async def test_a_hint_links_to_its_page_of_the_manual(system: System, chromium: Browser) -> None:
+    token, record = new_token("admin", note="test")
+    await system.bus.tokens.put(record)
+    async with system.gateway() as url, await chromium.new_context(bypass_csp=True) as context:
+        context.set_default_timeout(WAIT_MS)
+        page = await context.new_page()
+        await page.goto(f"{url}/#/new/try?token={token}")
+        await expect(page.locator(".drop-area")).to_be_visible()
+        await page.evaluate(DROP, ["scan.bin", "\0\0\1\2" * 20])
+        async with context.expect_page() as opened:
+            await page.get_by_role("link", name="docs/guides/other_data.md").click()
+        await expect((await opened.value).locator("pre")).to_contain_text("fedbus data prepare")

@@ -101,6 +101,11 @@ async def test_a_site_ends_for_a_wrong_address_or_token_but_for_no_later_answer_
         assert [each.problem for each in only(UserJoined, events)] == [None]
         assert [each.round for each in only(UserEvaluated, events) if each.score] == [0, 1]
 
+        # The site's machine boots during maintenance. Its folder remembers that the address is right.
+        assert await bern.stop() == 0
+        proxy.own_answers = {"/site/runs": list(ANSWERS)}
+        bern = await federation.join("bern", *CODE, url=proxy.url)
+
         await shell.run("site", "revoke", "bern")
         assert await bern.ended() == 1
         assert "the token is revoked" in bern.said

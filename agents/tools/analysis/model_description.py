@@ -13,6 +13,7 @@ from fedbus.agents.core.schemas.run_config import noun_for_examples
 from fedbus.agents.core.views.best import REPORT_HALF, ScoredRound
 from fedbus.agents.core.views.metric import criterion_text, means_text, measures_text, metric_of
 from fedbus.agents.tools.analysis.run_model import RunModel
+from fedbus.bus.manual import with_package_pages
 from fedbus.data.wording import first_of, markdown_text
 
 EXPORT_MARK = "Trained by federated learning:"
@@ -33,7 +34,8 @@ def introduction(model: RunModel) -> str:
     """Return the first paragraphs of the README as Markdown: warnings, the model's origin, score and privacy."""
     name = f"global model after round {model.round}" if model.round else "base model"
     # `doubts` are sentences on why the score may mean little. `privacy` describes any masking and noise.
-    text = "".join(f"**Warning:** {markdown_text(line)}\n\n" for line in model.doubts)
+    doubts = map(with_package_pages, model.doubts)
+    text = "".join(f"**Warning:** {markdown_text(line)}\n\n" for line in doubts)
     text += (
         f"{EXPORT_MARK} this is the {name} of the fedbus run {markdown_text(model.run)}. "
         f"The SHA-256 of its trained parameters is {model.sha256}."

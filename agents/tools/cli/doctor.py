@@ -31,6 +31,7 @@ from fedbus.bus.broker.free_port import check_port_free
 from fedbus.bus.broker.server import find_nats_server
 from fedbus.bus.broker.server_version import UPGRADE_HINT, check_server_version
 from fedbus.bus.errors import FedbusError, ServerTooOldError
+from fedbus.bus.manual import is_checkout
 from fedbus.bus.schemas.payload import OPERATOR
 from fedbus.data.dataset import load_dataset
 
@@ -93,7 +94,9 @@ def examine() -> Iterator[Finding]:
     if os.environ.get("NATS_URL"):
         yield asyncio.run(_broker())
     dashboard = _checked("built dashboard", check_page)
-    yield _node(needed=not dashboard.good)
+    # An installed fedbus includes the dashboard, and cannot build it.
+    if is_checkout():
+        yield _node(needed=not dashboard.good)
     yield _checked("Chromium", lambda: _version_of(str(find_chromium())))
     yield dashboard
     yield _checked("default artifacts", lambda: load_manifest(DEFAULT_ARTIFACTS).name)

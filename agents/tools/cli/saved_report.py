@@ -16,6 +16,7 @@ from fedbus.agents.core.views.photos import Photos
 from fedbus.agents.core.views.run import RunView
 from fedbus.agents.core.views.user_results import NoUserResultsError, user_results
 from fedbus.agents.core.views.user_statistics import UserResults
+from fedbus.agents.runtime.bundled_files import missing_page_hint
 from fedbus.agents.runtime.photos import read_photos
 from fedbus.agents.runtime.run_control.run_lookup import events_so_far
 from fedbus.agents.tools.analysis.fit_result import read_result
@@ -61,7 +62,7 @@ class SavedReport:
         groups = self.photos.groups if self.photos is not None else ()
         count = sum(len(group.photos) for group in groups)
         if self.paths and self.paths[-1].suffix != ".html":
-            lines.append("report.html was not written, because the dashboard is not built: make setup")
+            lines.append(f"report.html was not written, because the dashboard is not built ({missing_page_hint()})")
         elif self.photos is not None and self.photos.missing:
             lines.append(f"report.html has no photos, because {self.photos.missing}")
         elif count:

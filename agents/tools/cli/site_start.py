@@ -26,6 +26,7 @@ from fedbus.agents.tools.sites.data_watch import DataWatch
 from fedbus.agents.tools.sites.learner import SiteSetup
 from fedbus.agents.tools.sites.opening import first_summary, open_learner
 from fedbus.agents.tools.sites.service import serve_site
+from fedbus.bus.manual import with_local_pages
 from fedbus.bus.process.logs import escaped
 from fedbus.bus.process.tasks import EXIT_TIMEOUT_S, run_until, set_by_signals
 from fedbus.bus.schemas.subjects import valid_token
@@ -136,7 +137,8 @@ class _Lines(logging.Formatter):
     """Writes the time and the message. It escapes control characters, because messages can quote the coordinator."""
 
     def format(self, record: logging.LogRecord) -> str:
-        return "\n".join(map(escaped, super().format(record).splitlines()))
+        text = with_local_pages(super().format(record))
+        return "\n".join(map(escaped, text.splitlines()))
 
 
 def _print_logs() -> None:

@@ -17,9 +17,13 @@ from typing import Annotated, Any, TypeVar
 import typer
 from typer.main import get_command
 
+from fedbus.data.encodings import decode
+
 C = TypeVar("C", bound=Callable[..., Any])
 MAX_TOKEN_BYTES = 256
 """Longest token that the gateway reads."""
+MAX_FILE_BYTES = 4096
+"""Largest file with a token. This leaves room for UTF-16, blanks and empty lines."""
 _HEADING = "Researchers"
 given_login: ContextVar[tuple[str, str]] = ContextVar("given_login", default=("", ""))
 """The gateway and the token that a researcher has given to the running command as options."""
@@ -93,11 +97,18 @@ def _token_option(command: Any) -> Any:
 
 
 def _read_token(path: Path, context: Any) -> str:
+    """Return the token in a file, which may come from Notepad or PowerShell. No error quotes the file's content."""
     with path.open("rb") as file:
-        content = file.read(MAX_TOKEN_BYTES + 1)
-    # Editors on Windows begin a file with a byte order mark.
-    token = content.decode("utf-8-sig", errors="replace").strip()
+        content = file.read(MAX_FILE_BYTES + 1)
+    try:
+        token = decode(content).text.strip()
+    except UnicodeError:
+        token = ""
+    # The echo of cmd.exe also writes the quotes around its text.
+    if token.startswith('"fb_'):
+        token = token.strip('"')
     is_one_word = token.isascii() and token.isprintable() and len(token.split()) == 1
-    if len(content) > MAX_TOKEN_BYTES or not is_one_word:
+    is_too_long = len(content) > MAX_FILE_BYTES or len(token) > MAX_TOKEN_BYTES
+    if is_too_long or not is_one_word:
         raise typer.BadParameter(f"{path} has to contain a token, and nothing else", context)
     return token

@@ -22,6 +22,7 @@ from starlette.requests import Request
 from starlette.responses import FileResponse, HTMLResponse, PlainTextResponse, Response
 from starlette.routing import Route
 
+from fedbus.agents.runtime.bundled_files import missing_page_hint
 from fedbus.agents.runtime.web import Listener, listening, serving
 from fedbus.agents.tools.analysis.report.write import VIEWER
 from fedbus.agents.tools.experiments.sides import RUNS
@@ -46,7 +47,7 @@ def page_of(folder: Path) -> str:
         PageMissingError: the dashboard has not been built.
     """
     if not VIEWER.is_file():
-        raise PageMissingError("the dashboard is not built", hint="build it with: make setup")
+        raise PageMissingError("the dashboard is not built", hint=missing_page_hint())
     # The viewer is normally opened as a file, so its policy forbids all connections. Allow those to this server.
     page = VIEWER.read_text(encoding="utf-8").replace(_POLICY, f"{_POLICY} connect-src 'self';", 1)
     # The page puts the folder into the shell commands that it suggests.

@@ -11,7 +11,7 @@ import base64
 from collections.abc import Sequence
 from pathlib import Path
 
-from fedbus.agents.runtime.bundled_files import PAGE
+from fedbus.agents.runtime.bundled_files import PAGE, missing_page_hint
 from fedbus.artifacts.errors import ModelExportError
 from fedbus.artifacts.manifest import STEP, TRAINABLE, ArtifactManifest, load_manifest
 from fedbus.artifacts.model_input import RESIZING_KEY, describe_resizing, input_of
@@ -51,7 +51,7 @@ def kept_page(artifacts: Path, model: bytes, things: Sequence[str]) -> bytes:
         template = (PAGE / _TEMPLATE).read_bytes()
         runtime = (PAGE / _RUNTIME).read_bytes()
     except FileNotFoundError as error:
-        raise ModelExportError(f"{error.filename} is missing", hint="build the page with `make setup`") from None
+        raise ModelExportError(f"{error.filename} is missing", hint=missing_page_hint()) from None
     files = {role: (artifacts / file.path).read_bytes() for role, file in manifest.files_of(STEP).items()}
     files |= {"manifest": _public_manifest(manifest, things), TRAINABLE: model, "runtime": runtime}
     # Base64 has no character that could end the element, whatever the things are called.

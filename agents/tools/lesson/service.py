@@ -18,6 +18,7 @@ from pydantic import SecretStr
 from fedbus.agents.core.schemas.events import AGGREGATOR, DISPATCHER
 from fedbus.agents.gateway.service import running_gateway
 from fedbus.agents.gateway.settings import GatewaySettings
+from fedbus.agents.runtime.bundled_files import missing_page_hint
 from fedbus.agents.runtime.connection import InstanceInfo
 from fedbus.agents.tools.lesson.classroom import Classroom, LessonError
 from fedbus.agents.tools.lesson.messages import CODE_DIGITS, Deleted
@@ -54,7 +55,7 @@ async def serve_lessons(model: Path, host: str, port: int, on_ready: Callable[[s
         operator_password=SecretStr(login.passwords[OPERATOR]),
     )
     if not (settings.static_dir / PAGE).is_file():
-        raise LessonError(f"{settings.static_dir} has no {PAGE}", hint="build the page: make setup")
+        raise LessonError(f"{settings.static_dir} has no {PAGE}", hint=missing_page_hint())
     deleted = None
     while True:
         room = Classroom(_new_code(), deleted)

@@ -79,7 +79,8 @@ async def serve_site(
     async with contextlib.AsyncExitStack() as stack:
         sent = stack.enter_context(_locked_log(folder))
         # The book stores in the folder which runs (studies) were requested, and what the site's operator has decided.
-        _choose_asking(StudyBook(folder), asks)
+        book = StudyBook(folder)
+        _choose_asking(book, asks)
         _keep_budget(setup.budget, folder)
         # A secret in the folder keeps the coordinator from computing the random numbers of the site's own code.
         setup = with_secret(setup, folder)
@@ -87,10 +88,12 @@ async def serve_site(
         gateway = SiteGateway(await stack.enter_async_context(http_client(address)), sent)
         objects = ClientObjects(address, default_cache())
         stack.push_async_callback(objects.close)
-        listed = await _introduce(gateway)
+        coordinator = without_login(address.url)
+        listed = await _introduce(gateway, is_known=book.has_reached(coordinator))
+        book.note_reached(coordinator)
         site = SiteContext(
             name=listed.site,
-            coordinator=without_login(address.url),
+            coordinator=coordinator,
             setup=setup,
             folder=folder,
             policy=policy or ClientPolicy(),
@@ -150,11 +153,12 @@ def _choose_asking(book: StudyBook, asks: bool | None) -> None:
         log.info("this site asks before each study, as it did before in this folder; --no-ask ends that")
 
 
-async def _introduce(gateway: SiteGateway) -> SiteRuns:
+async def _introduce(gateway: SiteGateway, *, is_known: bool) -> SiteRuns:
     """Return the gateway's first list of runs, which also has the site's name. Wait while it is unreachable.
 
     An answer from something other than a gateway counts as a refusal here, because the address may be wrong. Later
-    requests only retry after such an answer.
+    requests only retry after such an answer. So does this one if the address ``is_known`` from an earlier start,
+    because a site's machine can boot while a proxy shows its maintenance page.
 
     Raises:
         GatewayRefusedError: the request was refused twice. One refusal is tolerated, because a new token takes a moment
@@ -168,6 +172,9 @@ async def _introduce(gateway: SiteGateway) -> SiteRuns:
         except RequestRefusedError as error:
             refusal = GatewayRefusedError(error.message, hint=f"copy the whole token again, or {_NEW_TOKEN}")
         except ForeignAnswerError as error:
+            if is_known:
+                await retries.pause(f"cannot reach the coordinator: {error.message}")
+                continue
             hint = "check the address; if it is right, the coordinator has to check its proxy, or upgrade fedbus"
             refusal = GatewayRefusedError(error.message, hint=hint)
         except GatewayUnreachableError as error:

@@ -43,6 +43,8 @@ Verdict = Literal["approved", "unasked", "undecided", "declined"]
 _ASKS = "asks"
 _LIMITS = "limits"
 _HELD_BACK = "held-back"
+_COORDINATOR = "coordinator"
+"""The file with the address at which a gateway has last admitted the site."""
 
 
 def _now() -> datetime:
@@ -141,6 +143,15 @@ class StudyBook:
         if reason != self.held_back:
             write_note(self.folder, "held_back" if reason else "released")
             self._write(self._files / _HELD_BACK, reason)
+
+    def has_reached(self, coordinator: str) -> bool:
+        """Return whether the site's last successful start was with this address."""
+        path = self._files / _COORDINATOR
+        return path.exists() and path.read_text("utf-8") == coordinator
+
+    def note_reached(self, coordinator: str) -> None:
+        """Record that a gateway at this address has admitted the site."""
+        self._write(self._files / _COORDINATOR, coordinator)
 
     def dropped_limits(self, limits: list[str]) -> list[str]:
         """Record this start's privacy options. Return those of the previous start that it lacks, for a warning."""

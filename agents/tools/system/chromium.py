@@ -21,7 +21,7 @@ from collections.abc import Sequence
 from pathlib import Path
 from urllib.parse import urlencode, urlsplit
 
-from fedbus.agents.runtime.bundled_files import PAGE
+from fedbus.agents.runtime.bundled_files import PAGE, missing_page_hint
 from fedbus.agents.runtime.network import is_this_machine
 from fedbus.agents.tools.system.client_mix import ClientMix
 from fedbus.agents.tools.system.processes import Command, last_line
@@ -87,7 +87,8 @@ class ChromiumUnusableError(ChromiumMissingError):
 class PageMissingError(FedbusError):
     """The dashboard was not built.
 
-    Run `make setup` (Node 22.12 or later, or 20.x from 20.19), or train with `--clients native:2`.
+    In a checkout, run `make setup` (Node 22.12 or later, or 20.x from 20.19), and otherwise install fedbus again. Or
+    train with `--clients native:2`.
     """
 
     code = "page_missing"
@@ -155,7 +156,7 @@ def check_page() -> str:
     if not page.is_file():
         raise PageMissingError(
             "the browser client is not built",
-            hint="make setup builds it (needs Node 22.12 or later), or train with --clients native:2",
+            hint=f"{missing_page_hint()}; or train with --clients native:2",
         )
     return str(page)
 

@@ -365,3 +365,11 @@ async def test_other_methods_are_refused(http: httpx.AsyncClient, path: str) -> 
         assert (answer.status_code, answer.headers["allow"]) == (405, allowed)
     head = await http.head(path)
     assert (head.status_code < 500 or path == "/", head.content) == (True, b"")
+
+
+async def test_the_pages_of_the_manual_are_served_and_no_other_files(http: httpx.AsyncClient) -> None:
+    page = await http.get("/docs/deployment.md")
+    assert page.text.startswith("# Deployment")
+    assert page.headers["content-type"] == "text/plain; charset=utf-8"
+    for name in ("http_paths.toml", "guides", "%2e%2e/CONTRIBUTING.md"):
+        assert (await http.get(f"/docs/{name}")).status_code == 404

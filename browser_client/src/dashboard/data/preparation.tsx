@@ -10,6 +10,7 @@ import type { JSX } from 'preact';
 import { type DataSummary, SMALL_MODEL } from '../../schemas/generated/uploads';
 import { useModel } from '../context';
 import { capital, counted, quantity } from '../format';
+import { Advice } from '../parts/advice';
 import { Banner, Bar, Card, ExternalText, Problem, Warning } from '../parts/elements';
 import { withArguments, withColumn } from './option_changes';
 import { Columns, DataOptions } from './options';
@@ -49,7 +50,12 @@ export function UploadedData({ data }: { data: PreparedData }): JSX.Element | nu
         {problem !== null && problem.option === '' && !state.is_prepared && (
           <Problem>
             <ExternalText>{problem.message}</ExternalText>
-            {problem.hint !== '' && <small> {problem.hint}</small>}
+            {problem.hint !== '' && (
+              <small>
+                {' '}
+                <Advice>{problem.hint}</Advice>
+              </small>
+            )}
           </Problem>
         )}
         {problem !== null && problem.option !== '' && !MODEL_OPTIONS.includes(problem.option) && (
@@ -139,7 +145,11 @@ function ModelCard(props: {
       <Problem>
         <ExternalText>{problem.message}</ExternalText>
       </Problem>
-      {problem.hint !== '' && <pre tabIndex={0}>{problem.hint}</pre>}
+      {problem.hint !== '' && (
+        <pre tabIndex={0}>
+          <Advice>{problem.hint}</Advice>
+        </pre>
+      )}
       {problem.command !== '' && (
         <>
           <p class="lead">Or build a model in a terminal on the gateway's machine, and try again:</p>

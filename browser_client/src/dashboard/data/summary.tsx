@@ -4,6 +4,7 @@ import { fromBase64 } from '../../schemas/bytes';
 import type { DataSummary } from '../../schemas/generated/uploads';
 import { sidesOf } from '../../training/manifest';
 import { counted, NONE, quantity } from '../format';
+import { Advice } from '../parts/advice';
 import { Card, ExternalText, Figure } from '../parts/elements';
 import { FoldingCard } from '../parts/folding_card';
 import { ImageCanvas } from '../parts/image_canvas';
@@ -151,7 +152,9 @@ export function Notes({ summary }: { summary: DataSummary }): JSX.Element | null
         <ul class="notes">
           {notes.map((note) => (
             <li key={note}>
-              <ExternalText>{note}</ExternalText>
+              <bdi>
+                <Advice>{note}</Advice>
+              </bdi>
             </li>
           ))}
         </ul>

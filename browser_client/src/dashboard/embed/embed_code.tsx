@@ -8,6 +8,7 @@ import type { GatewayApi } from '../../gateway/api';
 import { type Checked, integer, optional, record, text } from '../../schemas/checks';
 import { useModel } from '../context';
 import { FILE_SUFFIX } from '../model';
+import { Advice } from '../parts/advice';
 import { Problem } from '../parts/elements';
 import { useDraft } from '../starting/drafts';
 import { hasAny, useSubmission } from '../starting/submission';
@@ -87,7 +88,11 @@ function Code(props: Checked<typeof Embedded> & { onAnother: () => void }): JSX.
         Paste these two lines into any page of <b>{origin}</b>.
       </p>
       <CopyBlock id="embed-code" label="code" text={html} isMain />
-      {warning !== '' && <p class="caution">{warning}</p>}
+      {warning !== '' && (
+        <p class="caution">
+          <Advice>{warning}</Advice>
+        </p>
+      )}
       <p class="lead">
         The token is public. Anybody who has it can read this run's models and events, and send answers, with up to{' '}
         {clients} connections at once. To end it: <code>fedbus token revoke {token_id}</code>

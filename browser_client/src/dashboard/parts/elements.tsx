@@ -2,6 +2,7 @@
 import type { ComponentChildren, JSX } from 'preact';
 import { counted } from '../format';
 import { hrefOf, type Route } from '../route';
+import { Advice } from './advice';
 
 /** A short label with a background. The style sheet chooses its colour by `kind`. */
 export const Chip = ({ kind, children }: { kind: string; children: ComponentChildren }): JSX.Element => (
@@ -29,18 +30,26 @@ export function Figure(props: { value: ComponentChildren; label: string; tone?: 
 export const Problem = ({ children }: { children: ComponentChildren }): JSX.Element | null =>
   children === '' ? null : (
     <p class="problem" role="alert">
-      {children}
+      <Advice>{children}</Advice>
     </p>
   );
 
 /** A problem that concerns a whole view. An empty text shows nothing. */
 export const Banner = (props: { id?: string; role?: 'alert'; children: ComponentChildren }): JSX.Element | null =>
-  props.children === '' ? null : <p class="banner" data-kind="problem" {...props} />;
+  props.children === '' ? null : (
+    <p class="banner" data-kind="problem" {...props}>
+      <Advice>{props.children}</Advice>
+    </p>
+  );
 
 /** A reason to doubt data or figures. */
 export const Warning = ({ text, children }: { text: string; children?: ComponentChildren }): JSX.Element => (
   <Banner>
-    <b>Warning:</b> <ExternalText>{text}</ExternalText> {children}
+    <b>Warning:</b>{' '}
+    <bdi>
+      <Advice>{text}</Advice>
+    </bdi>{' '}
+    {children}
   </Banner>
 );
 

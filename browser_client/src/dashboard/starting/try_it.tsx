@@ -17,6 +17,7 @@ import { UploadedData } from '../data/preparation';
 import { usePreparedData } from '../data/prepared_data';
 import { CopyBlock } from '../embed/copy_block';
 import { startLoading } from '../loading';
+import { Advice } from '../parts/advice';
 import { Banner, Card, Problem } from '../parts/elements';
 import { Heading } from '../parts/heading';
 import { groupTitle } from '../setting_names';
@@ -225,7 +226,7 @@ function Form(props: {
             {result.notices.map(({ text, is_warning }) => (
               <li key={text}>
                 {is_warning && <b>Warning: </b>}
-                {text}
+                <Advice>{text}</Advice>
               </li>
             ))}
           </ul>
