@@ -24,6 +24,7 @@ from fedbus.agents.runtime.run_control.data_preparation import prepare_data
 from fedbus.agents.runtime.run_control.data_summary import DataSummary, summarise
 from fedbus.agents.runtime.run_control.default_model import ensure_artifacts
 from fedbus.artifacts.manifest import SUGGESTED_KEY, load_manifest
+from fedbus.bus.manual import with_local_pages
 from fedbus.bus.process.logs import escaped
 from fedbus.bus.process.temporary_folders import temporary_folder
 from fedbus.data.dataset import USERS
@@ -169,7 +170,7 @@ def prepare(
     prepared = prepare_data(with_tables(request, owners))
     users, evaluated = prepared.datasets
     for finding in users.manifest.findings:
-        logging.getLogger("fedbus").warning(_in_python(finding))
+        logging.getLogger("fedbus").warning(with_local_pages(_in_python(finding)))
     return Dataset(folder, summarise(users.manifest.name, users, evaluated, prepared.notes))
 
 
@@ -217,9 +218,9 @@ def _lines(summary: DataSummary) -> Iterator[str]:
         else:
             yield _line("skipped", f"{summary.skipped_count:,}, such as {reasons[0]}")
     for number, note in enumerate(summary.notes):
-        yield _line("notes" if number == 0 else "", note)
+        yield _line("notes" if number == 0 else "", with_local_pages(note))
     for finding in summary.findings:
-        yield _line("warning", _in_python(finding))
+        yield _line("warning", with_local_pages(_in_python(finding)))
 
 
 def _in_python(finding: Finding) -> str:

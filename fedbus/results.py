@@ -18,6 +18,7 @@ from fedbus.agents.tools.analysis.report.text import best_in_words
 from fedbus.agents.tools.analysis.report.visitor_text import visitor_lines
 from fedbus.agents.tools.analysis.text_tables import NONE, TextTable, as_html
 from fedbus.bus.errors import FedbusError
+from fedbus.bus.manual import with_local_pages
 from fedbus.bus.process.logs import escaped
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.payload import Payload
@@ -67,12 +68,12 @@ class Report(report.RunReport):
         # `final` has the scores of the last model, from which the run's main metric, such as accuracy, takes its value.
         metric = self.metric
         value = self.metric.of(self.final)
-        warnings = "".join(f"warning: {escaped(line)}\n" for line in self.warnings)
+        warnings = "".join(f"warning: {escaped(with_local_pages(line))}\n" for line in self.warnings)
         return f"{warnings}<Report of {self.run}: {self.status}, {metric.name} {metric.text(value, NONE)}>"
 
     def _caption(self) -> str:
         """Return the line above the table: warnings, how the run has ended, its best round and its privacy."""
-        warnings = "".join(f"Warning: {line}. " for line in self.warnings)
+        warnings = "".join(f"Warning: {with_local_pages(line)}. " for line in self.warnings)
         reason = f" ({self.reason})" if self.reason else ""
         parts = [f"{warnings}{self.run}: {self.status}{reason}, {self.wall_seconds:.1f} s in all"]
         if best := best_in_words(self):

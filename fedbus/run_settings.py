@@ -35,6 +35,7 @@ from fedbus.agents.tools.starting.preparer import RunPreparer
 from fedbus.agents.tools.starting.raw_sources import is_raw
 from fedbus.agents.tools.starting.request import ARGUMENTS, RUN_FILE, RunRequest
 from fedbus.bus.errors import FedbusError
+from fedbus.bus.manual import with_local_pages
 from fedbus.bus.process.logs import escaped
 from fedbus.data.dataset import MANIFEST_NAME, USERS
 
@@ -163,7 +164,7 @@ def log_doubts(lines: Iterable[str]) -> None:
 
 
 def _log(line: str) -> None:
-    logging.getLogger("fedbus").warning(escaped(line))
+    logging.getLogger("fedbus").warning(escaped(with_local_pages(line)))
 
 
 def _path_of(data: Dataset | str | os.PathLike[str]) -> Path:

@@ -15,6 +15,7 @@ import tarfile
 from importlib.metadata import version
 from pathlib import Path
 
+from fedbus.agents.runtime.bundled_files import missing_page_hint
 from fedbus.bus.errors import FedbusError
 
 NAME = "fedbus-client"
@@ -75,7 +76,7 @@ class ClientPackage:
         if not self._manifest:
             missing = [MANIFEST]
         if missing:
-            raise ClientNotBuiltError(f"{NAME} is not built: {missing[0]} is missing", hint="run `make setup`")
+            raise ClientNotBuiltError(f"{NAME} is not built: {missing[0]} is missing", hint=missing_page_hint())
         within = {path.relative_to(folder).as_posix(): path for path in folder.rglob("*") if path.is_file()}
         manifest = json.dumps(self._manifest | {"version": self.version}, indent=2, ensure_ascii=False)
         contents = {name: path.read_bytes() for name, path in (within | shared).items()}

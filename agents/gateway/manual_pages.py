@@ -16,7 +16,7 @@ def manual_route() -> Route:
     async def page(request: Request) -> Response:
         file = pages.get(f"docs/{request.path_params['page']}")
         if file is None:
-            return PlainTextResponse("the manual has no such page; /docs/README.md lists all\n", 404)
+            return PlainTextResponse("the manual has no such page; see docs/README.md\n", 404)
         # Some browsers would download text/markdown instead of showing it.
         return FileResponse(file, media_type="text/plain")
 

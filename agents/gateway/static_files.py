@@ -17,8 +17,8 @@ HASHED_FOLDER = "assets"
 NOT_BUILT_PAGE = """<!doctype html><meta charset="utf-8"><title>fedbus</title>
 <h1>The dashboard is not built</h1>
 <p>The gateway works and native clients can train, but there is no dashboard in {directory}.</p>
-<p>Build it: <code>npm ci &amp;&amp; npm run build</code> in <code>browser_client/</code>,
-or set <code>FEDBUS_GATEWAY_STATIC_DIR</code>.</p>
+<p>In a checkout, build it: <code>npm ci &amp;&amp; npm run build</code> in <code>browser_client/</code>.
+Otherwise install fedbus again, or set <code>FEDBUS_GATEWAY_STATIC_DIR</code>.</p>
 """
 
 
