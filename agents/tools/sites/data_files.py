@@ -74,7 +74,7 @@ def _extra_for(data: SitePart) -> str:
     match data:
         case list():
             return "photos"
-        case Examples() if data.form.kind == "images":
+        case Examples() if data.form.name == "images":
             return "photos"
         case Mapping():
             return "texts"
