@@ -23,7 +23,8 @@ class ListedPath(NamedTuple):
 
 def is_hidden(name: str) -> bool:
     """Return whether a file or folder name begins with a dot, or is one that an operating system adds."""
-    return name.startswith(".") or name.lower() in _SYSTEM_NAMES
+    # While a workbook is open, Excel keeps a file with ~$ before its name beside it.
+    return name.startswith((".", "~$")) or name.lower() in _SYSTEM_NAMES
 
 
 def files_below(

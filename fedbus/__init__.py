@@ -119,10 +119,16 @@ _MODULES = {
     "fedbus.results": ("Event", "Report", "RunFailedError"),
 }
 """The public names by the module that defines them. A new one also belongs in ``__all__`` and in the imports above."""
+_AT_SITES = ("FedbusError", "RunConfig", "__version__", "events", "strategies")
+"""The names that also work where only sites and helpers run."""
 
 if not TYPE_CHECKING:
     # Import a module when a program uses it: building a model needs no broker, and loading a recording needs no torch.
     def __getattr__(name: str) -> object:
+        if name in __all__ and name not in _AT_SITES:
+            from fedbus.bus.process.server_features import require_server_features
+
+            require_server_features(f"fedbus.{name}")
         if name == "__version__":
             from fedbus.bus.process.installation import installed_version
 

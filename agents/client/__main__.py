@@ -13,6 +13,7 @@ import logging
 import os
 import sys
 from pathlib import Path
+from socket import gethostname
 
 from fedbus.agents.client.device_speed import measure_gflops
 from fedbus.agents.client.objects import ClientObjects, default_cache
@@ -73,7 +74,7 @@ def _parse_arguments() -> argparse.Namespace:
     parser.add_argument("--token", default=settings.join_token.get_secret_value(), help="join token of the gateway")
     parser.add_argument("--ca", type=Path, default=settings.ca, help="PEM file of the trusted certificate authority")
     # The host's name makes the client's name unique, because containers use the same process ids.
-    host = os.uname().nodename.split(".")[0]
+    host = gethostname().split(".")[0]
     default_name = f"{host[:20]}-native-{os.getpid()}"
     parser.add_argument("--name", default=default_name, help="unique name of the client; default: host and process id")
     parser.add_argument("--threads", type=int, default=1, help="number of threads for training (default: 1)")

@@ -11,6 +11,7 @@ import os
 import ssl
 from collections.abc import AsyncIterator
 from http import HTTPStatus
+from socket import gethostname
 from typing import Protocol
 
 from websockets import InvalidStatus
@@ -180,7 +181,7 @@ async def check_reachable(gateway: Address) -> None:
     """
     url = gateway.socket_url
     async with asyncio.timeout(PROBE_S), open_socket(url, gateway.tls()) as socket:
-        host = os.uname().nodename.split(".")[0]
+        host = gethostname().split(".")[0]
         name = f"probe-{host[:20]}-{os.getpid()}"
         hello = Hello(protocol=PROTOCOL_VERSION, token=gateway.token, client=name, engine=PROBE_ENGINE)
         await send_hello(socket, hello, url)

@@ -24,6 +24,7 @@ from fedbus.agents.runtime.machine import cache_folder
 from fedbus.agents.runtime.network import uses_proxy
 from fedbus.bus.errors import ObjectCorruptError, ObjectMissingError
 from fedbus.bus.process.digests import sha256_of
+from fedbus.bus.process.systems import when_free
 from fedbus.bus.schemas.values import Ref
 
 READ_S = 30.0
@@ -151,7 +152,7 @@ class ClientObjects:
             digest = sha256_of(part) if ref.size <= INLINE_BYTES else await asyncio.to_thread(sha256_of, part)
             if digest != ref.sha256:
                 raise ObjectCorruptError(f"the gateway sent bytes with another digest than {ref.sha256}")
-            os.replace(part, path)
+            _move_into_cache(part, path)
         finally:
             part.unlink(missing_ok=True)
 
@@ -197,6 +198,15 @@ class ClientObjects:
 def default_cache() -> Path:
     """Return the default folder of the cache, below ``XDG_CACHE_HOME`` or ``~/.cache``."""
     return cache_folder() / "objects"
+
+
+def _move_into_cache(part: Path, path: Path) -> None:
+    try:
+        when_free(lambda: os.replace(part, path))
+    except PermissionError:
+        # Another client may have stored the same object meanwhile. Windows does not replace it while it is in use.
+        if not path.exists() or _size(path) != _size(part):
+            raise
 
 
 def _size(path: Path) -> int:

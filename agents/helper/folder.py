@@ -33,8 +33,9 @@ from fedbus.agents.core.schemas.events import RunStarted
 from fedbus.agents.core.schemas.protection import SignedStatement
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.process.crash_points import crash_point
-from fedbus.bus.process.file_locks import try_lock
+from fedbus.bus.process.file_names import from_file_name, to_file_name
 from fedbus.bus.process.files import remove_half_written, replacing
+from fedbus.bus.process.systems import create_private_folder, locked_folder, make_private, sync_folder, when_free
 from fedbus.bus.schemas.values import Frozen, Sha256
 
 MAX_STORED_RUNS = 256
@@ -117,7 +118,7 @@ class StoredRun:
             raise HelperFolderError(f"the key or the journal in {path} is missing or damaged") from None
         remove_half_written(path)
         # The previous process may have ended between replacing a file and syncing the folder.
-        _sync(path)
+        sync_folder(path)
 
     def write(self, answer: NewAnswer) -> None:
         """Store an answer, and sync it to the disk. It replaces the bytes of the previous sum.
@@ -169,16 +170,17 @@ class HelperFolder:
         self.is_new = not (path / IDENTITY).exists()
         if self.is_new and _has_other_files(path):
             raise HelperFolderError(f"{path} has files that are not a helper's", hint="name a new or empty --folder")
-        (path / RUNS).mkdir(parents=True, exist_ok=True)
-        path.chmod(0o700)
+        path.mkdir(parents=True, exist_ok=True)
+        make_private(path)
+        (path / RUNS).mkdir(exist_ok=True)
         if self.is_new:
             with self.locked():
                 if not (path / IDENTITY).exists():
                     identity = Ed25519PrivateKey.generate()
                     _write(path / IDENTITY, to_text(identity.private_bytes_raw()).encode())
-                    _sync(path.parent)
+                    sync_folder(path.parent)
         try:
-            private_bytes = from_text((path / IDENTITY).read_text().strip())
+            private_bytes = from_text((path / IDENTITY).read_text("utf-8").strip())
             self._identity = Ed25519PrivateKey.from_private_bytes(private_bytes)
         except ValueError:
             raise HelperFolderError(
@@ -198,10 +200,8 @@ class HelperFolder:
             HelperLockedError: another process has the lock, or the file system has no locks.
         """
         with contextlib.ExitStack() as stack:
-            handle = os.open(self.path, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
-            stack.callback(os.close, handle)
             try:
-                if not try_lock(handle, required=True):
+                if not stack.enter_context(locked_folder(self.path.resolve(), required=True)):
                     raise HelperLockedError(f"another helper uses {self.path}", hint="stop it first")
             except OSError as error:
                 raise HelperLockedError(
@@ -213,7 +213,7 @@ class HelperFolder:
         """Return a run's own folder, which the other methods take as ``place``. ``event_id`` is that of ``started``."""
         identity = "\n".join((self.name, started.run, started.config_digest, event_id))
         digest = hashlib.sha256(identity.encode()).hexdigest()
-        return self.path / RUNS / f"{started.run}.{digest[:16]}"
+        return self.path / RUNS / f"{to_file_name(started.run)}.{digest[:16]}"
 
     def load(self, place: Path) -> StoredRun | None:
         """Return a run's key and answers, or None if it has no key."""
@@ -233,8 +233,8 @@ class HelperFolder:
             )
         key = X25519PrivateKey.generate()
         signed = sign(statement_for(started, self.name, public_key_of(key)), self._identity)
-        place.mkdir(mode=0o700)
-        _sync(place.parent)
+        create_private_folder(place)
+        sync_folder(place.parent)
         # The key comes last, so that a key without a journal is always a sign of damage.
         _write(place / JOURNAL)
         head = _Head(size=0, sha256=hashlib.sha256(public_key_of(key).encode()).hexdigest())
@@ -250,16 +250,16 @@ class HelperFolder:
         """
         if not place.exists():
             return False
-        (place / KEY).unlink(missing_ok=True)
-        _sync(place)
+        when_free(lambda: (place / KEY).unlink(missing_ok=True))
+        sync_folder(place)
         crash_point("helper.key_deleted")
-        shutil.rmtree(place)
+        when_free(lambda: shutil.rmtree(place))
         return True
 
 
 def stored_runs(path: Path) -> dict[Path, str]:
     """Return the folders of the runs in a helper's folder, each with the name of its run."""
-    return {place: place.stem for place in sorted((path / RUNS).glob("*.*"))}
+    return {place: from_file_name(place.stem) for place in sorted((path / RUNS).glob("*.*"))}
 
 
 def _has_other_files(path: Path) -> bool:
@@ -276,12 +276,4 @@ def _write(path: Path, *parts: bytes) -> None:
     """Replace a private file atomically, and sync it together with its folder."""
     with replacing(path, mode=0o600) as stream:
         stream.writelines(parts)
-    _sync(path.parent)
-
-
-def _sync(folder: Path) -> None:
-    handle = os.open(folder, os.O_RDONLY | os.O_DIRECTORY)
-    try:
-        os.fsync(handle)
-    finally:
-        os.close(handle)
+    sync_folder(path.parent)

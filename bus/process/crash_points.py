@@ -8,10 +8,11 @@ each kills only one process.
 from __future__ import annotations
 
 import os
-import signal
 from collections import Counter
 from collections.abc import Iterable
 from pathlib import Path
+
+from fedbus.bus.process.systems import KILL_SIGNAL
 
 PUBLISHER_POINTS = ("publisher.between_windows",)
 """Between two groups of the events that are published in one call."""
@@ -52,7 +53,7 @@ def crash_point(name: str) -> None:
         return
     _passes[name] += 1
     if _passes[name] == _ARMED_POINTS[name] and _is_first_hit(name):
-        os.kill(os.getpid(), signal.SIGKILL)
+        os.kill(os.getpid(), KILL_SIGNAL)
 
 
 def _is_first_hit(name: str) -> bool:

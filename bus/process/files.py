@@ -14,6 +14,8 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import IO
 
+from fedbus.bus.process.systems import create_file, when_free
+
 _START_TIME = time.time()
 """About when this process started, in seconds since the epoch."""
 _TEMPORARY_NAME = re.compile(r"\..+\.(\d{1,9})\.tmp")
@@ -33,12 +35,12 @@ def replacing(path: Path, *, durable: bool = True, mode: int = 0o666) -> Iterato
     """
     temporary = path.with_name(f".{path.name}.{os.urandom(4).hex()}.{os.getpid()}.tmp")
     try:
-        with open(os.open(temporary, os.O_WRONLY | os.O_CREAT | os.O_EXCL, mode), "wb") as stream:
+        with open(create_file(temporary, mode), "wb") as stream:
             yield stream
             if durable:
                 stream.flush()
                 os.fsync(stream.fileno())
-        os.replace(temporary, path)
+        when_free(lambda: os.replace(temporary, path))
     finally:
         temporary.unlink(missing_ok=True)
 
@@ -75,11 +77,7 @@ def _may_be_writing(pid: int, path: Path) -> bool:
     """
     if pid == os.getpid():
         return path.stat().st_mtime >= _START_TIME
-    try:
-        # The signal 0 only tests whether the process exists. PermissionError means that it belongs to another account.
-        os.kill(pid, 0)
-    except ProcessLookupError:
-        return False
-    except PermissionError:
-        return True
-    return True
+    # Imported here, because most commands find no leftovers.
+    import psutil
+
+    return bool(psutil.pid_exists(pid))

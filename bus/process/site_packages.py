@@ -16,6 +16,8 @@ SITE_PACKAGES = (
     "pydantic-settings",
     "rich",
     "safetensors",
+    "tenacity",
+    "truststore",
     "typer",
     "websockets",
 )

@@ -9,10 +9,11 @@ import asyncio
 import contextlib
 import logging
 import os
-import signal
 import threading
 from collections.abc import AsyncIterator, Coroutine, Iterable, Iterator
 from typing import Any, NoReturn, TypeVar
+
+from fedbus.bus.process.systems import handling_stop_signals
 
 T = TypeVar("T")
 EXIT_TIMEOUT_S = 1.5
@@ -93,7 +94,6 @@ def set_by_signals(stop: asyncio.Event, *, gone_s: float | None = None) -> Itera
     With ``gone_s``, the process exits with code 0 at most this many seconds after the signal, even if tasks still run.
     Unfinished work is repeated later, because the event stream shows that its result is missing.
     """
-    loop = asyncio.get_running_loop()
 
     def handle_signal() -> None:
         if gone_s is not None and not stop.is_set():
@@ -102,13 +102,8 @@ def set_by_signals(stop: asyncio.Event, *, gone_s: float | None = None) -> Itera
             timer.start()
         stop.set()
 
-    for number in (signal.SIGTERM, signal.SIGINT):
-        loop.add_signal_handler(number, handle_signal)
-    try:
+    with handling_stop_signals(asyncio.get_running_loop(), handle_signal):
         yield
-    finally:
-        for number in (signal.SIGTERM, signal.SIGINT):
-            loop.remove_signal_handler(number)
 
 
 def _exit() -> None:

@@ -8,13 +8,12 @@ from __future__ import annotations
 
 import contextlib
 import logging
-import os
 import shutil
 import tempfile
 from collections.abc import Iterator
 from pathlib import Path
 
-from fedbus.bus.process.file_locks import try_lock
+from fedbus.bus.process.systems import is_own_folder, locked_folder
 
 log = logging.getLogger(__name__)
 _PREFIX = "fedbus-tmp-"
@@ -48,7 +47,7 @@ def remove_left_behind() -> int:
     for folder in Path(tempfile.gettempdir()).glob(f"{_PREFIX}*"):
         with contextlib.suppress(OSError):
             # A folder of another account is not opened, and a link is not followed.
-            if folder.lstat().st_uid != os.getuid():
+            if not is_own_folder(folder):
                 continue
             with _locked(folder, required=True) as has_ended:
                 if has_ended:
@@ -66,8 +65,12 @@ def _locked(folder: Path, *, required: bool = False) -> Iterator[bool]:
     On a file system without locks, every attempt succeeds. With ``required``, it raises OSError there instead, so that
     the cleanup does not delete folders that are still in use.
     """
-    handle = os.open(folder, os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW | os.O_CLOEXEC)
+    is_locked = False
     try:
-        yield try_lock(handle, required=required)
+        with locked_folder(folder, required=required) as is_locked:
+            yield is_locked
     finally:
-        os.close(handle)
+        # Whoever gets the lock deletes the folder. On Windows, the lock keeps the empty folder alive until here.
+        if is_locked:
+            with contextlib.suppress(OSError):
+                folder.rmdir()

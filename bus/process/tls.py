@@ -5,6 +5,8 @@ from __future__ import annotations
 import ssl
 from pathlib import Path
 
+from fedbus.bus.process.systems import system_tls_context
+
 
 def client_context(authority: Path | None) -> ssl.SSLContext:
     """Return TLS settings that trust the authority in this PEM file, or else the authorities of the system.
@@ -16,6 +18,6 @@ def client_context(authority: Path | None) -> ssl.SSLContext:
     Raises:
         OSError: the file is missing or is not PEM.
     """
-    context = ssl.create_default_context(cafile=authority)
+    context = ssl.create_default_context(cafile=authority) if authority else system_tls_context()
     context.verify_flags &= ~ssl.VERIFY_X509_STRICT
     return context

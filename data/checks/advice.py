@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-import shlex
 from collections.abc import Sequence
 
+from fedbus.bus.process.systems import shell_line
 from fedbus.data.findings import Finding
 from fedbus.data.wording import one_line
 
@@ -19,7 +19,7 @@ def finding(kind: str, evidence: str, advice: str, *options: str, doubtful: bool
     are the command-line arguments that mend the fault. `doubtful` is true if the fault makes a run's scores
     untrustworthy, as a leaked label does, and false if it only weakens the model.
     """
-    advice = f"{advice} {shlex.join(options)}".rstrip()
+    advice = f"{advice} {shell_line(options)}".rstrip()
     return Finding(kind=kind, evidence=one_line(evidence), advice=one_line(advice), options=options, doubtful=doubtful)
 
 

@@ -5,7 +5,7 @@ user's script again. The parent watches the child's resident memory, because mac
 PyTorch and polars reserve far more addresses than they use.
 
 Parent and child exchange pickles over a socket. The parent sends a `_Request`. The child answers with pairs of a kind
-and a value: "started" with its memory after the imports, any number of "progress", and then "result" or "error".
+and a value: "started" with a `_Started` after the imports, any number of "progress", and then "result" or "error".
 """
 
 from __future__ import annotations
@@ -13,13 +13,12 @@ from __future__ import annotations
 import math
 import os
 import pickle
-import resource
-import signal
 import socket
 import subprocess
 import sys
 import tempfile
 import threading
+import time
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import ExitStack, contextmanager, suppress
 from contextvars import ContextVar
@@ -31,7 +30,7 @@ from typing import Any, NamedTuple, TypeVar, cast
 import psutil
 
 from fedbus.bus.errors import FedbusError
-from fedbus.bus.process.children import die_with_parent
+from fedbus.bus.process import systems
 from fedbus.data.wording import Progress, short, size_text
 
 T = TypeVar("T")
@@ -44,8 +43,14 @@ IDLE_S = 300.0
 """Seconds that a reader may wait without computing, as it does for a network drive."""
 _WATCH_S = 0.02
 """Seconds between two checks of the child. Its memory grows by at most about 100 MB in that time."""
-_PROGRAM = f"import sys; sys.path[:] = sys.argv[2:]; from {__name__} import serve; serve(int(sys.argv[1]))"
-"""The child's program. Its arguments are the socket's descriptor, followed by the parent's import path."""
+_PROGRAM = f"""
+{systems.CONNECT_TO_PARENT}
+import sys
+sys.path[:] = sys.argv[1:]
+from {__name__} import serve
+serve(connection)
+"""
+"""The child's program. Its arguments are the parent's import path."""
 _CHILD: ContextVar[_ReaderProcess | None] = ContextVar("child", default=None)
 """The child of the enclosing `one_child` block, if there is one."""
 
@@ -58,6 +63,14 @@ class _Request(NamedTuple):
     packages: Sequence[str]
     cpu_seconds: float
     has_progress: bool
+
+
+class _Started(NamedTuple):
+    """The child just before it reads. Its `pid` is not that of the started process if that is only a launcher."""
+
+    pid: int
+    memory_bytes: int
+    cpu_seconds: float
 
 
 @contextmanager
@@ -103,7 +116,11 @@ class _ReaderProcess:
         self._process: subprocess.Popen[bytes] | None = None
         # The limit on the child's memory, which is finite only while it reads a file.
         self._most_bytes = math.inf
-        # Why the thread has killed the child, if it has: "idle" or "memory".
+        # The child's processor time so far, and its limit on a system where the child cannot set a timer.
+        self._cpu_seconds = 0.0
+        self._most_cpu_seconds = math.inf
+        self._is_watched = False
+        # Why the thread has killed the child, if it has: "idle", "memory" or "time".
         self._exceeded = ""
 
     def call(self, request: _Request, memory: int, progress: Progress | None) -> Any:
@@ -118,16 +135,18 @@ class _ReaderProcess:
             kind, value = self._exchange(request)
             while kind in ("started", "progress"):
                 if kind == "started":
-                    self._most_bytes = value + memory
+                    self._begin_watch(value, memory)
                 elif progress is not None:
                     progress(*value)
+                if not systems.HAS_CPU_TIMER:
+                    self._most_cpu_seconds = self._cpu_seconds + request.cpu_seconds
                 kind, value = self._exchange()
             if kind == "ended":
                 raise ChildProcessError(self._why_ended(process, memory, request.cpu_seconds))
         except BaseException:
             self.stop()
             raise
-        self._most_bytes = math.inf
+        self._most_bytes = self._most_cpu_seconds = math.inf
         if kind == "error":
             raise value
         return value
@@ -137,34 +156,39 @@ class _ReaderProcess:
         with suppress(ConnectionError):
             self._stack.close()
         self._process = None
-        self._most_bytes = math.inf
+        self._most_bytes = self._most_cpu_seconds = math.inf
+        self._is_watched = False
         self._exceeded = ""
 
     def _start(self) -> subprocess.Popen[bytes]:
-        """Start the child and its watcher. `stop` runs the callbacks in reverse, so the watcher ends first."""
         self._output = self._stack.enter_context(tempfile.TemporaryFile())  # noqa: SIM115
-        parent_end, child_end = socket.socketpair()
-        with parent_end, child_end:
-            # The program may have set a default timeout for sockets.
-            parent_end.settimeout(None)
-            self._stream = self._stack.enter_context(parent_end.makefile("rwb"))
-            process = subprocess.Popen(
-                [sys.executable, "-Wignore", "-c", _PROGRAM, str(child_end.fileno()), *map(str, sys.path)],
-                pass_fds=[child_end.fileno()],
-                stdin=subprocess.DEVNULL,
-                stdout=self._output,
-                stderr=self._output,
-                # Idle threads of OpenBLAS use processor time.
-                env=os.environ | {"OPENBLAS_NUM_THREADS": "1"},
-            )
-        self._stack.callback(process.wait)
+        process, connection = systems.start_child(
+            self._stack,
+            # With -P, no file of the current folder can pose as a module.
+            [sys.executable, "-P", "-Wignore", "-c", _PROGRAM, *map(str, sys.path)],
+            output=self._output,
+            # Idle threads of OpenBLAS use processor time.
+            environment=os.environ | {"OPENBLAS_NUM_THREADS": "1"},
+        )
+        # The program may have set a default timeout for sockets.
+        connection.settimeout(None)
+        self._stream = self._stack.enter_context(connection.makefile("rwb"))
+        # Closing the stream sends what is left in it, and must not wait for a busy child.
         self._stack.callback(process.kill)
+        return process
+
+    def _begin_watch(self, started: _Started, memory: int) -> None:
+        """Limit the memory for a file, and start the watcher at the first one. `stop` ends it before the child."""
+        self._most_bytes = started.memory_bytes + memory
+        self._cpu_seconds = started.cpu_seconds
+        if self._is_watched:
+            return
+        self._is_watched = True
         stopped = threading.Event()
-        watcher = threading.Thread(target=self._watch, args=(psutil.Process(process.pid), stopped), daemon=True)
+        watcher = threading.Thread(target=self._watch, args=(started.pid, stopped), daemon=True)
         watcher.start()
         self._stack.callback(watcher.join)
         self._stack.callback(stopped.set)
-        return process
 
     def _exchange(self, request: _Request | None = None) -> Any:
         """Send the request, if there is one, and return the child's next message, or "ended" if it is gone."""
@@ -176,12 +200,13 @@ class _ReaderProcess:
         except (EOFError, ConnectionError, pickle.UnpicklingError):
             return "ended", None
 
-    def _watch(self, process: psutil.Process, stopped: threading.Event) -> None:
-        """Kill the child if it takes too much memory, or does not compute for too long while it reads."""
+    def _watch(self, pid: int, stopped: threading.Event) -> None:
+        """Kill the child if it takes too much memory or time, or does not compute for too long while it reads."""
         # Counting checks instead of reading a clock leaves out the time in which the program was suspended.
         idle_checks = 0
         previous_times = None
         with suppress(psutil.Error):
+            process = psutil.Process(pid)
             while not stopped.wait(_WATCH_S):
                 times = process.cpu_times()
                 is_reading = self._most_bytes < math.inf
@@ -190,9 +215,14 @@ class _ReaderProcess:
                 else:
                     idle_checks = 0
                 previous_times = times
-                is_stalled = idle_checks * _WATCH_S > IDLE_S
-                if process.memory_info().rss > self._most_bytes or is_stalled:
-                    self._exceeded = "idle" if is_stalled else "memory"
+                self._cpu_seconds = times.user + times.system
+                if idle_checks * _WATCH_S > IDLE_S:
+                    self._exceeded = "idle"
+                elif process.memory_info().rss > self._most_bytes:
+                    self._exceeded = "memory"
+                elif self._cpu_seconds > self._most_cpu_seconds:
+                    self._exceeded = "time"
+                if self._exceeded:
                     process.kill()
                     return
 
@@ -202,26 +232,21 @@ class _ReaderProcess:
             return f"its reader made no progress for {IDLE_S:.0f} s"
         if self._exceeded == "memory":
             return f"reading it takes more than the {size_text(memory)} of memory that a file of its size may take"
-        if process.wait() == -signal.SIGPROF:
+        if self._exceeded == "time" or systems.ended_by_cpu_timer(process.wait()):
             return f"reading it takes more than the {seconds:,.0f} s of processor time that a file of its size may take"
-        if process.returncode == -signal.SIGKILL:
+        if process.returncode == -systems.KILL_SIGNAL:
             return "the system stopped its reader, probably because the memory was full"
-        if process.returncode < 0:
-            return f"its reader crashed ({signal.strsignal(-process.returncode)})"
+        if crash := systems.crash_of(process.returncode):
+            return f"its reader crashed ({crash})"
         self._output.seek(0)
         last_line = self._output.read().decode(errors="replace").strip().rpartition("\n")[2]
         return f"its reader crashed ({last_line})"
 
 
-def serve(descriptor: int) -> None:
+def serve(connection: socket.socket) -> None:
     """Answer the requests of the parent on this socket, until the parent closes it."""
-    die_with_parent()
-    # The timer below sends SIGPROF when the processor time is used up. Its default action ends the process even inside
-    # a library's machine code. That also ends a busy orphan on macOS, where `die_with_parent` does nothing.
-    signal.signal(signal.SIGPROF, signal.SIG_DFL)
-    resource.setrlimit(resource.RLIMIT_CORE, (0, 0))
-    os.set_blocking(descriptor, True)
-    stream = socket.socket(fileno=descriptor).makefile("rwb")
+    systems.prepare_child()
+    stream = connection.makefile("rwb")
     process = psutil.Process()
 
     def send(kind: str, value: object) -> None:
@@ -231,7 +256,7 @@ def serve(descriptor: int) -> None:
 
     def progress(*step: object) -> None:
         send("progress", step)
-        signal.setitimer(signal.ITIMER_PROF, request.cpu_seconds)
+        systems.set_cpu_timer(request.cpu_seconds)
 
     while True:
         request: _Request = pickle.load(stream)
@@ -239,8 +264,8 @@ def serve(descriptor: int) -> None:
         try:
             for package in request.packages:
                 import_module(package)
-            send("started", process.memory_info().rss)
-            signal.setitimer(signal.ITIMER_PROF, request.cpu_seconds)
+            send("started", _Started(process.pid, process.memory_info().rss, time.process_time()))
+            systems.set_cpu_timer(request.cpu_seconds)
             answer = ("result", read(request.path))
         except (FedbusError, ImportError) as error:
             answer = ("error", error)
@@ -253,4 +278,4 @@ def serve(descriptor: int) -> None:
         send(*answer)
         # The next file's limit counts from the memory at its start, so the arrays must not stay.
         del answer
-        signal.setitimer(signal.ITIMER_PROF, 0)
+        systems.set_cpu_timer(0)

@@ -8,12 +8,12 @@ program loops with comprehensions, and names values with `for name in [value]`.
 from __future__ import annotations
 
 import json
-import shlex
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from pathlib import Path
 from typing import Literal, NamedTuple
 
+from fedbus.bus.process.systems import shell_word
 from fedbus.data.errors import TableError
 from fedbus.data.wording import OTHER_DATA
 
@@ -83,7 +83,7 @@ def conversion_hint(
     condition = "it is a single data frame" if is_frame else "all examples have one shape"
     return (
         f"pass the content to fedbus.prepare (see {OTHER_DATA}), or if {condition}, write {out} with this command, "
-        f"and prepare that {'folder' if folder else 'file'}: python -c {shlex.quote(program)}"
+        f"and prepare that {'folder' if folder else 'file'}: python -c {shell_word(program)}"
     )
 
 

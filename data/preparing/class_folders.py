@@ -6,13 +6,13 @@ are called *parts*. No image is decoded here: an `ImageSource` has a function th
 
 from __future__ import annotations
 
-import shlex
 from collections.abc import Collection, Iterable, Sequence
 from fnmatch import fnmatchcase
 from functools import partial
 from pathlib import Path
 from typing import NamedTuple
 
+from fedbus.bus.process.systems import shell_line
 from fedbus.data.dataset import MAX_ID
 from fedbus.data.errors import PreparationError, QuestionError
 from fedbus.data.file_access import files_below
@@ -158,4 +158,4 @@ def _prepare_command(labels: Path, out: Path | None) -> str:
         command += ["-o", str(out)]
     if label is not None:
         command += ["--label", label]
-    return shlex.join(command)
+    return shell_line(command)

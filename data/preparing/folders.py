@@ -14,8 +14,8 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from functools import partial
 from itertools import islice
 from pathlib import Path
-from shlex import quote
 
+from fedbus.bus.process.systems import shell_word
 from fedbus.data.encodings import is_text
 from fedbus.data.errors import PreparationError
 from fedbus.data.file_access import files_below
@@ -127,7 +127,8 @@ def _read_published(folder: Path, files: Sequence[Path], options: SourceOptions)
     if len(outermost) > 1:
         names = sorted(map(str, outermost))
         raise PreparationError(
-            f"{folder} has several datasets: {some_of(names)}", hint=f"prepare one of them, such as {quote(names[0])}"
+            f"{folder} has several datasets: {some_of(names)}",
+            hint=f"prepare one of them, such as {shell_word(names[0])}",
         )
     (dataset,) = outermost
     if any(map(is_batch, dataset.iterdir())):

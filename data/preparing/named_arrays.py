@@ -15,12 +15,12 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Mapping
 from dataclasses import replace
-from shlex import quote
 from typing import Any, NamedTuple
 
 import numpy as np
 from numpy.typing import NDArray
 
+from fedbus.bus.process.systems import shell_word
 from fedbus.data.class_names import make_unique
 from fedbus.data.errors import TableError
 from fedbus.data.formats.part_names import TRAIN, WHOLE, group_by_part, part_name
@@ -133,7 +133,7 @@ def arranged(table: Table, options: SourceOptions, *, needs_label: bool = True) 
     if unrelated:
         notes.append(f"left out, because they do not belong to the rows of {label}: {some_of(unrelated)}")
     if further_labels:
-        option = f"--label {quote(further_labels[0])}"
+        option = f"--label {shell_word(further_labels[0])}"
         notes.append(f"the images have further labels, which are left out; to use them instead: {option}")
     for name in (*unrelated, *further_labels):
         del columns[name]
@@ -262,7 +262,7 @@ def _one_label(source: str, name: str, labels: NDArray[Any], *, is_images: bool)
 def _lengths_error(source: str, name: str, length: int, label: str, rows: int) -> TableError:
     return TableError(
         f"{source}: {name} has {length} rows, {label} has {rows}",
-        hint=f"save one label for each row, or leave the array out: --without {quote(name)}",
+        hint=f"save one label for each row, or leave the array out: --without {shell_word(name)}",
     )
 
 

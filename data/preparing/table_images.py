@@ -177,9 +177,10 @@ class _Finder:
             return None
         # A correct relative path needs no listing of the folder. It must not be absolute (an empty first part), lead
         # out of the folder, or pass through an excluded one.
-        is_allowed = {"", "..", *self.without}.isdisjoint(name.split("/"))
-        if is_allowed and os.path.isfile(f"{self.folder}/{name}"):
-            return name.removeprefix("./")
+        relative = name.replace(os.sep, "/")
+        is_allowed = {"", "..", *self.without}.isdisjoint(relative.split("/"))
+        if is_allowed and os.path.isfile(f"{self.folder}/{relative}"):
+            return relative.removeprefix("./")
         # Try the whole name, then the name with an ending added, then the name with another ending.
         file_name = parts[-1]
         stem = os.path.splitext(file_name)[0]
@@ -196,7 +197,7 @@ class _Finder:
         """The paths of all files by their name in lower case, because Windows and macOS ignore case."""
         names: defaultdict[str, list[str]] = defaultdict(list)
         for file, problem in files_below(self.folder):
-            path = os.path.relpath(file, self.folder)
+            path = os.path.relpath(file, self.folder).replace(os.sep, "/")
             is_excluded = self.without and set(path.split("/")[:-1]).intersection(self.without)
             if not problem and not is_excluded:
                 names[file.name.lower()].append(path)

@@ -14,12 +14,12 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import replace
-from shlex import quote
 from typing import Any
 
 import numpy as np
 from numpy.typing import NDArray
 
+from fedbus.bus.process.systems import shell_word
 from fedbus.data.class_names import as_classes, check_name_lengths, sorted_names, unknown_classes_error
 from fedbus.data.dataset import SkippedEntry
 from fedbus.data.errors import TableError
@@ -205,7 +205,7 @@ def vectors_like(
             if not skip_unknown:
                 how = (
                     ": prepare the users' table without --held-out and with -o users, then run fedbus data prepare "
-                    f"{quote(table.source)} --like users -o held_out"
+                    f"{shell_word(table.source)} --like users -o held_out"
                 )
                 raise unknown_classes_error(table.source, unknown, label.classes, how)
             note(
@@ -399,12 +399,12 @@ def _input_columns(rows: _Rows, names: Sequence[str], label: str, values: int | 
     if counts := column_of_counts(selection.columns):
         rows.note(
             f"{counts} may be the number of people or things in each row, but is used as an input; if it is, write a "
-            f"row for each of them, and leave the column out: --without {quote(counts)}"
+            f"row for each of them, and leave the column out: --without {shell_word(counts)}"
         )
     possible_ids = [column.name for column in selection.columns if may_be_id(column.name, rows.contents[column.name])]
     for name in possible_ids:
         rows.note(
-            f"warning: {name} may be an id, but is used as an input; to leave it out, add --without {quote(name)}"
+            f"warning: {name} may be an id, but is used as an input; to leave it out, add --without {shell_word(name)}"
         )
     return selection
 

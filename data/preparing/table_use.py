@@ -17,11 +17,11 @@ from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
-from shlex import quote
 from typing import Literal
 
 import numpy as np
 
+from fedbus.bus.process.systems import shell_word
 from fedbus.data.errors import QuestionError
 from fedbus.data.preparing.options import SourceOptions
 from fedbus.data.preparing.table_images import file_column, image_column
@@ -126,7 +126,7 @@ def _use_with_texts(
         labels = possible_labels(contents, others)
         sentence = f"a model learns to continue the texts in the column {text}"
         if labels:
-            sentence += f"; to classify them: --text {quote(text)} --label {quote(labels[0])}"
+            sentence += f"; to classify them: --text {shell_word(text)} --label {shell_word(labels[0])}"
         if len(labels) > 1:
             sentence += f" (or {some_of(labels[1:])})"
         note(sentence)
@@ -142,7 +142,7 @@ def _use_with_texts(
         return TableUse("rows", label=label)
     short_texts = [name for name in inputs if why_useless(name, contents[name]) == UNIQUE_WORDS]
     all_texts = [name for name in (*texts, *short_texts) if name != label]
-    _note_further_texts(text, all_texts, f" --label {quote(label)}", note)
+    _note_further_texts(text, all_texts, f" --label {shell_word(label)}", note)
     return TableUse("classified", text, label, _user_column(table, options, note))
 
 
@@ -152,7 +152,7 @@ def _note_further_texts(text: str, texts: Sequence[str], label_option: str, note
     if further:
         note(
             f"the texts are those of {text}; left out: {some_of(further, 20)}; to read another column instead, add "
-            f"--text {quote(further[0])}{label_option}"
+            f"--text {shell_word(further[0])}{label_option}"
         )
 
 
@@ -192,7 +192,8 @@ def _label_of_images(table: Table, options: SourceOptions, images: str, note: No
     if len(flags) > 2:
         note(f"if {some_of(flags)} are several labels of an image, train for one at a time, or see {OTHER_DATA}")
     if labels := possible_labels(contents, others):
-        note(f"no column is clearly the label of the images; it may be {some_of(labels)}: --label {quote(labels[0])}")
+        option = f"--label {shell_word(labels[0])}"
+        note(f"no column is clearly the label of the images; it may be {some_of(labels)}: {option}")
     return None
 
 

@@ -7,8 +7,8 @@ manual, `OTHER_DATA`, that explains what to do instead.
 from __future__ import annotations
 
 from pathlib import Path
-from shlex import quote
 
+from fedbus.bus.process.systems import shell_word
 from fedbus.data.errors import PreparationError
 from fedbus.data.preparing.options import SourceOptions
 from fedbus.data.preparing.table_images import file_column
@@ -53,7 +53,7 @@ def check_columns(table: Table, options: SourceOptions, note: Note) -> None:
         if is_sound(cell) and all(map(is_sound, filter(None, table.columns[name]))):
             if name in embedded:
                 raise sound_error(place)
-            error = sound_error(place, f"; --without {quote(name)} learns from the other columns")
+            error = sound_error(place, f"; --without {shell_word(name)} learns from the other columns")
             # The table is useful without its sound if `--column` names the inputs, or if it has images or features.
             if not (options.column or embedded or _has_derived_inputs(table)):
                 raise error

@@ -14,10 +14,10 @@ rules again against that original.
 from __future__ import annotations
 
 import re
-import shlex
 from collections.abc import Collection, Iterable, Sequence
 from dataclasses import dataclass, field, replace
 
+from fedbus.bus.process.systems import shell_line
 from fedbus.data.errors import PreparationError
 from fedbus.data.images.image_sources import ImageSource
 from fedbus.data.preparing.table_use import TEXT_COLUMN
@@ -201,4 +201,4 @@ def _check_kinds(source: SiteSource, changes: _Map, allowed: Collection[str]) ->
         renames_text = old != new and TEXT_COLUMN in (old.casefold(), new.casefold())
         if new not in allowed and (renames_text or is_id_column(old, source.contents)):
             message = f"--map names {old}, which this site regards as {'free text' if renames_text else 'an id'}"
-            raise PreparationError(message, hint=f"if a model may read it, add {shlex.join(['--allow', old])}")
+            raise PreparationError(message, hint=f"if a model may read it, add {shell_line(['--allow', old])}")

@@ -8,8 +8,6 @@ from __future__ import annotations
 
 import contextlib
 import os
-import signal
-import socket
 import subprocess
 import sys
 import time
@@ -30,6 +28,7 @@ from fedbus.agents.runtime.own_code.child.messages import (
 )
 from fedbus.agents.runtime.own_code.child.wire import Wire
 from fedbus.agents.runtime.own_code.source import GUIDE, OwnCodeError, Source
+from fedbus.bus.process.systems import CONNECT_TO_PARENT, KILL_SIGNAL, VENV_PYTHON, crash_of, start_child
 
 if TYPE_CHECKING:
     from fedbus.agents.runtime.own_code.child.messages import Failure
@@ -43,7 +42,7 @@ _CHECK_EVERY_S = 0.1
 _FLUSH_S = 2
 _UNFIT = 78
 """The exit status of a Python that cannot run the child. It is EX_CONFIG of sysexits.h."""
-_PYTHON_HINT = "name an interpreter that has the code's packages, as in --python .venv/bin/python"
+_PYTHON_HINT = f"name an interpreter that has the code's packages, as in --python {VENV_PYTHON}"
 _PACKAGE_HINT = "install it on that machine, or name an interpreter that has it: --python, or sources.python in a file"
 _CONFIG_HINT = (
     "the ServerApp does not run, so the run needs its config as --param, and a site sets context.node_config with "
@@ -52,21 +51,22 @@ _CONFIG_HINT = (
 _FIXED_VARIABLES = {"PYTHONHASHSEED": "0", "FLWR_TELEMETRY_ENABLED": "0"}
 """These replace inherited values. A worker of a Dask cluster has another hash seed, which would change the order of
 sets and so the code's results."""
-# The child's program. Its arguments are the socket's file descriptor and the folder ``child``. It drops the current
-# folder from the module path, and loads ``child`` as a package of its own, so that no folder of fedbus is on that path.
+# The child's program. Its argument is the folder ``child``. It drops the current folder from the module path, and
+# loads ``child`` as a package of its own, so that no folder of fedbus is on that path.
 _START = f"""
 import sys
 sys.path[:] = filter(None, sys.path)
+if sys.version_info < (3, 9):
+    sys.exit({_UNFIT})
+{CONNECT_TO_PARENT}
 try:
     import numpy
 except ImportError:
     sys.exit({_UNFIT})
-if sys.version_info < (3, 9):
-    sys.exit({_UNFIT})
 package = sys.modules["_fedbus_child"] = type(sys)("_fedbus_child")
 package.__path__ = [sys.argv.pop()]
 from _fedbus_child.main import serve
-serve(int(sys.argv.pop()))
+serve(connection)
 """
 
 
@@ -92,32 +92,19 @@ class CodeProcess:
         inherited = {
             name: value for name, value in os.environ.items() if not name.upper().startswith(("FEDBUS_", "NATS_"))
         }
-        self._socket, child_end = socket.socketpair()
-        with child_end, contextlib.ExitStack() as stack:
-            stack.enter_context(self._socket).settimeout(_CHECK_EVERY_S)
-            # The guard is a shell that waits on a pipe. When this process ends in any way, the pipe closes, and the
-            # guard kills its process group, which the child joins. Unlike `die_with_parent`, that includes the code's
-            # own workers, and does not depend on the life of the calling thread.
-            guard = subprocess.Popen(
-                ["/bin/sh", "-c", "read _; kill -s KILL 0"], stdin=subprocess.PIPE, process_group=0
-            )
-            stack.enter_context(guard)
+        with contextlib.ExitStack() as stack:
             try:
-                self._child = subprocess.Popen(
-                    [self._python, "-u", "-c", _START, str(child_end.fileno()), Path(__file__).with_name("child")],
-                    stdin=subprocess.DEVNULL,
+                self._child, self._socket = start_child(
+                    stack,
+                    [self._python, "-u", "-c", _START, str(Path(__file__).with_name("child"))],
                     # What the code prints goes to this process's standard error.
-                    stdout=2,
-                    pass_fds=[child_end.fileno()],
-                    env={**inherited, **(environment or {}), **_FIXED_VARIABLES},
-                    process_group=guard.pid,
+                    output=2,
+                    environment={**inherited, **(environment or {}), **_FIXED_VARIABLES},
+                    has_workers=True,
                 )
             except OSError as error:
                 raise OwnCodeError(f"{self._python} cannot be started: {error.strerror}", hint=_PYTHON_HINT) from None
-            # Closing ``_running`` calls these in reverse: it kills the group and the child, and then reaps the child.
-            stack.callback(self._child.wait)
-            stack.callback(self._child.kill)
-            stack.callback(os.killpg, guard.pid, signal.SIGKILL)
+            self._socket.settimeout(_CHECK_EVERY_S)
             self._running = stack.pop_all()
 
     @property
@@ -205,8 +192,10 @@ class CodeProcess:
         status = self._child.returncode
         if status == _UNFIT:
             return OwnCodeError(f"{self._python} has no numpy, or is older than Python 3.9", hint=_PYTHON_HINT)
-        how = f"exit status {status}" if status >= 0 else f"signal {-status} ({signal.strsignal(-status)})"
-        if status == -signal.SIGKILL:
+        how = crash_of(status) or f"exit status {status}"
+        if status < 0:
+            how = f"signal {-status} ({how})"
+        if status == -KILL_SIGNAL:
             hint = "the machine may lack memory"
         else:
             hint = "see what it printed, above or in the log of a cluster's worker"

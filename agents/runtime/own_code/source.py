@@ -17,7 +17,7 @@ import tomllib
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field, replace
 from importlib.util import resolve_name
-from pathlib import Path
+from pathlib import Path, PurePosixPath
 from typing import Any
 
 from fedbus.agents.core.schemas.real_users import Problem
@@ -113,7 +113,7 @@ def with_imports(source: Source) -> Source:
 
 def _files_for(module: str) -> list[str]:
     """Return the files that an import can run. For ``a.b``, they are a/b.py, a/b/__init__.py and a/__init__.py."""
-    path = Path(*module.split("."))
+    path = PurePosixPath(*module.split("."))
     packages = [path, *path.parents[:-1]]
     return [f"{path}.py", *(f"{package}/__init__.py" for package in packages)]
 

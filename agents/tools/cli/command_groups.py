@@ -26,6 +26,7 @@ from fedbus.agents.runtime.errors import WrongUsageError
 from fedbus.agents.tools.cli.help_screens import first_sentence, option_row, print_command_help, print_help
 from fedbus.agents.tools.cli.token_options import added_options, applied_options
 from fedbus.bus.errors import FedbusError
+from fedbus.bus.process.server_features import has_server_features, require_server_features
 
 COMMAND_ALIASES = {"page": "dashboard", "import": "import-json"}
 """Commands by their alias."""
@@ -37,6 +38,10 @@ OPTION_ALIASES = {
     "--speaker": "--user-pattern",
 }
 """Options by their alias, in every ``AliasCommand`` that has the option. Settings of a run declare their own."""
+SITE_MODULES = frozenset(
+    f"fedbus.agents.tools.cli.{name}" for name in ("helper", "site", "site_audit", "site_join", "site_studies")
+)
+"""The modules with the commands of sites and helpers. All others need ``has_server_features``."""
 _available_options: ContextVar[frozenset[str]] = ContextVar("available_options", default=frozenset())
 """The options of the running command. ``AliasCommand.invoke`` sets them for ``spelled``."""
 
@@ -162,6 +167,8 @@ class _Commands(UserDict[str, Any]):
 def _import_command(name: str, path: str) -> Any:
     """Import a function as a command, or a ``Typer`` as a group of commands."""
     module, attribute = path.split(":")
+    if module not in SITE_MODULES and not has_server_features():
+        return _refusing_command(name)
     target = getattr(import_module(module), attribute)
     if isinstance(target, typer.Typer):
         command: Any = get_group(_with_own_classes(target))
@@ -169,6 +176,18 @@ def _import_command(name: str, path: str) -> Any:
         return command
     app = typer.Typer(add_completion=False)
     app.command(name, cls=AliasCommand)(target)
+    return get_command(app)
+
+
+def _refusing_command(name: str) -> Any:
+    """Return a stand-in for a command that cannot run here. It says why, whatever its arguments are."""
+
+    def refuse(ctx: typer.Context) -> None:
+        require_server_features(ctx.command_path)
+
+    app = typer.Typer(add_completion=False)
+    any_arguments = {"allow_extra_args": True, "ignore_unknown_options": True}
+    app.command(name, help="Not available here.", add_help_option=False, context_settings=any_arguments)(refuse)
     return get_command(app)
 
 

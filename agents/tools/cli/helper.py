@@ -25,6 +25,7 @@ from fedbus.agents.runtime.crash_points import check_crash_points
 from fedbus.agents.runtime.network import is_this_machine
 from fedbus.agents.runtime.settings import ProcessSettings, variable
 from fedbus.agents.tools.cli.gateway_address import Gateway, find_gateway
+from fedbus.bus.process.file_names import to_file_name
 from fedbus.bus.process.logs import configure
 from fedbus.bus.process.tasks import EXIT_TIMEOUT_S, run_until, set_by_signals
 from fedbus.bus.schemas.subjects import valid_token
@@ -63,7 +64,7 @@ def helper(
     The helper holds the seeds of the clients' masks. Once a round, it reveals their sum with noise.
     """
     # ``valid_token`` checks the spelling of a name. It has nothing to do with the access token.
-    stored = HelperFolder(folder or DEFAULT_STORE / HELPERS / valid_token(name), valid_token(name))
+    stored = HelperFolder(folder or DEFAULT_STORE / HELPERS / to_file_name(valid_token(name)), valid_token(name))
     if print_key:
         if stored.is_new:
             typer.echo(f"This key is new: {stored.path} had none. An existing helper needs its --folder.", err=True)

@@ -16,6 +16,7 @@ from fedbus.agents.tools.cli.command_groups import lazy
 from fedbus.agents.tools.cli.console import errors, escape_unprintable, print_notice
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.process.garbage import collect_rarely
+from fedbus.bus.process.systems import prepare_output
 
 COMMANDS = {
     "Main commands": {
@@ -168,6 +169,7 @@ def main() -> None:
     """
     # Run the garbage collector less often, and escape characters that the output's encoding lacks.
     collect_rarely()
+    prepare_output()
     escape_unprintable()
     try:
         _check_variables()

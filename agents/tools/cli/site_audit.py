@@ -15,6 +15,7 @@ import typer
 from fedbus.agents.tools.sites.audit import SENT_LOG
 from fedbus.agents.tools.sites.audit_text import audit_lines
 from fedbus.bus.process.logs import escaped
+from fedbus.bus.process.server_features import require_server_features
 
 
 def audit(
@@ -39,6 +40,7 @@ def audit(
     elif out:
         raise typer.BadParameter(f"{out} has no {SENT_LOG}; name the folder of fedbus site join")
     else:
+        require_server_features("fedbus site audit outside of a site's folder")
         # Imported here, because a site's install has no client for the broker.
         from fedbus.agents.tools.cli.audit_trail import read_trail
 

@@ -25,6 +25,7 @@ import numpy as np
 from fedbus.agents.runtime.errors import WrongUsageError
 from fedbus.agents.tools.sites.learner import SiteSetup
 from fedbus.bus.process.files import replacing
+from fedbus.bus.process.systems import create_private_folder
 from fedbus.data.sites.content_keys import Keys
 from fedbus.data.sites.mapping import new_names
 from fedbus.data.sites.reading import open_source
@@ -93,7 +94,7 @@ class ComparedRows:
         """Record that the site answers on these rows. Call it before anything about them leaves."""
         if self._path.exists():
             return
-        self.folder.mkdir(mode=0o700, exist_ok=True)
+        create_private_folder(self.folder)
         with replacing(self.folder / _KEY, mode=0o600) as file:
             file.write(self.key)
         data, held_out = self.present.parts

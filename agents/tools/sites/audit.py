@@ -9,13 +9,13 @@ has a sentence for each ``NoteKind``.
 from __future__ import annotations
 
 import json
-import os
 from collections.abc import Sequence
 from datetime import UTC, datetime
 from pathlib import Path
 from typing import Literal
 
 from fedbus.agents.runtime.errors import WrongUsageError
+from fedbus.bus.process.systems import open_to_append
 
 SENT_LOG = "sent.jsonl"
 SHOWN_DIGEST = 12
@@ -35,9 +35,10 @@ def write_note(
     """
     entry = {"time": datetime.now(UTC).isoformat(timespec="seconds"), "to": "", "message": {}}
     note = {"note": kind, "study": study, "by": by, "digest": digest, "lines": lines}
-    with (folder / SENT_LOG).open("a+b") as file:
+    with open(folder / SENT_LOG, "a+b", opener=open_to_append) as file:
         # A crash can leave half a line.
-        is_mid_line = file.tell() > 0 and os.pread(file.fileno(), 1, file.tell() - 1) != b"\n"
+        file.seek(max(0, file.tell() - 1))
+        is_mid_line = file.read(1) not in (b"", b"\n")
         text = json.dumps({**entry, **note}, ensure_ascii=False) + "\n"
         if is_mid_line:
             text = "\n" + text

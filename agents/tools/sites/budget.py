@@ -25,6 +25,7 @@ from fedbus.agents.core.schemas.fits import MAX_ROW_EPSILON, MIN_ROW_EPSILON
 from fedbus.agents.core.schemas.real_users import SiteBudget
 from fedbus.agents.runtime.errors import WrongUsageError
 from fedbus.bus.process.files import write_atomically
+from fedbus.bus.process.systems import create_private_folder
 
 BUDGET = ".budget"
 """The subfolder of a site's folder with the ledger, and with the noisy summaries that are paid for."""
@@ -153,7 +154,7 @@ class Budget:
 
     def _write(self, ledger: Ledger) -> None:
         path = _ledger_file(self.folder)
-        path.parent.mkdir(mode=0o700, exist_ok=True)
+        create_private_folder(path.parent)
         write_atomically(path, ledger.model_dump_json(indent=1).encode())
         self.ledger = ledger
 

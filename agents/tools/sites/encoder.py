@@ -192,7 +192,8 @@ class Encoder:
         self._check_classes(image.label for image in images)
         model_input = input_of(self._graph) if self._graph else None
         target = Target(model_input.image, model_input.resizing) if model_input else Target(image_format, Resizing())
-        with TemporaryDirectory(dir=self._run.folder) as folder:
+        # A file that a virus scanner has open stays until the run's folder is deleted.
+        with TemporaryDirectory(dir=self._run.folder, ignore_cleanup_errors=True) as folder:
             # ``prepare`` writes the decoded images to the folder as a dataset, and returns its manifest.
             written = prepare(images, Path(folder), self._target or target, progress=lambda *_: self._run.check())
             self._target = replace(target, grey_range=written.grey_range)

@@ -63,6 +63,8 @@ from fedbus.agents.tools.sites.study_request import run_request
 from fedbus.artifacts.code_manifest import parse_manifest
 from fedbus.artifacts.manifest import TRAINABLE
 from fedbus.bus.errors import FedbusError
+from fedbus.bus.process.file_names import to_file_name
+from fedbus.bus.process.systems import create_private_folder
 from fedbus.bus.process.tasks import background
 from fedbus.bus.schemas.values import Ref
 
@@ -128,7 +130,7 @@ class FollowedRun:
     def _work_folder(self) -> Path:
         # Another coordinator can have a run of the same name.
         identity = hashlib.sha256(self.feed.start_id.encode()).hexdigest()[:12]
-        return self._site.folder / self._run / f"{WORK}{identity}"
+        return self._site.folder / to_file_name(self._run) / f"{WORK}{identity}"
 
     @property
     def _has_left(self) -> bool:
@@ -320,7 +322,7 @@ class FollowedRun:
         untrained = run.manifest.files[TRAINABLE].sha256
         run = replace(run, split_file=choose_split(site.folder / SENT_LOG, folder, run.started, untrained))
         is_new = not folder.exists()
-        folder.mkdir(mode=0o700, parents=True, exist_ok=True)
+        create_private_folder(folder)
         try:
             return participant_with(site.setup, run, site.open_learner(site.setup, run))
         except Exception:

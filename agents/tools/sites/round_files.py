@@ -9,6 +9,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from fedbus.bus.process.files import write_atomically
+from fedbus.bus.process.systems import when_free
 
 
 @dataclass(frozen=True)
@@ -39,13 +40,13 @@ class RoundFiles:
     def drop_outdated(self, last: int) -> None:
         """Delete the files that are older than the one that ``newest(last)`` reads."""
         for number in self._until(last)[:-1]:
-            self._path(number).unlink()
+            when_free(self._path(number).unlink)
 
     def drop_from(self, first: int) -> None:
         """Delete the files of the round ``first`` and of all later ones."""
         for number in self.rounds():
             if number >= first:
-                self._path(number).unlink()
+                when_free(self._path(number).unlink)
 
     def _until(self, last: int) -> list[int]:
         return [number for number in self.rounds() if number <= last]

@@ -42,8 +42,9 @@ from fedbus.agents.tools.sites.seed_secret import with_secret
 from fedbus.agents.tools.sites.site_client import SiteClient
 from fedbus.agents.tools.sites.study_book import OPEN, StudyBook, operator
 from fedbus.agents.tools.sites.summary_offer import SummaryOffer
-from fedbus.bus.process.file_locks import try_lock
+from fedbus.bus.process.file_names import from_file_name
 from fedbus.bus.process.logs import without_login
+from fedbus.bus.process.systems import locked_file, open_to_append
 from fedbus.bus.process.tasks import raise_first
 from fedbus.bus.schemas.tokens import POLL_S
 
@@ -122,8 +123,9 @@ async def serve_site(
 def _locked_log(folder: Path) -> Iterator[IO[str]]:
     """Open the log of sent messages. Its lock keeps a second process out of the site's folder."""
     folder.mkdir(parents=True, exist_ok=True)
-    with (folder / SENT_LOG).open("a", encoding="utf-8") as sent:
-        if not try_lock(sent.fileno()):
+    path = folder / SENT_LOG
+    with open(path, "a", encoding="utf-8", newline="\n", opener=open_to_append) as sent, locked_file(path) as is_locked:
+        if not is_locked:
             raise WrongUsageError(f"a site is already running in {folder.absolute()}", hint="stop it, or use --out")
         yield sent
 
@@ -211,7 +213,7 @@ async def _serve(address: Address, site: SiteContext, listed: SiteRuns) -> None:
 def _runs_to_resume(site: SiteContext) -> list[str]:
     """Return the runs to follow even if the gateway does not list them. They may have ended while the site was away."""
     # A run's working folder exists from the site's consent until the model is exported.
-    joined = [path.parent.name for path in site.folder.glob(f"*/{WORK}*")]
+    joined = [from_file_name(path.parent.name) for path in site.folder.glob(f"*/{WORK}*")]
     # The site has refused these runs or waits to join them, and the book has not recorded their end.
     waiting = [request.name for request in site.book.requests() if request.progress == OPEN]
     return [site.only_run] if site.only_run else joined + waiting

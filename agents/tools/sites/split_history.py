@@ -19,6 +19,7 @@ from typing import NamedTuple
 from fedbus.agents.core.schemas.events import RunStarted
 from fedbus.agents.tools.sites.learner import SiteRun
 from fedbus.bus.process.files import write_atomically
+from fedbus.bus.process.systems import create_private_folder
 from fedbus.bus.schemas.values import Frozen
 from fedbus.data.sites.split_rule import Split
 
@@ -64,7 +65,7 @@ def choose_split(sent_log: Path, work: Path, started: RunStarted, untrained: str
         split = Split()
     # `since` is compared with times in the log, which has only whole seconds.
     record = _Record(run=started.run, since=datetime.now(UTC).replace(microsecond=0), split=split)
-    path.parent.mkdir(mode=0o700, exist_ok=True)
+    create_private_folder(path.parent)
     write_atomically(path, record.model_dump_json().encode())
     return path
 

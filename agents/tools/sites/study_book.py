@@ -19,7 +19,6 @@ from __future__ import annotations
 
 import getpass
 import os
-import shlex
 from datetime import UTC, datetime
 from pathlib import Path
 from typing import Literal, TypeVar
@@ -28,7 +27,9 @@ from pydantic import BaseModel, Field, ValidationError
 
 from fedbus.agents.runtime.errors import WrongUsageError
 from fedbus.agents.tools.sites.audit import write_note
+from fedbus.bus.process.file_names import from_file_name, to_file_name
 from fedbus.bus.process.files import write_atomically
+from fedbus.bus.process.systems import account_id, create_private_folder, shell_line, when_free
 from fedbus.data.wording import listed
 
 STUDIES = ".studies"
@@ -163,11 +164,11 @@ class StudyBook:
     def command(self, verb: str, name: str) -> str:
         """Return a command about a study, as the operator types it in the present folder."""
         options = [] if self.folder == Path() else ["--out", str(self.folder)]
-        return shlex.join(["fedbus", "site", verb, name, *options])
+        return shell_line(["fedbus", "site", verb, name, *options])
 
     def requests(self) -> list[Request]:
         """Return the newest request of each name, oldest first."""
-        names = [path.name.partition(".")[0] for path in self._files.glob("*.request.json")]
+        names = [from_file_name(path.name.partition(".")[0]) for path in self._files.glob("*.request.json")]
         found = [self.load(name, Request) for name in names]
         return sorted(filter(None, found), key=lambda request: request.time)
 
@@ -186,6 +187,10 @@ class StudyBook:
     def enter(self, request: Request) -> Request:
         """Record a request unless it is known, and return it as it is recorded."""
         earlier = self.load(request.name, Request)
+        if earlier and earlier.name != request.name:
+            # Windows and macOS ignore case in file names. The two studies would share their decisions and models.
+            message = f"this computer cannot tell the name {request.name} from that of the study {earlier.name}"
+            raise WrongUsageError(message, hint="ask the coordinator for a run with another name")
         if earlier and earlier.digest == request.digest:
             # The request is known, as after a restart. It keeps its renewals, so that its decision still applies.
             request = earlier.model_copy(update={"is_over": False, "lines": request.lines, "misfits": request.misfits})
@@ -208,7 +213,7 @@ class StudyBook:
     def note_progress(self, name: str, progress: str, *, is_over: bool = False) -> None:
         """Record what has come of a request, if the site has recorded it and it is not over."""
         request = self.load(name, Request)
-        if request is None or request.is_over:
+        if request is None or request.name != name or request.is_over:
             return
         self.save(name, request.model_copy(update={"progress": progress, "is_over": is_over}))
         if is_over:
@@ -251,7 +256,7 @@ class StudyBook:
         """Return the record of one kind under a name, if there is one."""
         path = self._path(name, kind)
         try:
-            return kind.model_validate_json(path.read_bytes())
+            return kind.model_validate_json(when_free(path.read_bytes))
         except FileNotFoundError:
             return None
         except (ValidationError, OSError):
@@ -266,10 +271,10 @@ class StudyBook:
         write_note(self.folder, "asked", study=request.name, by=request.by, digest=request.digest, lines=request.lines)
 
     def _path(self, name: str, kind: type[BaseModel]) -> Path:
-        return self._files / f"{name}.{_SUFFIXES[kind]}.json"
+        return self._files / f"{to_file_name(name)}.{_SUFFIXES[kind]}.json"
 
     def _write(self, path: Path, text: str) -> None:
-        self._files.mkdir(mode=0o700, exist_ok=True)
+        create_private_folder(self._files)
         write_atomically(path, text.encode(errors="replace"))
 
 
@@ -280,5 +285,5 @@ def operator() -> str:
     """Return the account that runs this process, or the one behind sudo."""
     try:
         return os.environ.get("SUDO_USER") or getpass.getuser()
-    except (KeyError, OSError):
-        return f"account {os.getuid()}"
+    except (ImportError, KeyError, OSError):
+        return f"account {account_id()}"

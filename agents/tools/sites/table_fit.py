@@ -11,13 +11,13 @@ when ``folded``, which ignores case and blanks.
 
 from __future__ import annotations
 
-import shlex
 from collections import Counter
 from collections.abc import Sequence
 
 import numpy as np
 
 from fedbus.agents.tools.sites.learner import SiteProblemError, SiteSetup
+from fedbus.bus.process.systems import shell_line
 from fedbus.data.examples import Examples
 from fedbus.data.sites.column_kinds import ANY_WORD, has_ids, is_free_text, is_id_column, is_own_text
 from fedbus.data.sites.places import has_place_name
@@ -139,7 +139,7 @@ def _headers(table: Table, names: Sequence[str], setup: SiteSetup) -> dict[str, 
 
 def _withheld(name: str, header: str, kind: str) -> SiteProblemError:
     """Return the error for a sensitive column. To the coordinator, it looks the same as that for a missing column."""
-    option = shlex.join(["--allow", header])
+    option = shell_line(["--allow", header])
     hint = f"ask the coordinator to remove it from the schema; if it is harmless, join again with {option}"
     return _missing(name, f"this site regards it as {kind}", hint)
 

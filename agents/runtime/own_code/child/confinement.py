@@ -40,7 +40,9 @@ class SharedFile(BaseException):
 def _cache_folders() -> list[str]:
     base = os.environ.get("XDG_CACHE_HOME") or os.path.expanduser("~/.cache")
     moved = [os.environ[name] for name in _CACHE_VARIABLES if os.environ.get(name)]
-    return [*(os.path.join(base, name) for name in _CACHES), *moved]
+    # This is matplotlib's cache on Windows and macOS.
+    in_home = os.path.expanduser("~/.matplotlib")
+    return [*(os.path.join(base, name) for name in _CACHES), *moved, in_home]
 
 
 class Confinement:

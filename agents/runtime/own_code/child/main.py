@@ -34,10 +34,9 @@ if TYPE_CHECKING:
     Code = Study | FlowerApp
 
 
-def serve(descriptor: int) -> None:
+def serve(connection: socket.socket) -> None:
     """Answer the calls on a socket until the parent closes it."""
-    os.set_inheritable(descriptor, False)
-    wire = Wire(socket.socket(fileno=descriptor))
+    wire = Wire(connection)
     session = _Session()
     with contextlib.suppress(ConnectionError):
         while True:

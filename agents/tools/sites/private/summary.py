@@ -25,6 +25,7 @@ from fedbus.agents.tools.sites.private.reading import tables_of
 from fedbus.agents.tools.sites.study_book import SUMMARY
 from fedbus.agents.tools.sites.summaries import summary_json
 from fedbus.bus.process.files import write_atomically
+from fedbus.bus.process.systems import create_private_folder
 from fedbus.data.sites.noisy_summary import Noise, noisy_summary
 
 
@@ -86,7 +87,7 @@ def private_summary(setup: SiteSetup, budget: Budget) -> bytes:
         )
         summary = noisy_summary(table, notation, noise, setup.allowed)
     draft = _Draft(layout=layout, content=summary_json(summary, setup), cost=cost, rows=summary.training_examples)
-    (budget.folder / BUDGET).mkdir(mode=0o700, parents=True, exist_ok=True)
+    create_private_folder(budget.folder / BUDGET)
     write_atomically(budget.folder / BUDGET / f"summary-{draft.key}.json", draft.model_dump_json().encode())
     return draft.content
 

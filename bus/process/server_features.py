@@ -1,0 +1,26 @@
+"""Refuse all but the work of sites and helpers on a machine that can do only that work."""
+
+from __future__ import annotations
+
+from fedbus.bus.errors import FedbusError
+from fedbus.bus.process.systems import IS_WINDOWS
+
+
+class NeedsWslError(FedbusError):
+    """Only sites and helpers run on [Windows](guides/windows.md) itself.
+
+    For everything else, install fedbus in WSL 2, the Linux within Windows.
+    """
+
+    code = "needs_wsl"
+
+
+def has_server_features() -> bool:
+    """Return whether more than a site or a helper can run here."""
+    return not IS_WINDOWS
+
+
+def require_server_features(what: str) -> None:
+    """Raise an error unless ``has_server_features``. ``what`` names the command or function that the user wants."""
+    if IS_WINDOWS:
+        raise NeedsWslError(f"{what} needs WSL 2 on Windows", hint="only sites and helpers run on Windows itself")

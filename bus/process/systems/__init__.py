@@ -1,0 +1,47 @@
+"""Offer all that a site or a helper does differently on Windows, under the same names as on Linux and macOS (ADR 66).
+
+``posix.py`` documents each name, and ``windows.py`` says how its version differs. No other code of a site or a helper
+may use a function that only one system has. The server's code may use POSIX directly.
+"""
+
+from __future__ import annotations
+
+import sys
+
+if sys.platform == "win32":
+    from fedbus.bus.process.systems import windows as _system
+else:
+    from fedbus.bus.process.systems import posix as _system
+
+IS_WINDOWS = sys.platform == "win32"
+
+# Files
+create_file = _system.create_file
+create_private_folder = _system.create_private_folder
+is_own_folder = _system.is_own_folder
+is_valid_name = _system.is_valid_name
+locked_file = _system.locked_file
+locked_folder = _system.locked_folder
+make_private = _system.make_private
+open_to_append = _system.open_to_append
+sync_folder = _system.sync_folder
+when_free = _system.when_free
+
+# Processes
+CONNECT_TO_PARENT = _system.CONNECT_TO_PARENT
+HAS_CPU_TIMER = _system.HAS_CPU_TIMER
+KILL_SIGNAL = _system.KILL_SIGNAL
+VENV_PYTHON = _system.VENV_PYTHON
+crash_of = _system.crash_of
+ended_by_cpu_timer = _system.ended_by_cpu_timer
+handling_stop_signals = _system.handling_stop_signals
+prepare_child = _system.prepare_child
+set_cpu_timer = _system.set_cpu_timer
+start_child = _system.start_child
+
+# The account, the terminal and the network
+account_id = _system.account_id
+prepare_output = _system.prepare_output
+shell_line = _system.shell_line
+shell_word = _system.shell_word
+system_tls_context = _system.system_tls_context
