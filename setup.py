@@ -112,7 +112,9 @@ class CompleteBuild(build_py):
         build_dashboard()
         shutil.rmtree(self.build_lib, ignore_errors=True)
         super().run()
-        shutil.copytree(DASHBOARD, Path(self.build_lib) / "fedbus" / "agents" / "gateway" / "page")
+        # Each binary has a compressed copy, which browsers get. The gateway unpacks that for other clients.
+        page = Path(self.build_lib) / "fedbus" / "agents" / "gateway" / "page"
+        shutil.copytree(DASHBOARD, page, ignore=shutil.ignore_patterns("*.wasm"))
         copy_manual(Path(self.build_lib) / "fedbus" / "manual")
         (Path(self.build_lib) / "fedbus-old-names.pth").write_text(OLD_NAMES)
 

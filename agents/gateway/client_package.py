@@ -12,7 +12,7 @@ import io
 import json
 import re
 import tarfile
-from importlib.metadata import version
+from importlib.metadata import metadata, version
 from pathlib import Path
 
 from fedbus.agents.runtime.bundled_files import missing_page_hint
@@ -37,10 +37,10 @@ class ClientNotBuiltError(FedbusError):
 
 
 def as_semver(python_version: str) -> str:
-    """Return a version of fedbus as one for npm: ``0.2.20261221+gca7a23350`` becomes ``0.2.20261221-gca7a23350``.
+    """Return a version of fedbus as one for npm: ``1.1.0.dev2027…+gca7a`` becomes ``1.1.0-dev2027…-gca7a``.
 
-    npm ignores what follows a ``+``, so it would confuse two builds of one day. The suffix has no dots, because npm
-    rejects a part that is a number with a leading zero.
+    npm ignores what follows a ``+``. It orders suffixes as text, which works because all times have the same length.
+    The suffix has no dots, because npm rejects a part that is a number with a leading zero.
     """
     release = re.match(r"\d+(\.\d+){0,2}", python_version)
     numbers = release.group() if release else "0"
@@ -70,18 +70,26 @@ class ClientPackage:
         Raises:
             ClientNotBuiltError: a file is missing.
         """
-        folder = self._dashboard / FOLDER
-        shared = {name: self._dashboard / name for name in self.files if not (folder / name).exists()}
-        missing = [name for name, path in shared.items() if not path.is_file()]
         if not self._manifest:
-            missing = [MANIFEST]
-        if missing:
-            raise ClientNotBuiltError(f"{NAME} is not built: {missing[0]} is missing", hint=missing_page_hint())
-        within = {path.relative_to(folder).as_posix(): path for path in folder.rglob("*") if path.is_file()}
-        manifest = json.dumps(self._manifest | {"version": self.version}, indent=2, ensure_ascii=False)
-        contents = {name: path.read_bytes() for name, path in (within | shared).items()}
-        contents[MANIFEST] = f"{manifest}\n".encode()
+            raise _not_built(MANIFEST)
+        folder = self._dashboard / FOLDER
+        contents = {name: self._shared_file(name) for name in self.files if not (folder / name).exists()}
+        for path in folder.rglob("*"):
+            if path.is_file():
+                contents[path.relative_to(folder).as_posix()] = path.read_bytes()
+        manifest = self._manifest | {"version": self.version} | _address_fields()
+        contents[MANIFEST] = f"{json.dumps(manifest, indent=2, ensure_ascii=False)}\n".encode()
         return contents
+
+    def _shared_file(self, name: str) -> bytes:
+        """Return a file of the dashboard. A wheel has only the compressed copies of the binaries."""
+        path = self._dashboard / name
+        if path.is_file():
+            return path.read_bytes()
+        zipped = self._dashboard / f"{name}.gz"
+        if zipped.is_file():
+            return gzip.decompress(zipped.read_bytes())
+        raise _not_built(name)
 
     def tarball(self) -> bytes:
         """Return the tarball for npm. It has no times, owners or modes of this machine, so lock files stay valid.
@@ -100,3 +108,17 @@ class ClientPackage:
                 entry.mtime = MODIFIED_TIME
                 archive.addfile(entry, io.BytesIO(data))
         return packed.getvalue()
+
+
+def _not_built(missing: str) -> ClientNotBuiltError:
+    return ClientNotBuiltError(f"{NAME} is not built: {missing} is missing", hint=missing_page_hint())
+
+
+def _address_fields() -> dict[str, object]:
+    """Return the fields of ``package.json`` that name the repository, if ``pyproject.toml`` had its address."""
+    for entry in metadata("fedbus").get_all("Project-URL") or ():
+        label, _, address = entry.partition(", ")
+        if label == "Repository":
+            repository = {"type": "git", "url": f"git+{address}", "directory": "browser_client/package"}
+            return {"homepage": address, "repository": repository}
+    return {}

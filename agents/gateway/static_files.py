@@ -2,18 +2,22 @@
 
 from __future__ import annotations
 
+import gzip
 import os
+from collections.abc import Iterator
 from pathlib import Path
 
 from starlette.datastructures import Headers
 from starlette.requests import Request
-from starlette.responses import FileResponse, HTMLResponse, Response
+from starlette.responses import FileResponse, HTMLResponse, Response, StreamingResponse
 from starlette.routing import BaseRoute, Mount, Route
 from starlette.staticfiles import StaticFiles
 from starlette.types import Scope
 
 HASHED_FOLDER = "assets"
 """The folder of files whose names contain a hash of their content, so that browsers can keep them."""
+_SIZE_BYTES = 4
+"""A gzip file ends with its unpacked size in so many bytes, the lowest first (RFC 1952)."""
 NOT_BUILT_PAGE = """<!doctype html><meta charset="utf-8"><title>fedbus</title>
 <h1>The dashboard is not built</h1>
 <p>The gateway works and native clients can train, but there is no dashboard in {directory}.</p>
@@ -34,7 +38,18 @@ def dashboard_route(directory: Path) -> BaseRoute:
 
 
 class DashboardFiles(StaticFiles):
-    """Serves the compressed file ``NAME.gz``, if it exists, instead of ``NAME`` to browsers that accept gzip."""
+    """Serves the compressed file ``NAME.gz``, if it exists, instead of ``NAME`` to browsers that accept gzip.
+
+    A wheel has only the compressed copies of the engines' binaries. They are unpacked for other clients.
+    """
+
+    def lookup_path(self, path: str) -> tuple[str, os.stat_result | None]:
+        """Find a file. A binary also counts as found if only its compressed copy exists."""
+        full_path, stat_result = super().lookup_path(path)
+        if stat_result is not None or not path.endswith(".wasm"):
+            return full_path, stat_result
+        zipped, stat_result = super().lookup_path(f"{path}.gz")
+        return zipped.removesuffix(".gz"), stat_result
 
     def file_response(
         self, full_path: str | os.PathLike[str], stat_result: os.stat_result, scope: Scope, status_code: int = 200
@@ -47,6 +62,8 @@ class DashboardFiles(StaticFiles):
         accepts_gzip = "gzip" in Headers(scope=scope).get("accept-encoding", "")
         if not accepts_gzip:
             response = super().file_response(path, stat_result, scope, status_code)
+            if response.status_code != 304 and not path.is_file():
+                response = _unpacking(zipped, response, scope["method"])
         else:
             response = super().file_response(zipped, zipped.stat(), scope, status_code)
             if response.status_code != 304:
@@ -61,3 +78,22 @@ class DashboardFiles(StaticFiles):
         if path.parent.name == HASHED_FOLDER:
             response.headers["Cache-Control"] = "public, max-age=31536000, immutable"
         return response
+
+
+def _unpacking(zipped: Path, like: Response, method: str) -> Response:
+    """Return a response that unpacks a file as fast as the client reads, with the type and the age of ``like``."""
+    headers = {name: like.headers[name] for name in ("content-type", "last-modified")}
+    # The compressed response has the same tag, which only a weak one may share.
+    headers["etag"] = f"W/{like.headers['etag']}"
+    with zipped.open("rb") as file:
+        file.seek(-_SIZE_BYTES, os.SEEK_END)
+        headers["content-length"] = str(int.from_bytes(file.read(), "little"))
+    if method == "HEAD":
+        return Response(headers=headers)
+    return StreamingResponse(_unpacked_chunks(zipped), headers=headers)
+
+
+def _unpacked_chunks(zipped: Path) -> Iterator[bytes]:
+    with gzip.open(zipped) as file:
+        while chunk := file.read(FileResponse.chunk_size):
+            yield chunk

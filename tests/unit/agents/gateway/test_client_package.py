@@ -13,6 +13,7 @@ from fedbus.agents.gateway.client_package import ClientNotBuiltError, ClientPack
     ("python", "npm"),
     [
         ("0.2.0", "0.2.0"),
+        ("1.1.0.dev20270309120000+gca7a23350", "1.1.0-dev20270309120000-gca7a23350"),
         ("0.3", "0.3.0"),
         ("0.2.20261221+gca7a23350", "0.2.20261221-gca7a23350"),
         ("0.2.20261221+gca7a23350.d20261222", "0.2.20261221-gca7a23350-d20261222"),
