@@ -2,12 +2,13 @@
  * Build configuration. URLs are relative, so that the page works under any path. Nothing is inlined, so that it runs
  * under a strict Content-Security-Policy.
  */
-import { defaultClientConditions } from 'vite';
+import { defaultClientConditions, type Plugin } from 'vite';
 import { defineConfig } from 'vitest/config';
 import { clientBundlesPlugin } from './plugins/client-bundles.ts';
 import { clientPackagePlugin } from './plugins/client-package.ts';
 import { compressedPlugin } from './plugins/compressed.ts';
 import { copyOrtPlugin } from './plugins/copy-ort.ts';
+import { collectLibrariesPlugin, type Libraries, writeNoticesPlugin } from './plugins/licences.ts';
 import { oneFilePlugin } from './plugins/one-file.ts';
 import { patchOrtPlugin } from './plugins/patch-ort.ts';
 
@@ -24,16 +25,28 @@ const PAGES: Readonly<Record<string, string[]>> = {
 /** The modes that build a single file, which works without a server. */
 const ONE_FILE = ['viewer', 'kept'];
 
+/** The libraries in the page with its workers, and in the scripts of fedbus-client. The build fills both sets. */
+const inPage: Libraries = new Set();
+const inClient: Libraries = new Set();
+
+const commonPlugins = (): Plugin[] => [patchOrtPlugin(), collectLibrariesPlugin(inPage)];
+
+function outputPlugins(mode: string): Plugin[] {
+  if (ONE_FILE.includes(mode)) return [oneFilePlugin(mode === 'kept', inPage)];
+  if (mode !== 'production') return [copyOrtPlugin()];
+  return [
+    copyOrtPlugin(),
+    clientBundlesPlugin(inClient),
+    clientPackagePlugin(),
+    writeNoticesPlugin(inPage, inClient),
+    compressedPlugin(),
+  ];
+}
+
 export default defineConfig(({ mode }) => ({
   base: './',
-  plugins: ONE_FILE.includes(mode)
-    ? [patchOrtPlugin(), oneFilePlugin(mode === 'kept')]
-    : [
-        patchOrtPlugin(),
-        copyOrtPlugin(),
-        ...(mode === 'production' ? [clientBundlesPlugin(), clientPackagePlugin(), compressedPlugin()] : []),
-      ],
-  worker: { format: 'es', plugins: () => [patchOrtPlugin()] },
+  plugins: [...commonPlugins(), ...outputPlugins(mode)],
+  worker: { format: 'es', plugins: commonPlugins },
   // Select the builds of onnxruntime-web that load their binaries from the page's folder. The kept model has none.
   resolve: mode === 'kept' ? {} : { conditions: ['onnxruntime-web-use-extern-wasm', ...defaultClientConditions] },
   // In Firefox, onnxruntime-web throws while it is imported if its own URL begins with `file:`.

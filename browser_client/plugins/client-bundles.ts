@@ -5,6 +5,7 @@
 import { join } from 'node:path';
 import { build, type Plugin } from 'vite';
 import * as ENGLISH from '../src/package/words/english.ts';
+import { collectLibrariesPlugin, type Libraries } from './licences.ts';
 
 const SOURCES = join(import.meta.dirname, '..', 'src');
 /** The source of each file. A file imports the others instead of containing them, unless it is a worker. */
@@ -21,7 +22,7 @@ const BUNDLES = {
 /** The element checks the keys of a page's words before it has loaded its own sentences. */
 const WORD_KEYS = Object.keys(Object.assign({}, ...Object.values(ENGLISH))).join(' ');
 
-async function bundle(fileName: string, source: string, outDir: string): Promise<void> {
+async function bundle(fileName: string, source: string, outDir: string, libraries: Libraries): Promise<void> {
   const entry = join(SOURCES, source);
   const others: Plugin = {
     name: 'fedbus:other-bundles',
@@ -40,7 +41,7 @@ async function bundle(fileName: string, source: string, outDir: string): Promise
     mode: 'package',
     logLevel: 'warn',
     publicDir: false,
-    plugins: [others],
+    plugins: [others, collectLibrariesPlugin(libraries)],
     define: { WORD_KEYS: JSON.stringify(WORD_KEYS) },
     build: {
       target: 'es2022',
@@ -59,14 +60,17 @@ async function bundle(fileName: string, source: string, outDir: string): Promise
   });
 }
 
-export function clientBundlesPlugin(): Plugin {
+/** Build the bundles, and add what they contain to `libraries`. */
+export function clientBundlesPlugin(libraries: Libraries): Plugin {
   return {
     name: 'fedbus:client-bundles',
     writeBundle: {
       order: 'pre',
       sequential: true,
       async handler({ dir }) {
-        await Promise.all(Object.entries(BUNDLES).map(([fileName, source]) => bundle(fileName, source, dir!)));
+        await Promise.all(
+          Object.entries(BUNDLES).map(([fileName, source]) => bundle(fileName, source, dir!, libraries)),
+        );
       },
     },
   };

@@ -1,5 +1,5 @@
 /**
- * Writes the folder `package` of the build: description, types and licences of the npm package `fedbus-client`.
+ * Writes the folder `package` of the build: description, types and licence of the npm package `fedbus-client`.
  *
  * `agents/gateway/client_package.py` packs it with the scripts and binaries, and adds the version.
  */
@@ -11,17 +11,6 @@ import { fileURLToPath } from 'node:url';
 import type { Plugin } from 'vite';
 
 const ROOT = fileURLToPath(new URL('..', import.meta.url));
-
-/** The libraries in the package's scripts, apart from onnxruntime-web. */
-const LIBRARIES = [
-  '@hpke/common',
-  '@hpke/core',
-  '@hpke/dhkem-x25519',
-  '@huggingface/tokenizers',
-  '@noble/curves',
-  '@noble/hashes',
-  'fflate',
-];
 
 /** The name of a module in an import or export of a declaration file, which tsc writes in either kind of quotes. */
 const SPECIFIER = /(?<=^(?:import|export)\b[^'"\n]*\bfrom ['"]|^import ['"]|^(?!\s*\/?\*).*\bimport\(['"])[^'"]+/gm;
@@ -63,31 +52,14 @@ function types(): Map<string, string> {
   }
 }
 
-function licences(mit: string): string {
-  const section = (name: string, licence: string): string => {
-    const { version } = JSON.parse(read(ROOT, 'node_modules', name, 'package.json')) as { version: string };
-    return `## ${name} ${version}\n\n\`\`\`text\n${licence.trim()}\n\`\`\`\n`;
-  };
-  // onnxruntime-web has no licence file. Its scripts name this licence and holder.
-  const ort = mit.replace(/^Copyright .*/m, 'Copyright (c) Microsoft Corporation');
-  return [
-    '# Libraries in fedbus-client\n',
-    section('onnxruntime-web', ort),
-    'Its binaries contain further libraries: https://github.com/microsoft/onnxruntime/blob/main/ThirdPartyNotices.txt\n',
-    ...LIBRARIES.map((name) => section(name, read(ROOT, 'node_modules', name, 'LICENSE'))),
-  ].join('\n');
-}
-
 export function clientPackagePlugin(): Plugin {
   return {
     name: 'fedbus:client-package',
     generateBundle() {
       const emit = (path: string, source: string) =>
         this.emitFile({ type: 'asset', fileName: `package/${path}`, source });
-      const licence = read(ROOT, '..', 'LICENSE');
       for (const name of readdirSync(join(ROOT, 'package'))) emit(name, read(ROOT, 'package', name));
-      emit('LICENSE', licence);
-      emit('THIRD_PARTY_LICENSES.md', licences(licence));
+      emit('LICENSE', read(ROOT, '..', 'LICENSE'));
       for (const [path, text] of types()) emit(`types/${path}`, text);
     },
   };

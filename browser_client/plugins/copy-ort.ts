@@ -29,12 +29,13 @@ export function copyOrtPlugin(): Plugin {
     generateBundle() {
       for (const [name, files] of Object.entries(FILES)) {
         for (const fileName of files) {
-          const bytes = readFileSync(join(ortFolder(name as keyof typeof FILES), fileName));
+          const originalFileName = join(ortFolder(name as keyof typeof FILES), fileName);
+          const bytes = readFileSync(originalFileName);
           // The source maps are not copied, and development servers complain about missing ones.
           const source = fileName.endsWith('.mjs')
             ? patchOrt(String(bytes), fileName).replace(/^\/\/# sourceMappingURL=.*$/m, '')
             : bytes;
-          this.emitFile({ type: 'asset', fileName, source });
+          this.emitFile({ type: 'asset', fileName, originalFileName, source });
         }
       }
     },

@@ -1,14 +1,18 @@
 /**
  * Inlines script and style into the HTML, so that the file works without a server. A Content-Security-Policy blocks all
- * network requests.
+ * network requests. Users pass such a file on by itself, so it ends with the licence notices of its libraries.
  */
 import { createHash } from 'node:crypto';
 import type { Plugin } from 'vite';
+import { type Libraries, notices } from './licences.ts';
 
 const digest = (text: string): string => `'sha256-${createHash('sha256').update(text).digest('base64')}'`;
 
+/** Return an HTML comment that nothing in the text can end early. */
+const comment = (text: string): string => `<!--\n${text.replace(/--!?>/g, '-- >')}-->`;
+
 /** `needsWasm` lets the script compile WebAssembly from bytes that the page contains. */
-export function oneFilePlugin(needsWasm: boolean): Plugin {
+export function oneFilePlugin(needsWasm: boolean, libraries: Libraries): Plugin {
   return {
     name: 'fedbus:one-file',
     enforce: 'post',
@@ -36,6 +40,7 @@ export function oneFilePlugin(needsWasm: boolean): Plugin {
               `</title>\n    <meta http-equiv="Content-Security-Policy" content="${policy}" />\n    <style>${style}</style>`,
           )
           .replace('</body>', () => `  <script type="module">${script}</script>\n  </body>`);
+        page.source += `${comment(notices(libraries))}\n`;
         for (const file of files) {
           if (file !== page) delete bundle[file.fileName];
         }
