@@ -9,9 +9,9 @@ PAGE := browser_client
 export PATH := $(CURDIR)/$(VENV)/bin:$(PATH):$(CURDIR)/build/programs/bin
 # Some machines forbid Python to keep compiled modules, and tests start hundreds of processes.
 export PYTHONDONTWRITEBYTECODE :=
-PAGE_SOURCES := $(shell find $(PAGE)/src $(PAGE)/kernels/*.* $(PAGE)/plugins $(PAGE)/package $(PAGE)/public $(PAGE)/*.html $(PAGE)/vite.config.ts $(PAGE)/tsconfig*.json LICENSE -type f 2>/dev/null)
+PAGE_SOURCES := $(shell find $(PAGE)/src $(PAGE)/kernels/*.* $(PAGE)/licenses/*.txt $(PAGE)/plugins $(PAGE)/package $(PAGE)/public $(PAGE)/*.html $(PAGE)/vite.config.ts $(PAGE)/tsconfig*.json LICENSE -type f 2>/dev/null)
 
-.PHONY: help setup setup-dev demo scenario example table wheel client check test test-slow test-full test-docs test-large test-upgrade test-versions lint lint-python lint-page format docs site screenshots page-tests pytest light-tests bench bench-peers chaos fuzz load containers platforms clean
+.PHONY: help setup setup-dev demo scenario example table wheel client release check test test-slow test-full test-docs test-large test-upgrade test-versions lint lint-python lint-page format docs site screenshots page-tests pytest light-tests bench bench-peers chaos fuzz load containers platforms clean
 
 help:           ## Say what can be made.
 	@grep -hE '^[a-z-]+: .*##' $(MAKEFILE_LIST) | sed -E 's/^([a-z-]+):[^#]*## */  make \1\t/' | expand -t 20
@@ -58,6 +58,9 @@ wheel: | $(VENV)/bin/python  ## Build a wheel with page, sample and base model i
 client: setup  ## Pack the npm package for other sites' pages: build/client/fedbus-client-*.tgz.
 	@rm -rf build/client
 	@$(VENV)/bin/fedbus client-package -o build/client $(ARGS)
+
+release: $(VENV)/installed-release $(PAGE)/dist/index.html  ## Build and check a release in build/release/. Uploads nothing.
+	@$(PY) -m release
 
 # Most tests wait for processes rather than compute.
 WORKERS ?= 4
@@ -111,6 +114,7 @@ docs: setup-dev  ## Write anew what of the documentation follows from the code.
 	@$(PY) docs/write_typescript.py
 	@$(PY) docs/list_decisions.py
 	@$(PY) -m fedbus.agents.core.schemas
+	@sed '/^# Within the binaries/,$$d' $(PAGE)/dist/THIRD_PARTY_LICENSES.md >$(PAGE)/licenses/THIRD_PARTY_LICENSES.md
 
 site: setup-dev  ## Build the documentation as a site that needs no server: build/site/index.html.
 	@$(PY) docs/site/build.py
@@ -178,7 +182,7 @@ $(VENV)/installed: pyproject.toml constraints.txt .ci/requirements.py | $(VENV)/
 
 $(VENV)/installed-dev: $(VENV)/installed
 	@echo "Installing test tools and torch into $(VENV); that takes some minutes ..."
-	$(call install,arrow cluster dev docs export mlflow otel parquet tensorboard wandb)
+	$(call install,arrow cluster dev docs export mlflow otel parquet release tensorboard wandb)
 	@touch $@
 
 # Python compiles modules at their first import. Each worker of pytest would do that at the same time.
@@ -189,6 +193,13 @@ $(VENV)/compiled: $(VENV)/installed-dev tests/faster_starts.pth
 
 $(VENV)/installed-fuzz: $(VENV)/installed-dev
 	$(call install,fuzz)
+	@touch $@
+
+# A release needs only these tools. Its checks install the wheels into environments of their own.
+$(VENV)/installed-release: pyproject.toml constraints.txt | $(VENV)/bin/python
+	@echo "Installing the tools for a release into $(VENV) ..."
+	@$(PY) .ci/requirements.py --only-extras docs release >$@.txt
+	@$(PIP_INSTALL) -r $@.txt
 	@touch $@
 
 $(VENV)/bin/uv: | $(VENV)/bin/python

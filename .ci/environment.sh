@@ -8,7 +8,7 @@
 set -eu
 cd "$(dirname "$0")/.."
 
-EXTRAS="arrow cluster dev docs export mlflow otel parquet tensorboard wandb"
+EXTRAS="arrow cluster dev docs export mlflow otel parquet release tensorboard wandb"
 
 # conda-forge's Python is built with profile-guided optimisation. It needs 15 % less time than one that is not.
 create_venv() {

@@ -20,7 +20,12 @@ BUILDS = [
 def requirements(extras: list[str]) -> list[str]:
     """Return the dependencies and those of the extras, with exactly one build of onnxruntime for each machine."""
     others = [line for line in PROJECT["dependencies"] if not line.startswith("onnxruntime")]
-    return [*BUILDS, *others, *(line for extra in extras for line in PROJECT["optional-dependencies"][extra])]
+    return [*BUILDS, *others, *only_extras(extras)]
+
+
+def only_extras(extras: list[str]) -> list[str]:
+    """Return the requirements of the extras, without the dependencies."""
+    return [line for extra in extras for line in PROJECT["optional-dependencies"][extra]]
 
 
 def oldest() -> list[str]:
@@ -47,6 +52,15 @@ if __name__ == "__main__":
     parser.add_argument("extras", nargs="*")
     parser.add_argument("--oldest", action="store_true", help=oldest.__doc__)
     parser.add_argument("--wrong-builds", action="store_true", help=wrong_builds.__doc__)
+    parser.add_argument("--only-extras", action="store_true", help=only_extras.__doc__)
     given = parser.parse_args()
-    for line in oldest() if given.oldest else wrong_builds() if given.wrong_builds else requirements(given.extras):
+    if given.oldest:
+        lines = oldest()
+    elif given.wrong_builds:
+        lines = wrong_builds()
+    elif given.only_extras:
+        lines = only_extras(given.extras)
+    else:
+        lines = requirements(given.extras)
+    for line in lines:
         print(line)

@@ -37,3 +37,8 @@ def read_project(root: Path) -> Project:
     if not address.startswith("https://"):
         raise SystemExit(f"set Repository in pyproject.toml to an address that begins with https://, not to {address}")
     return Project(next_release, address.rstrip("/").removesuffix(".git"))
+
+
+if __name__ == "__main__":
+    # For the label of a container image.
+    print(read_project(ROOT).repository or "")

@@ -7,14 +7,22 @@ Diagrams are drawn here, because the theme would load the program that draws the
 from __future__ import annotations
 
 import hashlib
+import html
 import re
 import shutil
 import sys
 from collections.abc import Iterator
+from importlib.metadata import distribution
 from pathlib import Path
 
 import mermaidx
+import zensical_ui
 from zensical import build
+
+sys.path.insert(0, str(Path(__file__).parents[2]))
+
+from release.project import read_project
+from release.version import build_version
 
 HERE = Path(__file__).parent
 ROOT = HERE.parents[1]
@@ -31,6 +39,7 @@ OWN = {
     "iframe-worker.js": PAGE / "node_modules" / "iframe-worker" / "shim" / "index.js",
 }
 """Further files for the top folder of the site."""
+NOTICES = "LICENSES.txt"
 _LINK = re.compile(r"\]\(([^)\s#]+)")
 _DIAGRAM = re.compile(r"^```mermaid\n(.*?)^```$", re.MULTILINE | re.DOTALL)
 
@@ -60,6 +69,32 @@ def drawn(diagram: re.Match[str]) -> str:
     return f'<div class="diagram">{svg}</div>'
 
 
+def notices() -> str:
+    """Return the licence notices of the scripts, styles and icons in the site. It has no fonts."""
+    theme = Path(zensical_ui.__file__).parent / "templates"
+    files = {
+        "fedbus": ROOT / "LICENSE",
+        "iframe-worker": PAGE / "node_modules" / "iframe-worker" / "LICENSE",
+        # The theme's script contains Preact, which its own list omits.
+        "preact": PAGE / "node_modules" / "preact" / "LICENSE",
+        "Libraries in the theme": theme / "assets" / "javascripts" / "LICENSE",
+        "Licence files of their npm packages": HERE / "theme_licenses.txt",
+    }
+    for file in sorted(theme.glob(".icons/*/LICENSE*")):
+        files[f"Icons: {file.parent.name}"] = file
+    texts = {title: file.read_text() for title, file in files.items()}
+    texts["Zensical's theme"] = distribution("zensical-ui").read_text("licenses/LICENSE") or ""
+    return "\n".join(f"==== {title} ====\n\n{text}" for title, text in texts.items())
+
+
+def footer() -> str:
+    """Return the HTML below each page. With the setting ``repo_url``, the theme would contact the repository's host."""
+    name = f"fedbus {build_version(ROOT)}"
+    if repository := read_project(ROOT).repository:
+        name = f'<a href="{html.escape(repository)}">{name}</a>'
+    return f"{name}. The licences are in {NOTICES}, beside the first page."
+
+
 def gather() -> None:
     """Copy pages and files to ``build/pages/``."""
     shutil.rmtree(PAGES, ignore_errors=True)
@@ -72,7 +107,9 @@ def gather() -> None:
             shutil.copyfile(path, place)
     for name, path in OWN.items():
         shutil.copyfile(path, PAGES / name)
-    shutil.copy(HERE / "zensical.toml", BUILD)
+    (PAGES / NOTICES).write_text(notices())
+    settings = (HERE / "zensical.toml").read_text()
+    (BUILD / "zensical.toml").write_text(settings.replace("FOOTER", footer()))
 
 
 if __name__ == "__main__":
