@@ -1,5 +1,6 @@
 # One image for every part of fedbus; `--target browser` adds Chromium for headless browser clients.
 # Choose other base images with --build-arg PYTHON_BASE (Python 3.11 to 3.14 with pip) and NODE_BASE (Node 20.19, npm).
+# --build-arg VERSION and REPOSITORY set the version and the labels: docs/releasing.md.
 ARG PYTHON_BASE=python:3.11-slim-bookworm
 ARG NODE_BASE=node:20-bookworm-slim
 
@@ -13,33 +14,45 @@ RUN npm run build
 
 FROM ${PYTHON_BASE} AS packages
 WORKDIR /build
-COPY pyproject.toml constraints.txt README.md LICENSE ./
+COPY pyproject.toml constraints.txt ./
 COPY .ci/requirements.py .ci/
-# Without a source there is nothing of fedbus itself to install but its command: a changed source fetches nothing again.
+# The dependencies have a layer of their own, so a changed source does not fetch them again.
 RUN python -m venv --without-pip /opt/fedbus \
  && python .ci/requirements.py > requirements.txt \
  && pip --python /opt/fedbus/bin/python install --no-cache-dir --disable-pip-version-check -c constraints.txt -r requirements.txt \
- && pip --python /opt/fedbus/bin/python install --no-cache-dir --disable-pip-version-check --no-deps . \
  && find /opt/fedbus -type d \( -name tests -o -path '*/onnx/backend/test' \) -prune -exec rm -r {} +
+
+FROM packages AS installed
+COPY setup.py README.md LICENSE ./
+COPY release/ release/
+COPY bus/ bus/
+COPY agents/ agents/
+COPY artifacts/ artifacts/
+COPY data/ data/
+COPY fedbus/ fedbus/
+COPY docs/ docs/
+COPY browser_client/licenses/ browser_client/licenses/
+COPY --from=page /page/dist browser_client/dist/
+# There is no git here. Without VERSION, the files' time and digest give the version: release/version.py.
+ARG VERSION
+RUN if [ -n "$VERSION" ]; then echo "Version: $VERSION" > PKG-INFO; fi \
+ && pip --python /opt/fedbus/bin/python install --no-cache-dir --disable-pip-version-check --no-deps --root /staged .
 
 FROM ${PYTHON_BASE} AS fedbus
 RUN groupadd --gid 1000 fedbus \
  && useradd --uid 1000 --gid fedbus --home-dir /var/lib/fedbus --no-create-home --shell /usr/sbin/nologin fedbus \
  && install --directory --owner fedbus --group fedbus /var/lib/fedbus
 COPY --from=packages /opt/fedbus /opt/fedbus
-COPY bus/ /app/bus/
-COPY agents/ /app/agents/
-COPY artifacts/ /app/artifacts/
-COPY data/ /app/data/
-COPY fedbus/ /app/fedbus/
-COPY README.md /app/manual/
-COPY docs/ /app/manual/docs/
-COPY --from=page /page/dist /app/browser_client/dist/
+COPY --from=installed /staged/opt/fedbus /opt/fedbus
+# Modules that an operator mounts in /app, such as a strategy, can be imported.
 ENV PATH=/opt/fedbus/bin:$PATH PYTHONPATH=/app PYTHONUNBUFFERED=1 PYTHONDONTWRITEBYTECODE=1
-# There is no git here: a digest of the source tells one version from another in `fedbus --version` and in metrics.
-RUN digest=$(find /app -type f | LC_ALL=C sort | xargs sha256sum | sha256sum | cut -c1-9) \
- && sed -i "s/^Version: .*/Version: 0.3.0+source.$digest/" /opt/fedbus/lib/python*/site-packages/fedbus-*.dist-info/METADATA
-RUN PYTHONDONTWRITEBYTECODE= python -m compileall -q /app
+ARG VERSION
+ARG REPOSITORY
+LABEL org.opencontainers.image.title="fedbus" \
+      org.opencontainers.image.description="Federated learning on a message bus, with training in the browser" \
+      org.opencontainers.image.licenses="MIT" \
+      org.opencontainers.image.version="$VERSION" \
+      org.opencontainers.image.source="$REPOSITORY"
 USER fedbus
 WORKDIR /var/lib/fedbus
 ENTRYPOINT ["python", "-m"]

@@ -26,7 +26,7 @@ def index() -> Path:
 
 
 @pytest.mark.docs
-async def test_the_site_is_searched_without_a_server(chromium: Browser, index: Path) -> None:
+async def test_the_site_is_searched_without_a_server_and_has_its_notices(chromium: Browser, index: Path) -> None:
     page = await chromium.new_page()
     requests: list[str] = []
     page.on("request", lambda request: requests.append(request.url) if request.url.startswith("http") else None)
@@ -44,6 +44,18 @@ async def test_the_site_is_searched_without_a_server(chromium: Browser, index: P
     assert len(set(ids)) == len(ids) > 0
     assert requests == []
     await page.close()
+    # One test does both, because two workers would build into the same folder.
+    assert_has_notices(index.parent)
+
+
+def assert_has_notices(site: Path) -> None:
+    notices = (site / "LICENSES.txt").read_text()
+    in_theme = re.findall(r"^Package: (.+)$", (site / "assets" / "javascripts" / "LICENSE").read_text(), re.MULTILINE)
+    assert in_theme
+    assert re.findall(r"^-- (.+) --$", notices, re.MULTILINE) == in_theme, "update docs/site/theme_licenses.txt"
+    for part in ("Zensical", "Lucide", "Font Awesome", "iframe-worker"):
+        assert part in notices
+    assert [file for file in site.rglob("*") if file.suffix in (".woff", ".woff2", ".ttf", ".otf")] == []
 
 
 async def test_every_page_but_decisions_is_in_the_navigation() -> None:

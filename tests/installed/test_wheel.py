@@ -34,6 +34,8 @@ const model: Model = await Model.load('cnn/');
 // @ts-expect-error: this shows that the types are more than `any`.
 model.fit();
 """
+ENGINE = ROOT / "browser_client" / "dist" / "ort-wasm-simd-threaded.wasm"
+"""The wheel has only a compressed copy of this file."""
 SMALL = ("--users", "3", "--images", "2", "--rounds", "1")
 
 
@@ -83,6 +85,9 @@ async def test_an_installed_fedbus_serves_the_dashboard(environment: Path, folde
         url = await wait_for(lambda: said.exists() and said.read_text().strip(), within_s=60)
         async with httpx.AsyncClient(timeout=10) as client:
             page, script = await client.get(f"{url}/"), await client.get(f"{url}/client.js")
+            for encoding in ("gzip", "identity"):
+                binary = await client.get(f"{url}/{ENGINE.name}", headers={"Accept-Encoding": encoding})
+                assert binary.content == ENGINE.read_bytes()
         assert (script.status_code, script.headers["access-control-allow-origin"]) == (200, "*")
         assert page.status_code == 200
         assert '<script type="module"' in page.text
@@ -105,6 +110,7 @@ def use_client_package(programs: Path, folder: Path) -> None:
 def test_the_wheel_contains_the_client_package(environment: Path, tmp_path: Path) -> None:
     package = tmp_path / fedbus(environment, tmp_path, "client-package", "--unpacked", "-o", "node_modules").strip()
     assert {"LICENSE", "README.md", "THIRD_PARTY_LICENSES.md"} < {path.name for path in package.iterdir()}
+    assert (package / ENGINE.name).read_bytes() == ENGINE.read_bytes()
     use_client_package(environment, tmp_path)
 
 

@@ -1,0 +1,24 @@
+"""The workflow for GitHub is valid, and runs the same script as every other CI."""
+
+from __future__ import annotations
+
+import shutil
+import subprocess
+
+import pytest
+import yaml
+
+from release.project import ROOT
+
+WORKFLOWS = ROOT / ".github" / "workflows"
+
+
+@pytest.mark.skipif(shutil.which("actionlint") is None, reason="actionlint is missing: .ci/programs.sh installs it")
+def test_actionlint_accepts_the_workflows() -> None:
+    subprocess.run(["actionlint", *WORKFLOWS.iterdir()], cwd=ROOT, check=True)
+
+
+def test_the_workflow_runs_the_whole_ci_and_may_only_read() -> None:
+    workflow = yaml.safe_load((WORKFLOWS / "ci.yml").read_text())
+    assert workflow["jobs"]["ci"]["steps"][-1]["run"].split()[-1] == ".ci/run"
+    assert workflow["permissions"] == {"contents": "read"}
