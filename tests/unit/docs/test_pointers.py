@@ -1,0 +1,83 @@
+"""Check that the code points only to pages that exist, and in the form that works without a checkout."""
+
+from __future__ import annotations
+
+import ast
+import logging
+import re
+from pathlib import Path
+
+import pytest
+
+from fedbus.agents.tools.cli.console import PlainConsole
+from fedbus.bus import manual
+from fedbus.bus.errors import FedbusError
+from fedbus.bus.manual import POINTER, manual_pages, with_local_pages, with_package_pages
+from fedbus.bus.process.logs import JsonFormatter, LineFormatter
+from fedbus.data.wording import OTHER_DATA
+from tests.unit.docs.sources import nodes_of
+from tests.unit.docs.test_links import ROOT, anchors
+
+PACKAGES = ("agents", "artifacts", "bus", "data")
+MODULES = [*ROOT.glob("fedbus/*.py"), *(path for name in PACKAGES for path in (ROOT / name).rglob("*.py"))]
+OTHER_FILES = [*ROOT.glob("browser_client/src/**/*.ts*"), *ROOT.glob("fedbus/services/*")]
+MENTION = re.compile(r'(?:"(?P<heading>[\w ]+)" in )?(?P<page>docs/[\w/-]+\.md)(?:#(?P<anchor>[\w-]+))?')
+MAX_MANUAL_BYTES = 1_000_000
+"""Every site downloads the pages, in a wheel that is not compressed."""
+
+
+def messages_of(module: Path) -> list[str]:
+    """Return the strings of a module, except docstrings."""
+    nodes = nodes_of(module)
+    docstrings = {node.value for node in nodes if isinstance(node, ast.Expr)}
+    strings = [node for node in nodes if isinstance(node, ast.Constant) and isinstance(node.value, str)]
+    texts = [node.value for node in strings if node not in docstrings]
+    formatted = [ast.unparse(node) for node in nodes if isinstance(node, ast.JoinedStr)]
+    return texts + [text.replace("{OTHER_DATA}", OTHER_DATA) for text in formatted]
+
+
+def test_the_code_names_only_existing_pages_and_headings() -> None:
+    pages = manual_pages()
+    for file in MODULES + OTHER_FILES:
+        for mention in MENTION.finditer(file.read_text()):
+            assert mention["page"] in pages, file
+            if heading := mention["heading"] or mention["anchor"]:
+                assert heading.lower().replace(" ", "-") in anchors(pages[mention["page"]]), file
+
+
+def test_messages_name_pages_in_the_form_of_a_pointer() -> None:
+    for module in MODULES:
+        if not re.search("docs/|OTHER_DATA", module.read_text()):
+            continue
+        for message in messages_of(module):
+            is_only_a_path = MENTION.fullmatch(message)
+            if not is_only_a_path:
+                assert not MENTION.search(POINTER.sub("", message)), f'{module}: write "see" before the page'
+
+
+def test_the_manual_is_small() -> None:
+    assert sum(file.stat().st_size for file in manual_pages().values()) <= MAX_MANUAL_BYTES
+
+
+@pytest.fixture
+def installed(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(manual, "INSTALLED_MANUAL", ROOT)
+
+
+@pytest.mark.usefixtures("installed")
+def test_a_path_is_shown_but_not_stored() -> None:
+    error = FedbusError("no such scheme", hint="see docs/data.md")
+    assert error.hint == "see docs/data.md"
+    record = logging.makeLogRecord({"msg": error.hint, "levelno": logging.INFO})
+    logged = [formatter("site").format(record) for formatter in (LineFormatter, JsonFormatter)]
+    for shown in (*error.__notes__, *logged, PlainConsole().render_str(error.hint).plain):
+        assert f"see {ROOT}/docs/data.md" in shown
+    assert with_package_pages(error.hint) == "see fedbus/manual/docs/data.md of the installed package"
+
+
+@pytest.mark.usefixtures("installed")
+@pytest.mark.parametrize(
+    "text", ["skipped docs/data.md", "see my/docs/data.md", "see docs/mine.md", f"see docs/{'a' * 300}.md"]
+)
+def test_other_files_keep_their_names(text: str) -> None:
+    assert with_local_pages(text) == text
