@@ -15,7 +15,7 @@ from pathlib import Path
 _ROOT = Path(__file__).resolve().parents[1]
 """The installed package, or the root of a checkout, in which ``fedbus/bus`` is a link."""
 INSTALLED_MANUAL = _ROOT / "manual"
-POINTER = re.compile(r"(?P<lead>\b(?:[Ss]ee|in)\s|\()(?P<page>docs/[a-z0-9_/-]{1,80}\.md)\b")
+POINTER = re.compile(r"(?P<lead>\b(?:[Ss]ee|in)\s|\()(?P<page>docs/[A-Za-z0-9_/-]{1,80}\.md)\b")
 """The lead tells a pointer from a user's file of the same name, such as one in a list of skipped files."""
 
 

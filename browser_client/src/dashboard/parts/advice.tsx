@@ -3,7 +3,7 @@ import type { ComponentChildren } from 'preact';
 import { useContext } from 'preact/hooks';
 import { ModelContext } from '../context';
 
-const PAGE = /(docs\/[a-z0-9_/-]{1,80}\.md)\b/;
+const PAGE = /(docs\/[A-Za-z0-9_/-]{1,80}\.md)\b/;
 /** What stands before a page of the manual, but not before a user's file of the same name. */
 const LEAD = /(\b([Ss]ee|in) |\()$/;
 
