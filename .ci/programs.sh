@@ -14,11 +14,12 @@ else
     echo "Only root on Debian can install: $PACKAGES" >&2
 fi
 
-# Debian has no Traefik. The Makefile puts this folder on PATH.
-if command -v traefik >/dev/null || [ -x build/programs/bin/traefik ]; then
+# Debian has neither Traefik nor actionlint. The Makefile puts this folder on PATH.
+has() { command -v "$1" >/dev/null || [ -x "build/programs/bin/$1" ]; }
+if has traefik && has actionlint; then
     exit 0
 elif command -v micromamba >/dev/null; then
-    micromamba create -q -y -p "$PWD/build/programs" -c conda-forge traefik
+    micromamba create -q -y -p "$PWD/build/programs" -c conda-forge actionlint traefik
 else
-    echo "Traefik comes from conda-forge, and needs micromamba." >&2
+    echo "Traefik and actionlint come from conda-forge, and need micromamba." >&2
 fi

@@ -338,8 +338,8 @@ VERSION = "The installed version as text: the day of its commit and the start of
 OLD_NAME = "This is its name in earlier versions."
 """Ends the docstring of a method that only keeps old programs working. The page leaves these methods out."""
 PROMISE = (
-    "This page lists the names in `fedbus.__all__`. Later versions keep them, and the imports that the manual "
-    "documents. Other modules may change. [Python](../python.md) shows examples."
+    "This page lists the names in `fedbus.__all__`, which [stay compatible](../upgrading.md#what-stays-compatible). "
+    "[Python](../python.md) shows examples."
 )
 MEMBERS_FOR_USERS: dict[str, tuple[str, ...]] = {
     "Images": (),

@@ -36,8 +36,9 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-node@v5
         with:
-          # The dashboard's packages need npm 11, which comes with this version.
-          node-version: 24
+          node-version: 20
+      - name: Install the npm that wrote the lock file
+        run: npm install --global npm@11
       - uses: mamba-org/setup-micromamba@v2
         with:
           micromamba-binary-path: /usr/local/bin/micromamba
