@@ -34,7 +34,7 @@ class Editor:
         self.ask("initialize", {"capabilities": {}, "workspaceFolders": folders})
         self.send("initialized", {})
         self.send("workspace/didChangeConfiguration", {"settings": {}})
-        next(message for message in self.messages() if " source files" in str(message))
+        next(message for message in self.messages() if " source file" in str(message))
 
     def place(self, file, text):
         """Return the position of the first occurrence of this text in the file."""
@@ -50,6 +50,11 @@ class Editor:
         found = self.ask("textDocument/definition", self.place(file, text))
         return [self.file_of(location["uri"]) for location in found]
 
+    def completions(self, file, text):
+        """Return what the editor offers at the start of this text."""
+        found = self.ask("textDocument/completion", self.place(file, text))
+        return {item["label"] for item in found["items"]}
+
     def renamed(self, file, text):
         """Return how many places a rename would change in each file."""
         edit = self.ask("textDocument/rename", {**self.place(file, text), "newName": "renamed"})
@@ -57,8 +62,9 @@ class Editor:
 
 
 @contextmanager
-def editor_in(root):
-    with subprocess.Popen([PYRIGHT, "--stdio"], stdin=subprocess.PIPE, stdout=subprocess.PIPE, cwd=root) as server:
+def editor_in(root, env=None):
+    command = [PYRIGHT, "--stdio"]
+    with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, cwd=root, env=env) as server:
         try:
             editor = Editor(server, root)
             editor.start()

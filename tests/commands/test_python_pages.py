@@ -60,6 +60,13 @@ def test_the_simulated_tests_of_the_page_pass() -> None:
 
 
 @pytest.mark.docs
+async def test_the_program_with_typed_settings_runs(shell: Shell) -> None:
+    running = await shell.start_program(sys.executable, "-c", PROGRAMS[6])
+    assert await running.ended(within_s=60) == 0, running.said
+    assert "round" in running.said
+
+
+@pytest.mark.docs
 async def test_the_exports_of_the_page_end_with_where_to_look(shell: Shell, fedbus_system: InstanceInfo) -> None:
     fedbus_system.write(shell.folder / ".fedbus")
     await shell.run(
