@@ -28,7 +28,9 @@ def missing_package_error(error: ModuleNotFoundError, *, for_hub: bool = True) -
     while cause.__cause__ is not None:
         cause = cause.__cause__
     if isinstance(cause, ModuleNotFoundError) and cause.name:
-        return ExportError(f"building artifacts needs the package {cause.name}", hint=hint)
+        return ExportError(
+            f"building artifacts needs the package {cause.name}, which comes with fedbus[export]", hint=hint
+        )
     # The package is installed, but its import failed. The traceback shows whether that happened inside torchvision.
     packages = {frame.f_globals.get("__package__") for frame, _ in traceback.walk_tb(cause.__traceback__)}
     if "torchvision" in packages:

@@ -152,9 +152,11 @@ def importing(package: str, purpose: str, extra: str) -> Iterator[None]:
         yield
     except ImportError as error:
         # Only errors need this module, which reads the metadata of packages.
-        from fedbus.bus.process.installation import install_command
+        from fedbus.bus.process.installation import install_command, naming_extra, source_of
 
-        raise SourceMissingError(f"{purpose} needs {package}", hint=install_command(f"fedbus[{extra}]")) from error
+        source = source_of(package, f"fedbus[{extra}]")
+        message = f"{purpose} needs the package {package}{naming_extra(source)}"
+        raise SourceMissingError(message, hint=install_command(source)) from error
 
 
 def incomplete_table_error(source: str, lack: str = "rows") -> TableError:

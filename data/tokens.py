@@ -72,7 +72,7 @@ def open_tokenizer(source: Path | None = None) -> Tokenizer:
     """
     if source is None:
         return Tokenizer(BYTES, lambda text: np.frombuffer(text.encode(), np.uint8).astype(np.int32), _encode_bytes)
-    with importing("the library tokenizers", "reading a tokenizer.json", "export"):
+    with importing("tokenizers", "reading a tokenizer.json", "export"):
         import tokenizers
     file = source / TOKENIZER_NAME if source.is_dir() else source
     is_on_hub = _HUB_NAME.fullmatch(source.as_posix()) and not source.exists() and source.suffix != ".json"
@@ -148,7 +148,7 @@ def convert_tokenizer(source: str) -> Path:
 
     Raises SourceMissingError without the library transformers, whose own exceptions pass through.
     """
-    with importing("the library transformers", f"converting the tokenizer of {source}", "export"):
+    with importing("transformers", f"converting the tokenizer of {source}", "export"):
         from transformers import AutoTokenizer
     tokenizer = AutoTokenizer.from_pretrained(source, trust_remote_code=False)
     file = Path(tempfile.mkdtemp()) / "converted.json"

@@ -72,7 +72,8 @@ def _check_model(source: str) -> None:
     for package in ("torch", "transformers"):
         if find_spec(package) is None:
             raise LabelModelError(
-                f"the labeller 'model' needs the package {package}", hint=install_command("fedbus[export]")
+                f"the labeller 'model' needs the package {package}, which comes with fedbus[export]",
+                hint=install_command("fedbus[export]"),
             )
     # Imported here, because it takes about a second.
     from fedbus.artifacts.sources.hub import check_exists

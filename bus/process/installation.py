@@ -1,10 +1,9 @@
-"""Import optional packages, and tell the user which command installs a missing one beside this fedbus."""
+"""Tell how this fedbus is installed, and which command installs a missing package beside it."""
 
 from __future__ import annotations
 
 import importlib
 import re
-import shlex
 import sys
 from importlib.machinery import PathFinder
 from importlib.metadata import Distribution, PackageNotFoundError, distribution
@@ -12,13 +11,25 @@ from pathlib import Path
 from types import ModuleType
 
 from fedbus.bus.errors import FedbusError
-from fedbus.bus.process.site_packages import SITE_DISTRIBUTION, SITE_EXTRAS
+from fedbus.bus.process.site_packages import SITE_DISTRIBUTION, SITE_EXTRAS, extras_with, package_of
+from fedbus.bus.process.systems import shell_line
+
+_EXTRA = re.compile(r"fedbus(?:-site)?\[(.+)\]")
 
 
 class PackageMissingError(FedbusError):
-    """A table or export needs another package. The hint contains the command that installs it."""
+    """fedbus needs another package for this. The message names its extra, and the command that installs it."""
 
     code = "package_missing"
+
+
+class MixedVersionsError(FedbusError):
+    """`fedbus` and `fedbus-site` are installed in different versions, and have overwritten each other's modules.
+
+    Uninstall both, and install only one of them again.
+    """
+
+    code = "mixed_versions"
 
 
 def installed_distribution() -> Distribution:
@@ -46,6 +57,20 @@ def is_site_install() -> bool:
         return False
 
 
+def check_single_version() -> None:
+    """Raise MixedVersionsError if one folder has both distributions, in different versions. pip allows that."""
+    try:
+        site = distribution(SITE_DISTRIBUTION)
+        whole = distribution("fedbus")
+    except PackageNotFoundError:
+        return
+    if site.version != whole.version and site.locate_file("") == whole.locate_file(""):
+        raise MixedVersionsError(
+            f"fedbus {whole.version} and {site.name} {site.version} have overwritten each other's modules",
+            hint=f"{pip_command('uninstall', whole.name, site.name)}; then install one of them again",
+        )
+
+
 def require_extra(extra: str) -> None:
     """Check that a small install has the packages for a kind of data, without importing them.
 
@@ -58,13 +83,31 @@ def require_extra(extra: str) -> None:
         try:
             distribution(package)
         except PackageNotFoundError:
-            raise _missing_extra(package, [extra]) from None
+            raise _missing_package_error(package, f"{SITE_DISTRIBUTION}[{extra}]") from None
 
 
-def _missing_extra(package: str, extras: list[str]) -> PackageMissingError:
-    names = " or ".join(f"{SITE_DISTRIBUTION}[{extra}]" for extra in extras)
-    hint = install_command(f"fedbus[{extras[0]}]")
-    return PackageMissingError(f"this needs the package {package}, which comes with {names}", hint=hint)
+def missing_module_error(module: str, source: str | None = None) -> PackageMissingError:
+    """Return the error for a failed import. ``source`` is as for ``import_package``."""
+    package = package_of(module)
+    return _missing_package_error(package, source_of(package, source))
+
+
+def _missing_package_error(package: str, source: str) -> PackageMissingError:
+    return PackageMissingError(f"this needs the package {package}{naming_extra(source)}", hint=install_command(source))
+
+
+def source_of(package: str, source: str | None = None) -> str:
+    """Return what to install for a package. ``source`` is the answer for the whole fedbus, whose extras differ."""
+    if not is_site_install():
+        return source or package
+    extras = extras_with(package)
+    # The smallest extra is the first.
+    return f"{SITE_DISTRIBUTION}[{extras[0]}]" if extras else package
+
+
+def naming_extra(source: str) -> str:
+    """Return the end of a sentence that names the extra with a package, or "" if ``source`` is no extra."""
+    return f", which comes with {source}" if _EXTRA.fullmatch(source) else ""
 
 
 def import_package(name: str, source: str) -> ModuleType:
@@ -80,20 +123,20 @@ def import_package(name: str, source: str) -> ModuleType:
     try:
         return importlib.import_module(name)
     except ModuleNotFoundError as error:
-        raise PackageMissingError(f"this needs the package {error.name}", hint=install_command(source)) from None
+        raise missing_module_error(error.name or name, source) from None
 
 
 def install_command(requirement: str, *, without: tuple[str, ...] = ()) -> str:
     """Return the shell command that installs a requirement into the environment of this fedbus.
 
-    No package index has this fedbus, so ``pip install 'fedbus[export]'`` would fail or install another package. The
+    This fedbus may be on no package index, so ``pip install 'fedbus[export]'`` could install another package. The
     command names the packages of the extra instead. In a checkout that is not installed, it is ``make setup-dev``.
 
     Args:
         requirement: a package such as ``pandas``, or an extra of fedbus such as ``fedbus[export]``.
         without: packages of the extra that are not needed.
     """
-    extra = re.fullmatch(r"fedbus\[(.+)\]", requirement)
+    extra = _EXTRA.fullmatch(requirement)
     if extra is None:
         return _install(requirement)
     try:
@@ -117,7 +160,7 @@ def requirements_of(installed: Distribution, extra: str) -> list[str]:
 def _install(*packages: str) -> str:
     # pipx leaves this file in each environment that it makes, and names the environment after the package.
     if (Path(sys.prefix) / "pipx_metadata.json").is_file():
-        return shlex.join(["pipx", "inject", Path(sys.prefix).name, *packages])
+        return shell_line(["pipx", "inject", Path(sys.prefix).name, *packages])
     return pip_command("install", *packages)
 
 
@@ -127,6 +170,6 @@ def pip_command(action: str, *arguments: str) -> str:
     # how this process imports distutils.
     if PathFinder.find_spec("pip") is None:
         # uv makes environments without pip.
-        return shlex.join(["uv", "pip", action, "--python", sys.executable, *arguments])
+        return shell_line(["uv", "pip", action, "--python", sys.executable, *arguments])
     without_asking = ["-y"] if action == "uninstall" else []
-    return shlex.join([sys.executable, "-m", "pip", action, *without_asking, *arguments])
+    return shell_line([sys.executable, "-m", "pip", action, *without_asking, *arguments])

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from fedbus.bus.errors import FedbusError
+from fedbus.bus.process.installation import is_site_install
 from fedbus.bus.process.systems import IS_WINDOWS
 
 
@@ -15,12 +16,26 @@ class NeedsWslError(FedbusError):
     code = "needs_wsl"
 
 
+class SiteInstallError(FedbusError):
+    """The small install `fedbus-site` runs only sites and helpers.
+
+    For everything else, install [the whole fedbus](guides/site_install.md#sites-with-the-whole-fedbus).
+    """
+
+    code = "site_install"
+
+
 def has_server_features() -> bool:
     """Return whether more than a site or a helper can run here."""
-    return not IS_WINDOWS
+    return not (IS_WINDOWS or is_site_install())
 
 
 def require_server_features(what: str) -> None:
     """Raise an error unless ``has_server_features``. ``what`` names the command or function that the user wants."""
     if IS_WINDOWS:
         raise NeedsWslError(f"{what} needs WSL 2 on Windows", hint="only sites and helpers run on Windows itself")
+    if is_site_install():
+        raise SiteInstallError(
+            f"{what} needs the whole fedbus, and only fedbus-site is installed",
+            hint="see docs/guides/site_install.md#sites-with-the-whole-fedbus",
+        )

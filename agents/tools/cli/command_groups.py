@@ -26,6 +26,7 @@ from fedbus.agents.runtime.errors import WrongUsageError
 from fedbus.agents.tools.cli.help_screens import first_sentence, option_row, print_command_help, print_help
 from fedbus.agents.tools.cli.token_options import added_options, applied_options
 from fedbus.bus.errors import FedbusError
+from fedbus.bus.process.installation import check_single_version
 from fedbus.bus.process.server_features import has_server_features, require_server_features
 
 COMMAND_ALIASES = {"page": "dashboard", "import": "import-json"}
@@ -119,6 +120,7 @@ class AliasCommand(TyperCommand):
 
     def invoke(self, ctx: Any) -> Any:
         """Run the command, and replace the keys of settings in its errors by the command's options."""
+        check_single_version()
         # With --config, the settings come from a file, which uses the keys. So no option replaces them.
         options = () if ctx.params.get("config_file") else self.params
         token = _available_options.set(frozenset(name for option in options for name in option.opts))

@@ -16,6 +16,8 @@ from fedbus.agents.tools.cli.command_groups import lazy
 from fedbus.agents.tools.cli.console import errors, escape_unprintable, print_notice
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.process.garbage import collect_rarely
+from fedbus.bus.process.installation import installed_version, missing_module_error
+from fedbus.bus.process.site_packages import extras_with, package_of
 from fedbus.bus.process.systems import prepare_output
 
 COMMANDS = {
@@ -146,8 +148,6 @@ app = typer.Typer(
 
 def _print_version(wanted: bool) -> None:
     if wanted:
-        from fedbus.bus.process.installation import installed_version
-
         typer.echo(f"fedbus {installed_version()}")
         raise typer.Exit
 
@@ -185,6 +185,11 @@ def main() -> None:
         sys.exit(2)
     except FedbusError as error:
         _print_error(error)
+        sys.exit(1)
+    except ModuleNotFoundError as error:
+        if not extras_with(package_of(error.name or "")):
+            raise
+        _print_error(missing_module_error(str(error.name)))
         sys.exit(1)
     except ValueError as error:
         # Import it here, because it loads pydantic, which some commands do not need.

@@ -33,7 +33,7 @@ COMMANDS = {
 """Import paths of the commands, by their heading in the help."""
 OVERVIEW = {
     "Commands": {
-        "invite": "Create a token for each site, and print the command with which it joins.",
+        "invite": "Create a token for each site, and print the commands with which it installs fedbus and joins.",
         "join": "Take part in a coordinator's runs until Ctrl-C.",
         "studies": "At a site: list what it was asked, or show one study in full.",
         "approve": "At a site: take part in a study with exactly the content that it has now.",

@@ -1,0 +1,114 @@
+"""An invitation is all that a site needs: its line installs a small fedbus from the coordinator, which then trains."""
+
+from __future__ import annotations
+
+import asyncio
+import re
+import shlex
+import sys
+import venv
+from pathlib import Path
+
+import pytest
+
+from benchmarks.install import megabytes_of
+from fedbus.agents.core.schemas.events import ModelPublished
+from tests.commands.conftest import Running, Shell
+from tests.commands.conftest import shell as shell
+from tests.commands.federation import Federation, only
+from tests.installed.conftest import site_packages
+from tests.pypi import installer_variables
+
+pytestmark = [pytest.mark.large, pytest.mark.timeout(600)]
+OWN_CODE_MB = 110
+TABLES_MB = 300
+
+
+class InvitedSite:
+    """An empty environment, and a terminal that finds no other program: no git, Node or compiler."""
+
+    def __init__(self, shell: Shell) -> None:
+        self.shell = shell
+        self.environment = shell.folder / "env"
+        self.programs = self.environment / "bin"
+        venv.create(self.environment, symlinks=True)
+
+    async def pip(self, line: str) -> Running:
+        words = [sys.executable, "-m", "pip", "--python", str(self.programs / "python"), *shlex.split(line)[1:]]
+        variables = installer_variables() | {"PATH": str(self.programs), "PIP_ONLY_BINARY": ":all:"}
+        log = self.shell.folder / "pip.log"
+        with log.open("wb") as output:
+            process = await asyncio.create_subprocess_exec(
+                *words, cwd=self.shell.folder, env=variables, stdout=output, stderr=output
+            )
+        await process.wait()
+        return Running(process, log)
+
+    async def install(self, line: str) -> None:
+        pip = await self.pip(line)
+        assert await pip.ended() == 0, pip.said
+
+    async def start(self, line: str) -> Running:
+        return await self.shell.start_program(*shlex.split(line), PATH=str(self.programs), PYTHONPATH="")
+
+    async def output(self, line: str, *, code: int = 0) -> str:
+        command = await self.start(line)
+        assert await command.ended(within_s=90) == code, command.said
+        assert "Traceback" not in command.said
+        return command.said
+
+
+async def test_an_invited_site_installs_little_and_trains_with_own_code_and_with_a_table(shell: Shell) -> None:
+    federation = await Federation.of(shell, "bern", "lyon")
+    invitation = await shell.run("site", "invite", "bern")
+    (install,) = re.findall(r"^pip install .*", invitation, re.MULTILINE)
+    (join,) = re.findall(r"^fedbus site join .*", invitation, re.MULTILINE)
+    join = join.replace(" FILE", " bern.csv -o bern")
+    site = InvitedSite(shell)
+
+    # pip refuses a wheel that is not the one of the invitation.
+    refused = await site.pip(re.sub(r"sha256=\w+", "sha256=" + "0" * 64, install))
+    assert await refused.ended() == 1
+    assert "DO NOT MATCH THE HASHES" in refused.said
+
+    await site.install(install.replace("[tables]", ""))
+    assert megabytes_of(site.environment) <= OWN_CODE_MB
+    version = (await site.output("fedbus --version")).split()[1]
+    assert f"/fedbus_site-{version}-" in install
+    assert "fedbus-site[tables]" in await site.output(join, code=1)
+    for command in ("fedbus up", "fedbus site invite oslo"):
+        assert "needs the whole fedbus" in await site.output(command, code=1)
+
+    bern = await site.start(join.replace(" --ask", " --code study.py --run own"))
+    await federation.join("lyon", "--code", "study.py", "--run", "own")
+    await bern.says("is connected")
+    await federation.start("own", "--code", "study.py", "--rounds", "2")
+    assert [each.updates for each in only(ModelPublished, await federation.until("own"))] == [2, 2]
+    assert await bern.ended(within_s=60) == 0, bern.said
+    assert await federation.sites["lyon"].ended(within_s=60) == 0
+
+    await site.install(install)
+    assert megabytes_of(site.environment) <= TABLES_MB
+    bern = await site.start(join)
+    lyon = await federation.join("lyon")
+    await bern.says("is connected")
+    await site.output("fedbus site approve @summary -o bern")
+    await bern.says("sent the summary")
+    await shell.run("site", "schema", "--label", "ill")
+    await federation.start("heart", "--like", "schema.json", "--model", "linear")
+    await bern.says("site approve heart")
+    await site.output("fedbus site approve heart -o bern")
+    for each in (bern, lyon):
+        await each.says("heart: the model")
+    assert exported(shell.folder / "bern") == exported(shell.folder / "lyon")
+    assert "report.html" in exported(shell.folder / "bern")
+
+    # Somebody has installed it over another version of the whole fedbus.
+    other = site_packages(site.programs) / "fedbus-0.3.0.dist-info"
+    other.mkdir()
+    (other / "METADATA").write_text("Metadata-Version: 2.4\nName: fedbus\nVersion: 0.3.0\n")
+    assert "[mixed_versions]" in await site.output("fedbus site studies -o bern", code=1)
+
+
+def exported(folder: Path) -> set[str]:
+    return {path.name for path in (folder / "heart" / "model").iterdir()}
