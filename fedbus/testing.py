@@ -28,6 +28,12 @@ from math import ceil, inf
 from pathlib import Path
 from typing import TYPE_CHECKING, Unpack
 
+from fedbus.bus.process.server_features import require_server_features
+
+# Programs import this module directly. Without the server's features, the next imports would fail with no advice.
+# ruff: noqa: E402
+require_server_features(__name__)
+
 from fedbus.agents.core.schemas.events import TaskAssigned
 from fedbus.agents.core.schemas.run_config import RunConfig
 from fedbus.agents.runtime.run_control.run_data import user_name

@@ -17,7 +17,6 @@ SITE_PACKAGES = (
     "rich",
     "safetensors",
     "tenacity",
-    "truststore",
     "typer",
     "websockets",
 )

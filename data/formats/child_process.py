@@ -18,7 +18,6 @@ import subprocess
 import sys
 import tempfile
 import threading
-import time
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import ExitStack, contextmanager, suppress
 from contextvars import ContextVar
@@ -70,7 +69,6 @@ class _Started(NamedTuple):
 
     pid: int
     memory_bytes: int
-    cpu_seconds: float
 
 
 @contextmanager
@@ -116,7 +114,7 @@ class _ReaderProcess:
         self._process: subprocess.Popen[bytes] | None = None
         # The limit on the child's memory, which is finite only while it reads a file.
         self._most_bytes = math.inf
-        # The child's processor time so far, and its limit on a system where the child cannot set a timer.
+        # The processor time that the thread has seen, and its limit on a system where the child cannot set a timer.
         self._cpu_seconds = 0.0
         self._most_cpu_seconds = math.inf
         self._is_watched = False
@@ -180,7 +178,6 @@ class _ReaderProcess:
     def _begin_watch(self, started: _Started, memory: int) -> None:
         """Limit the memory for a file, and start the watcher at the first one. `stop` ends it before the child."""
         self._most_bytes = started.memory_bytes + memory
-        self._cpu_seconds = started.cpu_seconds
         if self._is_watched:
             return
         self._is_watched = True
@@ -204,9 +201,9 @@ class _ReaderProcess:
         """Kill the child if it takes too much memory or time, or does not compute for too long while it reads."""
         # Counting checks instead of reading a clock leaves out the time in which the program was suspended.
         idle_checks = 0
-        previous_times = None
         with suppress(psutil.Error):
             process = psutil.Process(pid)
+            previous_times = process.cpu_times()
             while not stopped.wait(_WATCH_S):
                 times = process.cpu_times()
                 is_reading = self._most_bytes < math.inf
@@ -214,8 +211,8 @@ class _ReaderProcess:
                     idle_checks += 1
                 else:
                     idle_checks = 0
+                self._cpu_seconds += times.user + times.system - previous_times.user - previous_times.system
                 previous_times = times
-                self._cpu_seconds = times.user + times.system
                 if idle_checks * _WATCH_S > IDLE_S:
                     self._exceeded = "idle"
                 elif process.memory_info().rss > self._most_bytes:
@@ -264,7 +261,7 @@ def serve(connection: socket.socket) -> None:
         try:
             for package in request.packages:
                 import_module(package)
-            send("started", _Started(process.pid, process.memory_info().rss, time.process_time()))
+            send("started", _Started(process.pid, process.memory_info().rss))
             systems.set_cpu_timer(request.cpu_seconds)
             answer = ("result", read(request.path))
         except (FedbusError, ImportError) as error:

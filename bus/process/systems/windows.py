@@ -23,7 +23,6 @@ from typing import IO, TypeVar
 
 import psutil
 import tenacity
-import truststore
 
 from fedbus.bus.process.systems import windows_api as api
 
@@ -296,9 +295,10 @@ def shell_line(words: Iterable[str]) -> str:
 
 
 def system_tls_context() -> ssl.SSLContext:
-    """Let Windows check certificates. It downloads an authority at its first use, so Python's list can lack it."""
-    context = truststore.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-    # This adds the authorities of SSL_CERT_FILE, as on other systems.
-    if authorities := os.environ.get("SSL_CERT_FILE"):
-        context.load_verify_locations(authorities)
+    """Also trust the public authorities that httpx knows. Windows lists many only after a browser has needed them."""
+    # Imported here, because every command loads this module.
+    import httpx
+
+    context = httpx.create_ssl_context(trust_env=False)
+    context.load_default_certs()
     return context
