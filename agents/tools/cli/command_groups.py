@@ -220,6 +220,11 @@ def lazy(
     class Group(AliasGroup):
         def __init__(self, **attributes: Any) -> None:
             super().__init__(**{**attributes, "commands": _Commands(paths)})
+            # Typer's flags for completion default to None. It would load pydantic to check that value, which takes a
+            # third of the time of a command's help.
+            for option in self.params:
+                if option.name in ("install_completion", "show_completion") and getattr(option, "is_flag", False):
+                    option.default = False
 
         def list_commands(self, ctx: Any) -> list[str]:
             return list(self.commands)
