@@ -85,7 +85,13 @@ class AliasGroup(TyperGroup):
 
     def get_params(self, ctx: Any) -> list[Any]:
         """Add ``--help-all``."""
-        return [*super().get_params(ctx), _HELP_ALL]
+        options: list[Any] = super().get_params(ctx)
+        # Typer's own flags, such as --help, default to None. It would load pydantic to check that value, which takes a
+        # third of the time of a command's help.
+        for option in options:
+            if getattr(option, "is_flag", False) and option.default is None:
+                option.default = False
+        return [*options, _HELP_ALL]
 
     def get_command(self, ctx: Any, cmd_name: str) -> Any:
         """Return the command of this name or alias, or ``None``."""
@@ -220,11 +226,6 @@ def lazy(
     class Group(AliasGroup):
         def __init__(self, **attributes: Any) -> None:
             super().__init__(**{**attributes, "commands": _Commands(paths)})
-            # Typer's flags for completion default to None. It would load pydantic to check that value, which takes a
-            # third of the time of a command's help.
-            for option in self.params:
-                if option.name in ("install_completion", "show_completion") and getattr(option, "is_flag", False):
-                    option.default = False
 
         def list_commands(self, ctx: Any) -> list[str]:
             return list(self.commands)
