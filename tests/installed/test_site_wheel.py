@@ -96,7 +96,7 @@ async def test_an_invited_site_installs_little_and_trains_with_own_code_and_with
     await bern.says("sent the summary")
     await shell.run("site", "schema", "--label", "ill")
     await federation.start("heart", "--like", "schema.json", "--model", "linear")
-    await bern.says("site approve heart")
+    await bern.says("heart: waits for your decision")
     await site.output("fedbus site approve heart -o bern")
     for each in (bern, lyon):
         await each.says("heart: the model")
