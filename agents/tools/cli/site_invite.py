@@ -54,8 +54,9 @@ async def invite(
             await revoke_tokens(bus, site, records)
             typer.echo(f"\n# {site}{', whose earlier token is now revoked' if invited.get(site) else ''}")
             typer.echo(f"fedbus site join {url} --token {token} --data FILE --ask")
+    errors.print()
     errors.print(
-        "\nSend each site the first paragraph and its own line, privately. A token cannot be shown again.",
+        "Send each site the first paragraph and its own line, privately. A token cannot be shown again.",
         soft_wrap=True,
     )
     errors.print("With --ask, a site approves each study first.", soft_wrap=True)
