@@ -50,8 +50,8 @@ old_names.install()
 if TYPE_CHECKING:
     from fedbus import events, settings, strategies, testing
     from fedbus.agents.core.schemas.run_config import RunConfig
+    from fedbus.agents.runtime.own_code.child.task import UserTask
     from fedbus.agents.tools.analysis.replay import Difference, Replay
-    from fedbus.agents.tools.simulation.custom_training import UserTask
     from fedbus.artifacts.sources.declared_model import Images, Model, Text, Vectors
     from fedbus.bus.errors import FedbusError
     from fedbus.datasets import Dataset, SuggestedModel, prepare
@@ -107,7 +107,7 @@ __all__ = [
 _MODULES = {
     "fedbus.agents.tools.analysis.replay": ("Difference", "Replay"),
     "fedbus.agents.core.schemas.run_config": ("RunConfig",),
-    "fedbus.agents.tools.simulation.custom_training": ("UserTask",),
+    "fedbus.agents.runtime.own_code.child.task": ("UserTask",),
     "fedbus.artifacts.sources.declared_model": ("Images", "Model", "Text", "Vectors"),
     "fedbus.bus.errors": ("FedbusError",),
     "fedbus.datasets": ("Dataset", "SuggestedModel", "prepare"),
@@ -119,7 +119,7 @@ _MODULES = {
     "fedbus.results": ("Event", "Report", "RunFailedError"),
 }
 """The public names by the module that defines them. A new one also belongs in ``__all__`` and in the imports above."""
-_AT_SITES = ("FedbusError", "RunConfig", "__version__", "events", "strategies")
+_AT_SITES = ("FedbusError", "RunConfig", "UserTask", "__version__", "events", "strategies")
 """The names that also work where only sites and helpers run."""
 
 if not TYPE_CHECKING:

@@ -23,6 +23,7 @@ ANSWER_S = 10.0
 _BEFORE_INSTALLING = """\
 # You need Python 3.11 to 3.14. Create an environment in a new folder, and activate it in each terminal:
 #   Linux, macOS:            python3 -m venv env && . env/bin/activate
+#   Windows PowerShell:      py -m venv env; $env:Path = "$PWD\\env\\Scripts;$env:Path"
 #   Windows Command Prompt:  py -m venv env && env\\Scripts\\activate
 # Install fedbus. Replace [tables] with [photos] or [texts], or leave it out if your own code reads the data.
 # This program comes from the coordinator, and can read your data. To check that it is unchanged, compare
