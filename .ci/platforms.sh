@@ -6,7 +6,7 @@ cd "$(dirname "$0")/.."
 
 # onnxruntime's wheels for macOS begin there.
 export MACOSX_DEPLOYMENT_TARGET=14.0
-wanted=$(.venv/bin/python .ci/requirements.py cluster dev docs export mlflow otel parquet tensorboard wandb)
+wanted=$(.venv/bin/python .ci/requirements.py cluster dev docs export mlflow otel parquet release tensorboard wandb)
 failed=0
 for platform in x86_64-manylinux_2_28 aarch64-manylinux_2_28 aarch64-apple-darwin; do
     for python in 3.11 3.12 3.13 3.14; do
