@@ -15,18 +15,14 @@ import venv
 from dataclasses import dataclass
 from pathlib import Path
 
+from release.building import PACK_SITE_WHEEL
+
 ROOT = Path(__file__).parents[1]
 BASELINE = "09d6d0dc"
 HELP_TURNS = 9
 """How often each install prints the help. The fastest turn counts, because the first one compiles modules."""
 _BLOCK_BYTES = 512
 """The unit in which the system counts a file's space on the disk."""
-_PACK_SITE_WHEEL = """
-from pathlib import Path
-from fedbus.agents.gateway.site_wheel import pack_site_wheel
-wheel = pack_site_wheel()
-Path(wheel.name).write_bytes(wheel.content)
-"""
 
 
 @dataclass(frozen=True)
@@ -73,7 +69,7 @@ def install_all(folder: Path) -> list[Install]:
     (wheel,) = folder.glob("fedbus-*.whl")
     installs.append(install("fedbus, from a wheel", folder, wheel))
 
-    run(folder, python, "-c", _PACK_SITE_WHEEL)
+    run(folder, python, "-c", PACK_SITE_WHEEL)
     (site_wheel,) = folder.glob("fedbus_site-*.whl")
     for extra in ("", "[tables]", "[photos]", "[texts]"):
         installs.append(install(f"fedbus-site{extra}", folder, "--no-compile", f"{site_wheel}{extra}"))

@@ -134,6 +134,7 @@ def _metadata(whole: Distribution, version: str) -> str:
         "Summary: The small install of fedbus, for sites that train on their own data",
         "Description-Content-Type: text/markdown",
         "License-File: LICENSE",
+        "Classifier: Operating System :: Microsoft :: Windows",
     ]
     for field in _SHARED_FIELDS:
         lines += [f"{field}: {value}" for value in whole.metadata.get_all(field) or ()]

@@ -22,9 +22,9 @@ ANSWER_S = 10.0
 """Seconds to wait for the gateway, which may have to pack the wheel first."""
 _BEFORE_INSTALLING = """\
 # You need Python 3.11 to 3.14. Create an environment in a new folder, and activate it in each terminal:
-#   Linux, macOS:            python3 -m venv env && . env/bin/activate
-#   Windows PowerShell:      py -m venv env; $env:Path = "$PWD\\env\\Scripts;$env:Path"
-#   Windows Command Prompt:  py -m venv env && env\\Scripts\\activate
+#   Linux, macOS:            python3 -m venv .venv && . .venv/bin/activate
+#   Windows PowerShell:      py -m venv .venv; $env:Path = "$PWD\\.venv\\Scripts;$env:Path"
+#   Windows Command Prompt:  py -m venv .venv && .venv\\Scripts\\activate
 # Install fedbus. Replace [tables] with [photos] or [texts], or leave it out if your own code reads the data.
 # This program comes from the coordinator, and can read your data. To check that it is unchanged, compare
 # its sha256 with the file SHA256SUMS of the release, which you get from somebody else."""
