@@ -11,7 +11,6 @@ from pathlib import Path
 
 import pytest
 
-from benchmarks.install import megabytes_of
 from fedbus.agents.core.schemas.events import ModelPublished
 from tests.commands.conftest import Running, Shell
 from tests.commands.conftest import shell as shell
@@ -109,6 +108,11 @@ async def test_an_invited_site_installs_little_and_trains_with_own_code_and_with
     other.mkdir()
     (other / "METADATA").write_text("Metadata-Version: 2.4\nName: fedbus\nVersion: 0.3.0\n")
     assert "[mixed_versions]" in await site.output("fedbus site studies -o bern", code=1)
+
+
+def megabytes_of(folder: Path) -> float:
+    """Add up the sizes of the files. The space that they take on the disk depends on the file system."""
+    return sum(path.lstat().st_size for path in folder.rglob("*") if path.is_file()) / 1e6
 
 
 def exported(folder: Path) -> set[str]:
