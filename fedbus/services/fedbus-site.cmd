@@ -16,8 +16,8 @@ set PYTHON=.venv\Scripts\python.exe
 cd /d "%~dp0"
 
 :start
->>fedbus.log echo Starting on %DATE% at %TIME%
->>fedbus.log 2>&1 %PYTHON% -P -m fedbus %ARGUMENTS% --token-file token.txt
+echo Starting on %DATE% at %TIME% >>fedbus.log
+%PYTHON% -P -m fedbus %ARGUMENTS% --token-file token.txt >>fedbus.log 2>&1
 if %ERRORLEVEL% equ 0 exit /b 0
 set /a STARTS_LEFT-=1
 if %STARTS_LEFT% equ 0 goto give_up
@@ -26,5 +26,5 @@ rem The command "timeout" would fail without a keyboard.
 goto start
 
 :give_up
->>fedbus.log echo Giving up. Correct the error above, and run the task again.
+echo Giving up. Correct the error above, and run the task again. >>fedbus.log
 exit /b 1
