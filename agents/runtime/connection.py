@@ -124,7 +124,7 @@ def read_connection(store: Path = DEFAULT_STORE) -> InstanceInfo | None:
     if instance.passwords:
         instance = instance.model_copy(update={"passwords": _with_added_roles(instance.passwords)})
     with contextlib.suppress(OSError):
-        instance = instance.model_copy(update={"gateway_url": (store / GATEWAY_FILE).read_text().strip()})
+        instance = instance.model_copy(update={"gateway_url": (store / GATEWAY_FILE).read_text("utf-8").strip()})
     return instance
 
 

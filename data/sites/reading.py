@@ -50,7 +50,10 @@ def open_source(data: Path, held_out: Path | None, without: Sequence[str], note:
         parts: list[Part] = []
         for path in filter(None, (data, held_out)):
             if is_archive(path):
-                path = unpack(path, stack.enter_context(temporary_folder("unpacked"))).content
+                # On Windows, the temporary folder itself contains its lock, which is not part of the data.
+                folder = stack.enter_context(temporary_folder("unpacked")) / "archive"
+                folder.mkdir()
+                path = unpack(path, folder).content
             if (path / MANIFEST_NAME).is_file():
                 # The empty tuple allows no option, so `--without` is refused for data that are encoded already.
                 options.reject_except((), "a prepared dataset")

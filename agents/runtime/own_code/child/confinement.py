@@ -54,7 +54,7 @@ class Confinement:
 
     def __init__(self, folder: str) -> None:
         self.refused = ""
-        self._allowed = set(map(os.path.realpath, [folder, os.devnull, "/dev/tty", "/proc", *_cache_folders()]))
+        self._allowed = {"/dev/tty", "/proc", *map(os.path.realpath, [folder, os.devnull, *_cache_folders()])}
         # Relative import paths must survive the change of folder, and imports must not write .pyc files outside of it.
         sys.path[:] = map(os.path.abspath, sys.path)
         sys.dont_write_bytecode = True

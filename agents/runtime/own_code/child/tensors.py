@@ -84,7 +84,11 @@ def joined(arrays: Mapping[str, Any], shapes: Shapes) -> Vector:
 
 def _check_integers(name: str, integers: NDArray[Any], floats: Vector) -> None:
     """Refuse integers that float32 has changed. It holds all of them only up to 2**24."""
-    changed = integers[integers.astype(np.longdouble) != floats]
+    # numpy compares as float64, which rounds the largest integers too. Python compares these exactly.
+    is_changed = np.asarray(integers != floats)
+    is_large = np.abs(floats) >= 2**53
+    is_changed[is_large] = integers[is_large].astype(object) != floats[is_large].astype(object)
+    changed = integers[is_changed]
     if changed.size:
         raise WrongResult(
             f"{name} has the integer {changed[0]}, which would become {int(np.float32(changed[0]))} as a float32",
