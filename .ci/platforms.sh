@@ -20,4 +20,14 @@ for platform in x86_64-manylinux_2_28 aarch64-manylinux_2_28 aarch64-apple-darwi
         [ "$(echo "$found" | grep -c '^onnxruntime')" = 1 ] || failed=1
     done
 done
+
+# Windows gets only the packages of sites.
+wanted=$(.venv/bin/python -c '
+from fedbus.bus.process.site_packages import SITE_EXTRAS, SITE_PACKAGES
+print(*set(SITE_PACKAGES).union(*SITE_EXTRAS.values()), sep="\n")')
+for python in 3.11 3.12 3.13 3.14; do
+    found=$(echo "$wanted" | .venv/bin/uv pip compile - -c constraints.txt --only-binary :all: \
+        --python-platform windows --python-version "$python" --quiet --no-header --no-annotate) || failed=1
+    printf '%-24s %-5s %s\n' "windows, a site" "$python" "$(echo "$found" | grep '^onnxruntime')"
+done
 exit $failed

@@ -3,7 +3,8 @@
 set -eu
 cd "$(dirname "$0")/.."
 
-PACKAGES="caddy chromium chromium-headless-shell firefox-esr haproxy nginx systemd tuxpaint-stamps-default zsh"
+PACKAGES="binutils caddy chromium chromium-headless-shell firefox-esr haproxy nginx systemd"
+PACKAGES="$PACKAGES tuxpaint-stamps-default wine wine64 zsh"
 if [ "$(id -u)" -eq 0 ] && command -v apt-get >/dev/null; then
     apt-get update -q >/dev/null
     # At run level 1, Debian does not start the servers that it installs.
@@ -13,6 +14,8 @@ if [ "$(id -u)" -eq 0 ] && command -v apt-get >/dev/null; then
 else
     echo "Only root on Debian can install: $PACKAGES" >&2
 fi
+
+sh .ci/wine.sh install
 
 # Debian has neither Traefik nor actionlint. The Makefile puts this folder on PATH.
 has() { command -v "$1" >/dev/null || [ -x "build/programs/bin/$1" ]; }

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import subprocess
 import sys
+from collections.abc import Iterator
 from fnmatch import fnmatchcase
 
 import grimp
@@ -47,7 +48,8 @@ def loaded_by(program: str) -> set[str]:
     return set(subprocess.run(command, capture_output=True, text=True, check=True).stderr.split())
 
 
-def test_the_extras_cover_every_import_that_a_site_can_reach() -> None:
+def imports_of_sites() -> Iterator[tuple[str, set[str]]]:
+    """Yield each module that a site can reach, with those that it imports."""
     graph = grimp.build_graph(
         "fedbus", include_external_packages=True, exclude_type_checking_imports=True, cache_dir=None
     )
@@ -61,9 +63,14 @@ def test_the_extras_cover_every_import_that_a_site_can_reach() -> None:
         imported = graph.find_modules_directly_imported_by(module) - EXCUSED.get(module, set())
         if "." in module:
             imported.add(module.rpartition(".")[0])
+        yield module, imported
+        waiting |= imported - reached
+
+
+def test_the_extras_cover_every_import_that_a_site_can_reach() -> None:
+    for module, imported in imports_of_sites():
         for name in imported:
             assert is_available(name), f"{module} imports {name}, which sites lack"
-        waiting |= imported - reached
 
 
 @pytest.mark.parametrize(
