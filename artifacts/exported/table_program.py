@@ -28,6 +28,15 @@ _GROUPS = r"(?:\d\d,)*\d{3}(?!\d)"
 _FAR = 20
 """Factor by which a number must miss the range of the training before the program warns. This catches a misread
 separator: 9.755 means 9755 in German notation."""
+_DECODING_CODE = rf"""with open("{ROWS}", "rb") as file:
+    content = file.read()
+is_utf_16 = content.startswith((b"\xff\xfe", b"\xfe\xff"))
+try:
+    text = content.decode("utf-16" if is_utf_16 else "utf-8-sig")
+except UnicodeDecodeError:
+    print("{ROWS} is not UTF-8, so it is read as CP1252; if letters are wrong, save it as UTF-8", file=sys.stderr)
+    text = content.decode("cp1252", errors="replace")"""
+"""The lines that read the rows into `text`. Western versions of Excel write CP1252, and Windows PowerShell UTF-16."""
 
 
 def has_plain_cells(schema: TableSchema) -> bool:
@@ -69,7 +78,7 @@ def _reading_code(schema: TableSchema, packages: list[str], *, keeps_gaps: bool)
     columns = 'json.load(file)["columns"]'
     if keeps_gaps:
         columns = f"[dict(column, gap=numpy.nan) for column in {columns}]"
-    return f"""import csv, json, re, sys
+    return f"""import csv, io, json, re, sys
 import {", ".join(packages)}
 
 GAPS = {sorted(GAPS)}
@@ -88,7 +97,8 @@ def read(column, cell):
 
 with open("{SCHEMA_NAME}", encoding="utf-8") as file:
     columns = {columns}
-with open("{ROWS}", encoding="utf-8-sig", newline="") as file:
+{_DECODING_CODE}
+with io.StringIO(text, newline="") as file:
     separator = max(",;\\t", key=file.readline().count)
     file.seek(0)
     reader = csv.DictReader(file, delimiter=separator, restval="")

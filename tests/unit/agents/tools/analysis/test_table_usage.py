@@ -128,10 +128,11 @@ def test_the_program_predicts_for_the_original_rows(
     spec = VectorSpec(architecture="Linear", values=len(weights), classes=CLASSES, parameters_total=1, licence="MIT")
     write_linear(tmp_path / "inference.onnx", weights, data.scaling, spec)
     (tmp_path / SCHEMA_NAME).write_text(data.table.model_dump_json())
-    (tmp_path / ROWS).write_text(content)
     manifest = load_manifest(DEFAULT_ARTIFACTS, verify=False).model_copy(update={"model": spec})
     card = usage_section(manifest, pretrained=False, onnx="inference.onnx", scaling=data.scaling, table=data.table)
-    assert run_program(card) == predictions(prepared, weights)
+    for encoding in ("utf-8", "utf-8-sig", "cp1252", "utf-16"):
+        (tmp_path / ROWS).write_text(content, encoding)
+        assert run_program(card) == predictions(prepared, weights)
 
     (example,) = re.findall(r"```csv\n(.*?)```", card, re.DOTALL)
     (tmp_path / ROWS).write_text(example)
