@@ -29,8 +29,8 @@ def only_extras(extras: list[str]) -> list[str]:
 
 
 def oldest() -> list[str]:
-    """Return each dependency in the version of its lower bound."""
-    return [re.sub(r">=([^,]+).*", r"==\1", line) for line in PROJECT["dependencies"]]
+    """Return each dependency in the version of its lower bound, with its marker."""
+    return [re.sub(r">=([^,;]+)[^;]*", r"==\1", line) for line in PROJECT["dependencies"]]
 
 
 def wrong_builds() -> list[str]:

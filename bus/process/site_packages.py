@@ -1,6 +1,6 @@
 """List what the small distribution ``fedbus-site`` contains and requires (ADR 65).
 
-The lists have only names. The allowed versions are those that ``pyproject.toml`` gives for ``fedbus``.
+The lists have only names. The allowed versions and systems are those that ``pyproject.toml`` gives for ``fedbus``.
 """
 
 from __future__ import annotations
@@ -14,6 +14,7 @@ SITE_PACKAGES = (
     "psutil",
     "pydantic",
     "pydantic-settings",
+    "pywin32",
     "rich",
     "safetensors",
     "tenacity",
@@ -61,7 +62,17 @@ SERVER_ONLY = (
 )
 """Patterns for the files of the package ``fedbus`` that sites do not get. A star also matches subfolders."""
 
-_PACKAGE_OF_MODULE = {"PIL": "pillow", "google": "protobuf"}
+_OF_PYWIN32 = (
+    "ntsecuritycon",
+    "pywintypes",
+    "win32api",
+    "win32con",
+    "win32file",
+    "win32job",
+    "win32security",
+    "winerror",
+)
+_PACKAGE_OF_MODULE = {"PIL": "pillow", "google": "protobuf", **dict.fromkeys(_OF_PYWIN32, "pywin32")}
 """The packages whose module has another name."""
 
 

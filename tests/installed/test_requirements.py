@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import ast
+import runpy
 import sys
 import tomllib
 from importlib.metadata import packages_distributions
@@ -11,6 +12,7 @@ import pytest
 from packaging.requirements import Requirement
 from packaging.utils import canonicalize_name
 
+from fedbus.bus.process.site_packages import package_of
 from tests.installed.conftest import ROOT
 
 PROJECT = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]
@@ -38,6 +40,12 @@ def test_each_dependency_has_a_lower_bound_and_each_requirement_a_pin() -> None:
     assert {canonicalize_name(each.name) for each in REQUIREMENTS} <= pinned
 
 
+def test_the_oldest_versions_are_for_the_same_systems() -> None:
+    oldest = runpy.run_path(str(ROOT / ".ci" / "requirements.py"))["oldest"]()
+    for pinned, declared in zip(oldest, PROJECT["dependencies"], strict=True):
+        assert Requirement(pinned).marker == Requirement(declared).marker
+
+
 def test_pip_brings_only_the_maintained_onnxruntime() -> None:
     assert [(each.name, each.marker) for each in REQUIREMENTS if "onnxruntime" in each.name] == [("onnxruntime", None)]
 
@@ -53,7 +61,10 @@ def test_each_imported_package_is_declared() -> None:
     declared = {canonicalize_name(each.name) for each in REQUIREMENTS}
     providers = packages_distributions()
     # pydantic pins its core. Only the child process with a Flower app's own Python imports flwr.
-    foreign = imported - sys.stdlib_module_names - {"fedbus", "pydantic_core", "flwr"}
+    # _win32typing exists only in the stubs of pywin32.
+    foreign = imported - sys.stdlib_module_names - {"fedbus", "pydantic_core", "flwr", "_win32typing"}
     assert {
-        name for name in foreign if not declared & {*map(canonicalize_name, [name, *providers.get(name, ())])}
+        name
+        for name in foreign
+        if not declared & {*map(canonicalize_name, [package_of(name), *providers.get(name, ())])}
     } == set()

@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 import io
 import os
+import subprocess
 import sys
 import tarfile
 from functools import partial
@@ -66,6 +67,36 @@ def check_a_file_is_replaced_with_exact_bytes_once_its_reader_closes_it() -> Non
         with mock.patch("time.sleep", side_effect=lambda _: reader.close()):
             write_atomically(path, b"\n\r\n\x1a")
     assert path.read_bytes() == b"\n\r\n\x1a"
+
+
+def check_failed_calls_raise_the_errors_of_python() -> None:
+    from fedbus.bus.process.systems import windows_api
+
+    path = Path("Łódź")
+    path.touch()
+    raises(FileExistsError, "Łódź", systems.create_file, path, 0o600)
+    raises(FileExistsError, "Łódź", systems.create_private_folder, path)
+    raises(FileNotFoundError, "missing", systems.sync_folder, Path("missing"))
+    raises(FileNotFoundError, "missing", windows_api.make_private, Path("missing"))
+    with contextlib.closing(windows_api.Job()) as job:
+        raises(OSError, "WinError", job.add, 999999996)
+
+
+def check_no_child_inherits_a_private_file() -> None:
+    assert not os.get_inheritable(systems.create_file(Path("key"), 0o600))
+
+
+def check_a_job_kills_only_its_own_processes() -> None:
+    from fedbus.bus.process.systems.windows_api import Job
+
+    jobs = [Job(), Job()]
+    children = [subprocess.Popen("cmd", stdin=subprocess.PIPE) for _ in jobs]
+    for job, child in zip(jobs, children, strict=True):
+        job.add(child.pid)
+    for job, child in zip(jobs, children, strict=True):
+        assert child.poll() is None
+        job.close()
+        child.wait(60)
 
 
 def check_a_locked_log_takes_the_lines_of_two_writers() -> None:

@@ -14,6 +14,7 @@ from pathlib import Path
 import pytest
 
 from fedbus.agents.runtime.own_code import child
+from fedbus.bus.process.site_packages import package_of
 from tests.commands.conftest import ROOT
 from tests.unit.bus.process.test_site_packages import imports_of_sites
 
@@ -58,6 +59,7 @@ def test_sites_use_the_system_only_through_one_package(imports: dict[str, set[st
     for module, imported in imports.items():
         if not module.startswith(SYSTEMS):
             uses = [*imported & UNPORTABLE_MODULES, *UNPORTABLE_CODE.findall(source_of(module))]
+            uses += [name for name in imported if package_of(name) == "pywin32"]
             found += [f"{module}: {use}" for use in uses]
     assert not found, "\n".join(found)
 

@@ -12,6 +12,7 @@ import pytest
 
 from tests.broker.conftest import authority
 from tests.commands.conftest import ROOT
+from tests.installed.test_site_wheel import OWN_CODE_MB
 from tests.windows import checks
 from tests.windows.conftest import Windows, on_windows
 
@@ -32,6 +33,13 @@ async def test_the_modules_of_the_whole_fedbus_name_wsl_too(windows: Windows) ->
     # With such a variable, each command loads the settings of all agents.
     before = f"import os, sys; sys.path.insert(0, {on_windows(ROOT)!r}); os.environ['FEDBUS_SITE_TOKEN'] = ''"
     await run_check(windows, "check_each_command_works_or_names_wsl", before=before)
+
+
+def test_the_smallest_install_keeps_the_limit_of_its_size(windows: Windows) -> None:
+    # Other tests leave compiled modules in this environment.
+    installed = (path for path in windows.venv.rglob("*") if "__pycache__" not in path.parts)
+    size = sum(path.stat().st_size for path in installed if path.is_file())
+    assert size / 1e6 <= OWN_CODE_MB
 
 
 async def test_other_accounts_cannot_read_the_key_of_a_helper(windows: Windows) -> None:

@@ -21,8 +21,11 @@ from contextlib import AbstractContextManager, ExitStack, closing, contextmanage
 from pathlib import Path
 from typing import IO, TypeVar
 
+import ntsecuritycon
 import psutil
 import tenacity
+import win32con
+import winerror
 
 from fedbus.bus.process.systems import windows_api as api
 
@@ -61,12 +64,13 @@ _SINGLE_QUOTE = re.compile("['‘’‚‛]")
 
 def create_file(path: Path, mode: int) -> int:
     """Create a private file if ``mode`` gives others no access. Any other file inherits its folder's permissions."""
-    return api.open_file(path, api.GENERIC_WRITE, api.CREATE_NEW, is_private=not mode & stat.S_IRWXO)
+    return api.open_file(path, win32con.GENERIC_WRITE, win32con.CREATE_NEW, is_private=not mode & stat.S_IRWXO)
 
 
 def open_to_append(path: str, flags: int) -> int:
     """Let the system append. Python would seek and then write, and could overwrite the line of another process."""
-    return when_free(lambda: api.open_file(Path(path), api.GENERIC_READ | api.FILE_APPEND_DATA, api.OPEN_ALWAYS))
+    access = ntsecuritycon.FILE_GENERIC_READ | ntsecuritycon.FILE_APPEND_DATA
+    return when_free(lambda: api.open_file(Path(path), access, win32con.OPEN_ALWAYS))
 
 
 def create_private_folder(path: Path) -> None:
@@ -126,7 +130,7 @@ def _if_supported() -> Iterator[None]:
     try:
         yield
     except OSError as error:
-        if error.winerror not in (api.ERROR_INVALID_FUNCTION, api.ERROR_NOT_SUPPORTED):
+        if error.winerror not in (winerror.ERROR_INVALID_FUNCTION, winerror.ERROR_NOT_SUPPORTED):
             raise
 
 
@@ -145,10 +149,10 @@ def _holding(lock: Path) -> Iterator[bool]:
     """Try to be the only process that has a file open. Windows deletes it afterwards, even if the process is killed."""
     with ExitStack() as stack:
         try:
-            flags = api.FILE_FLAG_DELETE_ON_CLOSE
-            descriptor = api.open_file(lock, api.GENERIC_WRITE, api.OPEN_ALWAYS, flags=flags, is_shared=False)
+            flags = win32con.FILE_FLAG_DELETE_ON_CLOSE
+            descriptor = api.open_file(lock, win32con.GENERIC_WRITE, win32con.OPEN_ALWAYS, flags=flags, is_shared=False)
         except OSError as error:
-            if error.winerror != api.ERROR_SHARING_VIOLATION:
+            if error.winerror != winerror.ERROR_SHARING_VIOLATION:
                 raise
             is_held = False
         else:
@@ -177,7 +181,7 @@ def start_child(
             stderr=output,
             env={"PYTHONIOENCODING": "utf-8", **environment, "_FEDBUS_PARENT": f"{port} {secret}"},
             # The child must start no process before it is in the job. A group of its own keeps Ctrl-C from it.
-            creationflags=api.CREATE_SUSPENDED | subprocess.CREATE_NEW_PROCESS_GROUP,
+            creationflags=win32con.CREATE_SUSPENDED | subprocess.CREATE_NEW_PROCESS_GROUP,
         )
         stack.callback(_kill_family, child)
         job.add(child.pid)
