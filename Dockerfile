@@ -23,7 +23,7 @@ RUN python -m venv --without-pip /opt/fedbus \
  && find /opt/fedbus -type d \( -name tests -o -path '*/onnx/backend/test' \) -prune -exec rm -r {} +
 
 FROM packages AS installed
-COPY setup.py README.md LICENSE ./
+COPY setup.py README.md CHANGELOG.md SECURITY.md LICENSE ./
 COPY release/ release/
 COPY bus/ bus/
 COPY agents/ agents/

@@ -77,7 +77,7 @@ def build_dashboard() -> None:
 
 def copy_manual(folder: Path) -> None:
     """Copy the pages to which messages point. They keep their paths, so that links between them work."""
-    for page in [Path("README.md"), *Path("docs").rglob("*.md")]:
+    for page in [Path("README.md"), Path("CHANGELOG.md"), Path("SECURITY.md"), *Path("docs").rglob("*.md")]:
         (folder / page).parent.mkdir(parents=True, exist_ok=True)
         shutil.copyfile(page, folder / page)
 

@@ -9,6 +9,7 @@ A wheel has the pages in ``fedbus/manual/``. Unlike a website, they describe the
 
 from __future__ import annotations
 
+import posixpath
 import re
 from pathlib import Path
 
@@ -17,6 +18,8 @@ _ROOT = Path(__file__).resolve().parents[1]
 INSTALLED_MANUAL = _ROOT / "manual"
 POINTER = re.compile(r"(?P<lead>\b(?:[Ss]ee|in)\s|\()(?P<page>docs/[A-Za-z0-9_/-]{1,80}\.md)\b")
 """The lead tells a pointer from a user's file of the same name, such as one in a list of skipped files."""
+_TOP_PAGES = ("README.md", "CHANGELOG.md", "SECURITY.md")
+_LINK = re.compile(r"\]\(([\w./-]+\.md)[#)]")
 
 
 def is_checkout() -> bool:
@@ -25,10 +28,21 @@ def is_checkout() -> bool:
 
 
 def manual_pages() -> dict[str, Path]:
-    """Return the file of each page by its path in the repository, which is also its path below ``fedbus/manual/``."""
+    """Return the file of each page by its path in the repository, which is also its path below ``fedbus/manual/``.
+
+    The gateway publishes these pages. So only those count to which links lead from the README, and not the notes that
+    an operator may keep in a checkout.
+    """
     folder = INSTALLED_MANUAL if INSTALLED_MANUAL.is_dir() else _ROOT
-    files = [*folder.glob("README.md"), *folder.glob("docs/**/*.md")]
-    pages = {file.relative_to(folder).as_posix(): file for file in files}
+    pages = {}
+    waiting = {"README.md"}
+    while waiting:
+        name = waiting.pop()
+        is_in_manual = name in _TOP_PAGES or name.startswith("docs/")
+        if is_in_manual and name not in pages and (folder / name).is_file():
+            pages[name] = folder / name
+            links = _LINK.findall(pages[name].read_text(encoding="utf-8"))
+            waiting.update(posixpath.normpath(f"{name}/../{link}") for link in links)
     return dict(sorted(pages.items()))
 
 

@@ -81,3 +81,12 @@ def test_a_path_is_shown_but_not_stored() -> None:
 )
 def test_other_files_keep_their_names(text: str) -> None:
     assert with_local_pages(text) == text
+
+
+def test_notes_of_an_operator_are_no_pages_of_the_manual(tmp_path, monkeypatch) -> None:
+    (tmp_path / "docs").mkdir()
+    (tmp_path / "README.md").write_text("[guide](docs/guide.md#top)")
+    (tmp_path / "docs/guide.md").write_text("[back](../README.md)")
+    (tmp_path / "docs/notes.md").write_text("the tokens of our sites")
+    monkeypatch.setattr("fedbus.bus.manual.INSTALLED_MANUAL", tmp_path)
+    assert list(manual_pages()) == ["README.md", "docs/guide.md"]
