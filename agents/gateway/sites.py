@@ -125,19 +125,19 @@ class SitePaths:
     async def joined(self, request: Request) -> Response:
         """Publish a site's answer to a run: its consent, or the ``problem`` that keeps it from taking part.
 
-        Sites with the protocol's first revision cannot send class sums (summed embeddings). If the run needs them, the
-        gateway publishes the problem "outdated" in place of the site's answer.
+        Sites with the protocol's first revision cannot send the sums for a fit, nor class sums. If the run needs them,
+        the gateway publishes the problem "outdated" in place of the site's answer.
         """
         joined = await read_body(request, UserJoined)
         started = await self._open_run(request, joined)
-        is_outdated = started.config.has_class_sums and has_first_revision(request.scope)
+        is_outdated = started.config.sends_sums and has_first_revision(request.scope)
         if not is_outdated:
             return await self._publish_answer(joined)
         response = await self._publish_answer(UserJoined(run=joined.run, user=joined.user, problem="outdated"))
         if joined.problem is None:
             # Only a consent is refused. The site logs the error and answers again with a problem. That second answer
             # must succeed, because the site's process would end otherwise.
-            raise InvalidRequestError("this run needs class sums: upgrade fedbus at this site, and start it again")
+            raise InvalidRequestError("this run needs a later version: upgrade fedbus at this site, and start it again")
         return response
 
     async def _publish_answer(self, joined: UserJoined) -> Response:

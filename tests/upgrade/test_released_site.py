@@ -53,6 +53,7 @@ async def test_a_released_site_trains_beside_one_of_today_and_its_folder_continu
     events = await federation.until("sums")
     assert events[-1].status == "completed"
     assert {each.updates for each in only(ModelPublished, events)} == {1}
+    assert [each.problem for each in only(UserJoined, events) if each.user == "bern"] == ["outdated"]
     for site in (bern, lyon):
         await site.says("table: the model of round 2 is in")
         await site.stop()
@@ -134,7 +135,7 @@ async def test_a_released_site_trains_a_head_for_texts_and_sends_no_class_sums(
     assert [each.updates for each in only(ModelPublished, await federation.until("trained"))] == [2]
 
     await federation.start("sums", *model, "--strategy", "class-sums", "--quorum", "0.5")
-    await bern.says("this run needs class sums: upgrade fedbus at this site")
+    await bern.says("this run needs a later version: upgrade fedbus at this site")
     await bern.says("this site stays out of the run")
     events = await federation.until("sums")
     assert [each.updates for each in only(ModelPublished, events)] == [1]
