@@ -39,3 +39,11 @@ def require_server_features(what: str) -> None:
             f"{what} needs the whole fedbus, and only fedbus-site is installed",
             hint="see docs/guides/site_install.md#sites-with-the-whole-fedbus",
         )
+
+
+def with_server_note(advice: str) -> str:
+    """Return advice that names a command of the whole fedbus. If that cannot run here, add where it can."""
+    if has_server_features():
+        return advice
+    place = "in WSL 2" if IS_WINDOWS else "in another environment"
+    return f"{advice}; install the whole fedbus {place} for that command"

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import configparser
+import contextlib
 import re
 import shlex
 import shutil
@@ -76,7 +77,10 @@ class Service:
 def public_text(running: Running) -> str:
     """Return what the journal and the list of processes show of a service."""
     main = psutil.Process(running.process.pid)
-    commands = [shlex.join(process.cmdline()) for process in (main, *main.children(recursive=True))]
+    commands = [shlex.join(main.cmdline())]
+    for child in main.children(recursive=True):
+        with contextlib.suppress(psutil.NoSuchProcess):
+            commands.append(shlex.join(child.cmdline()))
     return "\n".join([running.said, *commands])
 
 

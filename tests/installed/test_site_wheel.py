@@ -76,6 +76,8 @@ async def test_an_invited_site_installs_little_and_trains_with_own_code_and_with
     assert f"/fedbus_site-{version}-" in install
     assert "fedbus-site[tables]" in await site.output(join, code=1)
     await site.output("python -c 'from fedbus import FedbusError, RunConfig, UserTask, events, strategies'")
+    assert "demo" not in await site.output("fedbus --help")
+    assert "go to the folder" in await site.output("fedbus site audit", code=2)
     for command in ("fedbus up", "fedbus site invite oslo"):
         assert "needs the whole fedbus" in await site.output(command, code=1)
 

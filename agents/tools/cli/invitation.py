@@ -25,9 +25,11 @@ _BEFORE_INSTALLING = """\
 #   Linux, macOS:            python3 -m venv .venv && . .venv/bin/activate
 #   Windows PowerShell:      py -m venv .venv; $env:Path = "$PWD\\.venv\\Scripts;$env:Path"
 #   Windows Command Prompt:  py -m venv .venv && .venv\\Scripts\\activate
-# Install fedbus. Replace [tables] with [photos] or [texts], or leave it out if your own code reads the data.
-# This program comes from the coordinator, and can read your data. To check that it is unchanged, compare
-# its sha256 with the file SHA256SUMS of the release, which you get from somebody else."""
+# Install fedbus. Keep [tables] for CSV or Excel, or write [parquet], [photos] or [texts].
+# Leave it out for a helper, or if only your own code can read your data.
+# This program comes from the coordinator, and can read your data."""
+_CHECK_OF_RELEASE = "# To check that it is unchanged, compare its sha256 with SHA256SUMS from the publisher of fedbus."
+_NO_RELEASE = "# It is not a release of fedbus, so you cannot compare its sha256 with a published one."
 _AFTER_INSTALLING = "# Then run your line with your file or folder in place of FILE, and leave it running."
 
 
@@ -40,13 +42,15 @@ async def install_instructions(url: str) -> str:
             "No gateway has confirmed the line that installs fedbus. It works once the gateway runs this version.",
             soft_wrap=True,
         )
-    return f"{_BEFORE_INSTALLING}\n{install_line(url, wheel)}\n{_AFTER_INSTALLING}"
+    # Only builds between releases have a plus in their version.
+    check = _NO_RELEASE if "+" in wheel.file else _CHECK_OF_RELEASE
+    return "\n".join([_BEFORE_INSTALLING, check, install_line(url, wheel), _AFTER_INSTALLING])
 
 
 def install_line(url: str, wheel: SiteWheelInfo) -> str:
     """Return the command for pip. Its double quotes work in the shells of Linux, macOS and Windows."""
     address = quote(url, safe=":/@[]%")
-    # Python compiles the modules that a site uses. Compiling all others would take a quarter of the disk space.
+    # Python compiles the modules that a site uses. Compiling all others would only cost time and space.
     return f'pip install --no-compile "{SITE_DISTRIBUTION}[tables] @ {address}/{wheel.file}#sha256={wheel.sha256}"'
 
 

@@ -17,6 +17,7 @@ from fedbus.agents.tools.cli.console import errors, escape_unprintable, print_no
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.process.garbage import collect_rarely
 from fedbus.bus.process.installation import installed_version, missing_module_error
+from fedbus.bus.process.server_features import has_server_features
 from fedbus.bus.process.site_packages import extras_with, package_of
 from fedbus.bus.process.systems import prepare_output
 
@@ -103,6 +104,14 @@ OVERVIEW = {
     "Options": {"--version": "Print the version.", "--install-completion": "Install completion for the current shell."},
 }
 """The rows of ``fedbus --help``, which has at most 40 lines."""
+SITE_OVERVIEW = {
+    "Commands": {
+        "site": "Train on your own data, and decide about studies. Start with: fedbus site join",
+        "helper": "Help to hide the updates of sites from their coordinator.",
+    },
+    "Options": OVERVIEW["Options"],
+}
+"""The rows of that help where only sites and helpers run."""
 RUN_COMMANDS = {
     "start": "fedbus.agents.tools.cli.runs:run_start",
     "list": "fedbus.agents.tools.cli.run_list:run_list",
@@ -138,7 +147,7 @@ run_app = typer.Typer(
     cls=lazy({"Commands": RUN_COMMANDS}), no_args_is_help=True, help="Start, list, show and cancel runs."
 )
 app = typer.Typer(
-    cls=lazy(COMMANDS, OVERVIEW),
+    cls=lazy(COMMANDS, OVERVIEW if has_server_features() else SITE_OVERVIEW),
     name="fedbus",
     no_args_is_help=True,
     pretty_exceptions_enable=False,

@@ -15,7 +15,7 @@ import typer
 from fedbus.agents.tools.sites.audit import SENT_LOG
 from fedbus.agents.tools.sites.audit_text import audit_lines
 from fedbus.bus.process.logs import escaped
-from fedbus.bus.process.server_features import require_server_features
+from fedbus.bus.process.server_features import has_server_features, require_server_features
 
 
 def audit(
@@ -39,8 +39,10 @@ def audit(
         lines = audit_lines(folder)
     elif out:
         raise typer.BadParameter(f"{out} has no {SENT_LOG}; name the folder of fedbus site join")
+    elif not (site or has_server_features()):
+        raise typer.BadParameter("go to the folder of fedbus site join, or name it with --out")
     else:
-        require_server_features("fedbus site audit outside of a site's folder")
+        require_server_features("the coordinator's audit")
         # Imported here, because a site's install has no client for the broker.
         from fedbus.agents.tools.cli.audit_trail import read_trail
 

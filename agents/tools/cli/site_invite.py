@@ -63,4 +63,4 @@ async def invite(
     if until:
         errors.print(f"From {until:%Y-%m-%d %H:%M} UTC on, each site needs a new invitation.", soft_wrap=True)
     if not url.startswith("https:"):
-        errors.print("Sites on other machines need your HTTPS address in both (FEDBUS_GATEWAY_URL).", soft_wrap=True)
+        errors.print("For sites on other machines, set FEDBUS_GATEWAY_URL to your HTTPS address.", soft_wrap=True)

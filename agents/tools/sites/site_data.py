@@ -24,6 +24,7 @@ from fedbus.agents.tools.sites.learner import SiteRun, SiteSetup
 from fedbus.agents.tools.sites.min_count import guarded
 from fedbus.agents.tools.sites.split_history import keep_split, read_split
 from fedbus.bus.process.files import write_atomically
+from fedbus.bus.process.server_features import with_server_note
 from fedbus.bus.process.systems import shell_line
 from fedbus.data.checks.check import check_examples
 from fedbus.data.examples import Examples
@@ -151,4 +152,4 @@ def _for_site(finding: Finding, setup: SiteSetup, *, has_schema: bool) -> Findin
     if "--held-out" not in finding.options:
         command += ["--held-out", str(setup.held_out or HELD_OUT_SHARE)]
     advice = f"{finding.advice} in `{shell_line(command)} -o prepared`, and join with --data prepared"
-    return finding.model_copy(update={"advice": advice})
+    return finding.model_copy(update={"advice": with_server_note(advice)})

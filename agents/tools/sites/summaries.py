@@ -9,6 +9,7 @@ from __future__ import annotations
 from fedbus.agents.core.schemas.real_users import MAX_SITE_BYTES
 from fedbus.agents.tools.sites.data_files import opened_data
 from fedbus.agents.tools.sites.learner import SiteProblemError, SiteSetup
+from fedbus.bus.process.server_features import with_server_note
 from fedbus.data import errors
 from fedbus.data.sites.summary import Summary, summarise
 from fedbus.data.tables.table import Table
@@ -25,7 +26,7 @@ def summary_of(setup: SiteSetup) -> bytes:
         # The summary of images has a single column, which counts their labels.
         if summary.data == "images" and not summary.columns[0].count:
             hint = "name a folder that has a folder for each class, or label them first: fedbus data labels run"
-            raise errors.PreparationError(f"the images in {setup.data} have no labels", hint=hint)
+            raise errors.PreparationError(f"the images in {setup.data} have no labels", hint=with_server_note(hint))
     return summary_json(summary, setup)
 
 
