@@ -13,6 +13,7 @@ def next_steps(release: Release, *, has_address: bool, has_tag: bool) -> str:
         steps.append(
             "Set Repository under [project.urls] in pyproject.toml, commit, and run `make release` again.\n"
             "   Without it, the README on an index has no links and no picture.\n"
+            "   In the same commit, add `pip install fedbus` to the README's section on installing.\n"
             "   In the repository's settings, allow private reports of vulnerabilities, which SECURITY.md asks for."
         )
     if has_tag:

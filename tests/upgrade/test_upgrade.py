@@ -84,9 +84,10 @@ async def test_pip_upgrades_a_released_version(
     version = installed(commit, folder)
     user = User(shell, version if commit in EARLY else version.forking(), server)
     left = await leave(user, server)
-    install(version, current_wheel(built_once))
+    wheel = current_wheel(built_once)
+    install(version, wheel)
     user.version = version
-    assert "fedbus 0.3" in await user.run("--version")
+    assert f"fedbus {wheel.name.split('-')[1]}" in await user.run("--version")
     user.version = version.forking()
     await go_on(user, left, server)
     await user.run("record", "open", "-o", "open.jsonl.gz")
