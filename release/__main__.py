@@ -54,9 +54,12 @@ def _announce(step: str) -> None:
 
 def main() -> None:
     """Make the release, and print its files and the owner's next steps."""
+    checks.check_python()
     project = read_project(ROOT)
     version = project.next_release
     commit = checks.releasable_commit(ROOT, version)
+    if project.repository is None:
+        print("pyproject.toml has no Repository under [project.urls], so the README on an index will have no links.")
     # After a failure, nobody should upload the files of an earlier commit.
     shutil.rmtree(ROOT / OUT, ignore_errors=True)
     with tempfile.TemporaryDirectory(prefix="fedbus-release-") as scratch:

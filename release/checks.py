@@ -14,9 +14,18 @@ from release.building import PACK_SITE_WHEEL, Release
 from release.programs import ReleaseError, run
 from release.version import Commit, checked_out_commit, numbers
 
+OLDEST_PYTHON = (3, 11, 5)
+"""zensical, which builds the manual's site, cannot be installed for an earlier one."""
 SMALL_DEMO = ("demo", "--clients", "native:1", "--users", "2", "--images", "2", "--rounds", "1", "--out", "demo")
 _RELATIVE_LINK = re.compile(r'<(?:a|img)\b[^>]*? (?:href|src)="(?!#|\w+:)([^"]*)')
 _USE_CLIENT = "import { Client, Model, join } from 'fedbus-client';"
+
+
+def check_python() -> None:
+    """Check that this Python can build the manual's site."""
+    if sys.version_info < OLDEST_PYTHON:
+        oldest = ".".join(map(str, OLDEST_PYTHON))
+        raise ReleaseError(f"the manual's site needs Python {oldest} or later: rm -r .venv && make release PYTHON=PATH")
 
 
 def releasable_commit(checkout: Path, version: str) -> Commit:
@@ -31,7 +40,10 @@ def releasable_commit(checkout: Path, version: str) -> Commit:
         if last != version:
             raise ReleaseError(f"the tag is v{last}, but next-release in pyproject.toml is {version}: correct one")
     elif last and numbers(last) >= numbers(version):
-        raise ReleaseError(f"an earlier commit has the tag v{last}: raise next-release in pyproject.toml")
+        raise ReleaseError(
+            f"an earlier commit has the tag v{last}: raise next-release in pyproject.toml; "
+            f"or if that version was never published: git tag -d v{last}"
+        )
     if f"## {version}" not in (checkout / "CHANGELOG.md").read_text(encoding="utf-8").splitlines():
         raise ReleaseError(f"tell users what is new: add the section `## {version}` to CHANGELOG.md")
     return commit

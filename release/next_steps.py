@@ -12,9 +12,7 @@ def next_steps(release: Release, *, has_address: bool, has_tag: bool) -> str:
     if not has_address:
         steps.append(
             "Set Repository under [project.urls] in pyproject.toml, commit, and run `make release` again.\n"
-            "   Without it, the README on an index has no links and no picture.\n"
-            "   In the same commit, add `pip install fedbus` to the README's section on installing.\n"
-            "   In the repository's settings, allow private reports of vulnerabilities, which SECURITY.md asks for."
+            "   Without it, the README on an index has no links and no picture."
         )
     if has_tag:
         steps.append(_step("Push the tag, to which the README's links lead:", f"git push origin HEAD {tag}"))
@@ -29,6 +27,7 @@ def next_steps(release: Release, *, has_address: bool, has_tag: bool) -> str:
         ),
         "Attach all these files to the tag's release page. Sites compare their invitation with SHA256SUMS.\n"
         f"   {release.manual.name} also works on any server for static files.",
+        "In the repository's settings, allow private reports of vulnerabilities, which SECURITY.md asks for.",
         "Raise next-release in pyproject.toml with the next commit.",
     ]
     return "\n".join(f"{number}. {step}" for number, step in enumerate(steps, start=1))

@@ -34,6 +34,8 @@ def read_project(root: Path) -> Project:
     address = settings["project"].get("urls", {}).get("Repository")
     if address is None:
         return Project(next_release, None)
+    if "/HOST/" in address or "/OWNER/" in address:
+        raise SystemExit("replace HOST and OWNER in the Repository of pyproject.toml")
     if not address.startswith("https://"):
         raise SystemExit(f"set Repository in pyproject.toml to an address that begins with https://, not to {address}")
     return Project(next_release, address.rstrip("/").removesuffix(".git"))

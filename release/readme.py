@@ -4,6 +4,12 @@ from __future__ import annotations
 
 import re
 
+_TITLE = "# fedbus\n"
+_FROM_AN_INDEX = """
+Install with `pip install fedbus`, and try `fedbus demo`. A site needs only `pip install "fedbus-site[tables]"`.
+The `make` commands below are for a clone of the repository.
+"""
+"""Only the README on an index has this. Until the owner has published fedbus, these names may be a stranger's."""
 _CODE_BLOCK = r"^```(?P<language>\w*)\n(?P<code>.*?)^```$"
 _INLINE_CODE = r"`[^`\n]+`"
 _LINK = r"(?P<picture>!)?\[(?P<text>[^\[\]]*)\]\((?P<target>[^)\s]+)\)"
@@ -36,7 +42,7 @@ def index_readme(readme: str, repository: str | None, reference: str) -> str:
             return f"![{part['text']}]({repository}/raw/{reference}/{part['target']})"
         return f"[{part['text']}]({repository}/blob/{reference}/{part['target']})"
 
-    return _PART.sub(rewrite, readme)
+    return _PART.sub(rewrite, readme.replace(_TITLE, _TITLE + _FROM_AN_INDEX, 1))
 
 
 def _link_as_text(link: re.Match[str]) -> str:
