@@ -62,7 +62,7 @@ def table_usage(schema: TableSchema, output: str, *, keeps_gaps: bool = False) -
     result = "prints the predictions" if output else "makes the array `examples`, which is not standardised yet"
     return f"""## Use it
 
-Save new rows as `{ROWS}`, with the columns of the original table in any order:
+Go to this folder, and save new rows as `{ROWS}`, with the columns of the original table in any order:
 
 {_fenced("csv", _example_csv(schema))}
 

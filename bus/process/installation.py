@@ -161,7 +161,9 @@ def _install(*packages: str) -> str:
     # pipx leaves this file in each environment that it makes, and names the environment after the package.
     if (Path(sys.prefix) / "pipx_metadata.json").is_file():
         return shell_line(["pipx", "inject", Path(sys.prefix).name, *packages])
-    return pip_command("install", *packages)
+    # The invitation's line has this option too, which keeps the install small.
+    options = ["--no-compile"] if is_site_install() else []
+    return pip_command("install", *options, *packages)
 
 
 def pip_command(action: str, *arguments: str) -> str:

@@ -9,6 +9,7 @@ import sys
 import venv
 from pathlib import Path
 
+import polars
 import pytest
 
 from fedbus.agents.core.schemas.events import ModelPublished
@@ -76,7 +77,9 @@ async def test_an_invited_site_installs_little_and_trains_with_own_code_and_with
     assert f"/fedbus_site-{version}-" in install
     assert "fedbus-site[tables]" in await site.output(join, code=1)
     await site.output("python -c 'from fedbus import FedbusError, RunConfig, UserTask, events, strategies'")
-    assert "demo" not in await site.output("fedbus --help")
+    for line in ("fedbus --help", "fedbus --help-all", "fedbus site --help"):
+        assert not re.search("demo|invite", await site.output(line))
+    assert (await site.output("fedbus site --help")).count("At a site") == 3
     assert "go to the folder" in await site.output("fedbus site audit", code=2)
     for command in ("fedbus up", "fedbus site invite oslo"):
         assert "needs the whole fedbus" in await site.output(command, code=1)
@@ -91,6 +94,9 @@ async def test_an_invited_site_installs_little_and_trains_with_own_code_and_with
 
     await site.install(install)
     assert megabytes_of(site.environment) <= TABLES_MB
+    polars.read_csv(shell.folder / "bern.csv").write_parquet(shell.folder / "bern.parquet")
+    missing = await site.output("fedbus site join --show --data bern.parquet", code=1)
+    assert re.search(r"fedbus-site\[parquet\] .*pip install .*polars", missing)
     bern = await site.start(join)
     lyon = await federation.join("lyon")
     await bern.says("is connected")

@@ -172,10 +172,30 @@ class _Commands(UserDict[str, Any]):
         return command
 
 
+def _can_run(path: str) -> bool:
+    """Return whether the command with this import path works in this install, and on this system."""
+    return path.partition(":")[0] in SITE_MODULES or has_server_features()
+
+
+def _runnable_rows(
+    overview: Mapping[str, Mapping[str, str]], paths: Mapping[str, Mapping[str, str]]
+) -> dict[str, list[tuple[str, str]]]:
+    """Return the rows of an overview by heading, without the commands that cannot run here."""
+    refused: set[str] = set()
+    for commands in paths.values():
+        refused.update(name for name, path in commands.items() if not _can_run(path))
+    sections = {}
+    for heading, rows in overview.items():
+        kept = [(name, text) for name, text in rows.items() if name not in refused]
+        if kept:
+            sections[heading] = kept
+    return sections
+
+
 def _import_command(name: str, path: str) -> Any:
     """Import a function as a command, or a ``Typer`` as a group of commands."""
     module, attribute = path.split(":")
-    if module not in SITE_MODULES and not has_server_features():
+    if not _can_run(path):
         return _refusing_command(name)
     target = getattr(import_module(module), attribute)
     if isinstance(target, typer.Typer):
@@ -195,7 +215,7 @@ def _refusing_command(name: str) -> Any:
 
     app = typer.Typer(add_completion=False)
     any_arguments = {"allow_extra_args": True, "ignore_unknown_options": True}
-    app.command(name, help="Not available here.", add_help_option=False, context_settings=any_arguments)(refuse)
+    app.command(name, hidden=True, add_help_option=False, context_settings=any_arguments)(refuse)
     return get_command(app)
 
 
@@ -231,8 +251,9 @@ def lazy(
             return list(self.commands)
 
         def format_help(self, ctx: Any, formatter: Any, *, everything: bool = False) -> None:
-            sections = {heading: rows.items() for heading, rows in (overview or {}).items()}
-            described = {name for rows in sections.values() for name, _ in rows}
+            headings = overview or {}
+            sections = _runnable_rows(headings, paths)
+            described = {name for rows in headings.values() for name in rows}
             if described.issuperset(self.commands):
                 print_help(self, ctx, sections)
             elif everything or overview is None:

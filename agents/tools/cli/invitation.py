@@ -26,11 +26,13 @@ _BEFORE_INSTALLING = """\
 #   Windows PowerShell:      py -m venv .venv; $env:Path = "$PWD\\.venv\\Scripts;$env:Path"
 #   Windows Command Prompt:  py -m venv .venv && .venv\\Scripts\\activate
 # Install fedbus. Keep [tables] for CSV or Excel, or write [parquet], [photos] or [texts].
-# Leave it out for a helper, or if only your own code can read your data.
+# Leave it out if only your own code can read your data.
 # This program comes from the coordinator, and can read your data."""
 _CHECK_OF_RELEASE = "# To check that it is unchanged, compare its sha256 with SHA256SUMS from the publisher of fedbus."
 _NO_RELEASE = "# It is not a release of fedbus, so you cannot compare its sha256 with a published one."
-_AFTER_INSTALLING = "# Then run your line with your file or folder in place of FILE, and leave it running."
+_AFTER_INSTALLING = """\
+# Then run your line with your file or folder in place of FILE, and leave it running. After a stop, run it again.
+# For reboots, upgrades and networks without PyPI, read {address}/docs/guides/site_install.md"""
 
 
 async def install_instructions(url: str) -> str:
@@ -44,12 +46,18 @@ async def install_instructions(url: str) -> str:
         )
     # Only builds between releases have a plus in their version.
     check = _NO_RELEASE if "+" in wheel.file else _CHECK_OF_RELEASE
-    return "\n".join([_BEFORE_INSTALLING, check, install_line(url, wheel), _AFTER_INSTALLING])
+    after = _AFTER_INSTALLING.format(address=_quoted(url))
+    return "\n".join([_BEFORE_INSTALLING, check, install_line(url, wheel), after])
+
+
+def _quoted(url: str) -> str:
+    """Return an address without the characters that a shell would interpret."""
+    return quote(url, safe=":/@[]%")
 
 
 def install_line(url: str, wheel: SiteWheelInfo) -> str:
     """Return the command for pip. Its double quotes work in the shells of Linux, macOS and Windows."""
-    address = quote(url, safe=":/@[]%")
+    address = _quoted(url)
     # Python compiles the modules that a site uses. Compiling all others would only cost time and space.
     return f'pip install --no-compile "{SITE_DISTRIBUTION}[tables] @ {address}/{wheel.file}#sha256={wheel.sha256}"'
 

@@ -53,7 +53,8 @@ async def invite(
             await store_token(bus, record)
             await revoke_tokens(bus, site, records)
             typer.echo(f"\n# {site}{', whose earlier token is now revoked' if invited.get(site) else ''}")
-            typer.echo(f"fedbus site join {url} --token {token} --data FILE --ask")
+            # A required option comes last. If a mail program breaks the line, the site cannot start without --ask.
+            typer.echo(f"fedbus site join {url} --token {token} --ask --data FILE")
     errors.print()
     errors.print(
         "Send each site the first paragraph and its own line, privately. A token cannot be shown again.",

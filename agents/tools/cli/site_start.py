@@ -128,7 +128,9 @@ def checked_address(url: str, token: str) -> Address:
             "the network could read the token and the updates"
         )
     if not (id_of(token) and token.isascii() and token.isprintable()):
-        raise typer.BadParameter("--token takes the token of your invitation, which begins with fb_")
+        raise typer.BadParameter(
+            "--token takes the token of your invitation, which begins with fb_; for a file, use --token-file"
+        )
     bare_url = urlsplit(url)._replace(query="", fragment="").geturl()
     return Address(bare_url.rstrip("/"), token, ClientSettings().ca)
 

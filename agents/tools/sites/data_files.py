@@ -62,7 +62,10 @@ def opened_data(setup: SiteSetup) -> Iterator[tuple[SiteSource, Note]]:
         is_about_data = type(error).__module__ == errors.__name__
         if not is_about_data:
             raise
-        hint = _PLAIN_HINT if OTHER_OPTION.search(error.hint) else error.hint
+        # The options in the hint for a missing package are those of pip or uv.
+        is_missing_package = isinstance(error.__cause__, ImportError)
+        has_other_option = OTHER_OPTION.search(error.hint) and not is_missing_package
+        hint = _PLAIN_HINT if has_other_option else error.hint
         raise SiteProblemError("unfit_data", error.message, hint=hint) from error
 
 

@@ -52,7 +52,9 @@ def test_messages_name_pages_in_the_form_of_a_pointer() -> None:
         for message in messages_of(module):
             is_only_a_path = MENTION.fullmatch(message)
             if not is_only_a_path:
-                assert not MENTION.search(POINTER.sub("", message)), f'{module}: write "see" before the page'
+                # The address of a page at a gateway works everywhere.
+                text = message.replace("{address}/docs/", "")
+                assert not MENTION.search(POINTER.sub("", text)), f'{module}: write "see" before the page'
 
 
 def test_the_manual_is_small() -> None:
