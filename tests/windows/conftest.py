@@ -18,6 +18,7 @@ from fedbus.agents.gateway.site_wheel import pack_site_wheel
 from tests.commands.conftest import ROOT, Running, Shell, shell
 from tests.commands.federation import Federation
 from tests.conftest import BuiltOnce
+from tests.pypi import installer_variables
 
 __all__ = ["shell"]
 
@@ -90,7 +91,9 @@ def _processes_of(folder: Path) -> Iterator[psutil.Process]:
 
 
 def _run(*command: str | Path) -> None:
-    done = subprocess.run(command, stdin=subprocess.DEVNULL, capture_output=True, text=True, check=False)
+    done = subprocess.run(
+        command, stdin=subprocess.DEVNULL, capture_output=True, text=True, env=installer_variables(), check=False
+    )
     assert done.returncode == 0, done.stdout + done.stderr
 
 
