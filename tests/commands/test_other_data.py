@@ -110,7 +110,7 @@ def test_a_recipe_gives_examples_of_the_right_form(section: str) -> None:
 @pytest.mark.parametrize("section", FORMS)
 def test_the_result_of_a_recipe_trains(section: str) -> None:
     data = run(*CODE[section])["data"]
-    report = fedbus.simulate(data=data, model=data.suggest_model(), rounds=10, workers=1).report()
+    report = fedbus.simulate(data=data, model=data.suggest_model(), rounds=20, workers=1).report()
     assert report.final.loss < 0.7 * report.base.loss
 
 

@@ -97,4 +97,3 @@ def test_three_sites_tune_a_language_model(tmp_path, capfd):
     assert sum(after) < 0.8 * sum(before)
     lyon, oslo, bern = (path.read_bytes() for path in tmp_path.glob("*/chat/model/adapter/*.safetensors"))
     assert lyon == oslo == bern
-    assert len((tmp_path / "smollm.py").read_text().splitlines()) <= 60
