@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from functools import cache
+
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.process.installation import is_site_install
 from fedbus.bus.process.systems import IS_WINDOWS
@@ -25,8 +27,9 @@ class SiteInstallError(FedbusError):
     code = "site_install"
 
 
+@cache
 def has_server_features() -> bool:
-    """Return whether more than a site or a helper can run here."""
+    """Return whether more than a site or a helper can run here. The help asks this once for each command."""
     return not (IS_WINDOWS or is_site_install())
 
 
