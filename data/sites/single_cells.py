@@ -1,31 +1,139 @@
-"""Read each cell of a table by itself, for a site with a privacy budget.
+"""Convert each cell of a site's table by itself, as a run's schema declares it. No cell raises an error.
 
-Differential privacy adds noise that hides the contribution of one row. That only works if a row cannot affect the
-others. But the usual readers judge a column as a whole, so one row can change how all others are read, or cause an
-error. Here a cell that does not fit counts as missing (a gap, NaN). Only the `Notation` of the file, such as its
-decimal sign, follows from all rows.
-
-`Cells` has the distinct cells of a column in `values`. Its `spread` turns a number for each into a number for each row.
+The schema is a contract: it names each column's type, unit, categories and codes for gaps. A filled cell that breaks it
+is a *misfit*. It becomes NaN like a gap, and is marked, so that the site can tell the analyst. Differential privacy
+relies on this too: its noise hides one row only if that row cannot change how another is read.
 """
 
 from __future__ import annotations
 
 import re
-from collections import defaultdict
-from collections.abc import Sequence
+from collections import Counter, defaultdict
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass
+from typing import Any
 
 import numpy as np
 from numpy.typing import NDArray
 
-from fedbus.data.class_names import lookup_key
 from fedbus.data.sites.column_kinds import has_id_name
 from fedbus.data.tables.content import CellKind, read_as
+from fedbus.data.tables.marks import NO, NONE, YES, is_gap
 from fedbus.data.tables.notation import Notation, days_in, is_date, numbers_in, without_unit
-from fedbus.data.tables.schema import CategoryColumn, ClassLabel, Column, DateColumn, NumberColumn, QuantityLabel
-from fedbus.data.tables.spellings import plain_label
+from fedbus.data.tables.schema import (
+    CategoryColumn,
+    ClassLabel,
+    Column,
+    DateColumn,
+    NumberColumn,
+    QuantityLabel,
+    YesNoColumn,
+)
+from fedbus.data.tables.spellings import category_key, folded, plain, plain_label, without_stop
 from fedbus.data.tables.table import Cells, Table, as_text, distinct_cells
 
 Floats = NDArray[np.float64]
+Mask = NDArray[np.bool]
+Declared = Column | ClassLabel | QuantityLabel
+Source = Cells | NDArray[Any]
+"""The cells of a column: the distinct ones if it has text, or else a typed array."""
+
+
+@dataclass(frozen=True)
+class ReadColumn:
+    """A column as its schema declares it.
+
+    Attributes:
+        values: [rows], or [rows, width] for arrays. A category or class is its index, and an unlisted category the
+            index after the last one. A date is the days since the column's `first`. Gaps and misfits are NaN.
+        is_misfit: whether each row has a filled cell that does not fit.
+        words: for categories and classes, an index of each row's own word, and -1 for a gap. Rows with one index get
+            the same value under any schema.
+    """
+
+    source: Source
+    values: Floats
+    is_misfit: Mask
+    words: NDArray[np.int32] | None = None
+
+    @property
+    def fitting(self) -> int:
+        """The number of rows with a value."""
+        return int(np.count_nonzero(~_in_any_position(np.isnan(self.values))))
+
+    def texts(self, rows: NDArray[np.int64]) -> Counter[str]:
+        """Count the cells of some rows that are not empty, as the file has them."""
+        if not isinstance(self.source, Cells):
+            return Counter(as_text(cell) or "" for cell in self.source[rows].tolist())
+        counts = Counter[str]()
+        for code, count in Counter(self.source.codes[rows].tolist()).items():
+            counts[as_text(self.source.values[code]) or ""] += count
+        return counts
+
+    def rejecting(self, is_wrong: Mask) -> ReadColumn:
+        """Return the column with further misfits. `is_wrong` has the shape of `values`."""
+        if not is_wrong.any():
+            return self
+        is_misfit = self.is_misfit | _in_any_position(is_wrong)
+        return ReadColumn(self.source, np.where(is_wrong, np.nan, self.values), is_misfit, self.words)
+
+
+def read_column(column: Declared, table: Table, notation: Notation) -> ReadColumn:
+    """Read a column of a table. Its cells must have as many numbers as the schema declares, which is usually one."""
+    source = table.cells(column.name)
+    if isinstance(column, ClassLabel) and any(map(is_gap, column.classes)):
+        source = _with_marks(table, column)
+    return _read(column, source, notation)
+
+
+def values_of(column: Declared, cells: Source, notation: Notation) -> Floats:
+    """Return the `ReadColumn.values` of some cells."""
+    return _read(column, cells, notation).values
+
+
+def _read(column: Declared, source: Source, notation: Notation) -> ReadColumn:
+    if not isinstance(source, Cells) and source.shape[1:] == (1,):
+        source = source[:, 0]
+    match column:
+        case CategoryColumn():
+            return _read_categories(_as_cells(source), column.categories)
+        case ClassLabel():
+            return _read_classes(_as_cells(source), column.classes)
+        case YesNoColumn():
+            values = numbers_of("yes-no", source, notation)
+        case DateColumn():
+            first_day = float(np.datetime64(column.first, "D").astype(np.int64))
+            values = numbers_of("date", source, notation) - first_day
+        case NumberColumn() | QuantityLabel():
+            values = numbers_of("number", source, notation, column.unit)
+    is_misfit = _in_any_position(np.isnan(values) & _are_filled(source))
+    if isinstance(column, NumberColumn) and column.gap_codes:
+        values = np.where(_are_codes(values, column.gap_codes), np.nan, values)
+    return ReadColumn(source, values, is_misfit)
+
+
+def _in_any_position(mask: Mask) -> Mask:
+    """Return for each row whether the mask is true for its cell, or for any number of an array in it."""
+    return mask if mask.ndim == 1 else np.asarray(mask.any(axis=1))
+
+
+def _are_filled(source: Source) -> Mask:
+    """Return which numbers, dates or yes/no cells are filled. Among these, words such as "unknown" mark gaps."""
+    if isinstance(source, Cells):
+        return source.without(NONE).codes >= 0
+    return np.asarray(~np.isnan(_flat(source)))
+
+
+def _flat(array: NDArray[Any]) -> NDArray[Any]:
+    """Return the arrays in a column's cells with one axis each."""
+    return array if array.ndim <= 2 else array.reshape(len(array), -1)
+
+
+def _are_codes(numbers: Floats, codes: Sequence[float]) -> Mask:
+    """Return which numbers are codes. A file with 32-bit numbers has -999.9 only in rounded form."""
+    with np.errstate(over="ignore"):
+        rounded = np.array(codes).astype(np.float32)
+    return np.isin(numbers, [*codes, *rounded.tolist()])
 
 
 def is_named_id(table: Table, name: str) -> bool:
@@ -35,11 +143,27 @@ def is_named_id(table: Table, name: str) -> bool:
 
 def cells_of(table: Table, name: str) -> Cells:
     """Return the distinct cells of a column, whichever type the reader of the file has given the column."""
-    column = table.cells(name)
-    if not isinstance(column, Cells) and column.dtype.kind == "M":
+    return _as_cells(table.cells(name))
+
+
+def _as_cells(source: Source) -> Cells:
+    if isinstance(source, Cells):
+        return source
+    if source.dtype.kind == "M":
         # Typed dates become text, so that they are read like the dates of a CSV file.
-        column = np.where(np.isnat(column), "", column.astype("datetime64[s]").astype(str)).astype(object)
-    return column if isinstance(column, Cells) else distinct_cells(column)
+        source = np.where(np.isnat(source), "", source.astype("datetime64[s]").astype(str)).astype(object)
+    return distinct_cells(source)
+
+
+def _with_marks(table: Table, label: ClassLabel) -> Cells:
+    """Return the cells of a label with a class such as "NA" or "-", which would otherwise mark a gap."""
+    index: dict[str, int] = {}
+    codes = []
+    for text in table.texts(label.name, "--label"):
+        word = plain(text or "")
+        is_filled = word in label.classes or not is_gap(word)
+        codes.append(index.setdefault(word, len(index)) if is_filled else -1)
+    return Cells(list(index), np.array(codes, np.int64))
 
 
 def words_of(cells: Cells) -> list[str]:
@@ -47,16 +171,22 @@ def words_of(cells: Cells) -> list[str]:
     return [plain_label(as_text(value) or "") for value in cells.values]
 
 
-def numbers_of(kind: CellKind, cells: Cells, notation: Notation, unit: str = "") -> Floats:
+def numbers_of(kind: CellKind, cells: Source, notation: Notation, unit: str = "") -> Floats:
     """Return a number for each row: the number itself, the days since 1970, or 1 for yes. Other cells are NaN."""
+    if not isinstance(cells, Cells):
+        return np.asarray(_flat(read_as(kind, cells, notation).numbers), np.float64)
     if kind == "date":
         return cells.spread(_days(words_of(cells), notation))
-    if kind == "yes-no":
-        return read_as(kind, cells, notation).numbers.astype(np.float64)
     # One cell such as "1.5-" makes `numbers_in` read every "2-" as negative. Always adding such a cell keeps the
     # result independent of the other rows. The added cell's number is dropped again.
     values = [*without_unit(cells, unit).values, f"1{notation.decimal}5-"]
-    return cells.spread(numbers_in(values, notation.decimal)[:-1])
+    numbers = numbers_in(values, notation.decimal)[:-1]
+    if kind == "yes-no":
+        words = [word.lower() for word in words_of(cells)]
+        is_yes = (numbers == 1) | np.array([word in YES for word in words], bool)
+        is_no = (numbers == 0) | np.array([word in NO for word in words], bool)
+        numbers = np.where(is_yes | is_no, is_yes, np.nan)
+    return cells.spread(numbers)
 
 
 def _days(words: Sequence[str], notation: Notation) -> Floats:
@@ -74,30 +204,42 @@ def _days(words: Sequence[str], notation: Notation) -> Floats:
     return days
 
 
-def values_of(column: Column | ClassLabel | QuantityLabel, cells: Cells, notation: Notation) -> Floats:
-    """Return a number for each row, by the schema's description of the column.
-
-    Categories and classes give their index. An unlisted category gets the index after the last one, and an unlisted
-    class is a gap. Dates are days since the column's `first` date. `gap_codes`, such as -9, stand for gaps.
-    """
-    match column:
-        case CategoryColumn():
-            return _indices(cells, column.categories, len(column.categories))
-        case ClassLabel():
-            return _indices(cells, column.classes, np.nan)
-        case DateColumn():
-            return numbers_of("date", cells, notation) - float(np.datetime64(column.first, "D").astype(np.int64))
-        case QuantityLabel():
-            return numbers_of("number", cells, notation, column.unit)
-        case NumberColumn():
-            numbers = numbers_of("number", cells, notation, column.unit)
-            return np.where(np.isin(numbers, column.gap_codes), np.nan, numbers)
-    return numbers_of("yes-no", cells, notation)
+def word_key(word: str) -> str:
+    """Return a key that is equal for the spellings of one category: in any case, with a final stop, 1 or 1.0."""
+    return category_key(plain_label(word))
 
 
-def _indices(cells: Cells, names: Sequence[str], of_others: float) -> Floats:
-    """Return the index of each row's word in `names`, also if it is spelt a little differently, or else `of_others`."""
-    exact = {name: index for index, name in enumerate(names)}
-    similar = {lookup_key(name): index for name, index in exact.items()}
-    indices = [exact.get(word, similar.get(lookup_key(word), of_others)) for word in words_of(cells)]
-    return cells.spread(np.array(indices, np.float64))
+def class_key(word: str) -> str:
+    """Return a key that is equal for the spellings of one class. Blanks do not count, and a and A may be two."""
+    bare = without_stop(plain_label(word))
+    return bare if len(bare) == 1 else folded(bare)
+
+
+def _read_categories(cells: Cells, categories: Sequence[str]) -> ReadColumn:
+    # Only keys are compared. Otherwise a schema could list two spellings, to single out the row that has the rare one.
+    listed = _first_indices(categories, word_key)
+    keys, words = _keyed(cells, word_key)
+    indices = [listed.get(key, len(categories)) for key in keys]
+    values = np.array([*indices, np.nan])[words]
+    return ReadColumn(cells, values, np.zeros(len(values), bool), words)
+
+
+def _read_classes(cells: Cells, classes: Sequence[str]) -> ReadColumn:
+    listed = _first_indices(classes, class_key)
+    keys, words = _keyed(cells, class_key)
+    # A single letter also matches the other case, unless both are classes.
+    indices = [listed.get(key, listed.get(key.swapcase(), np.nan)) for key in keys]
+    values = np.array([*indices, np.nan])[words]
+    return ReadColumn(cells, values, np.isnan(values) & (words >= 0), words)
+
+
+def _first_indices(names: Sequence[str], key_of: Callable[[str], str]) -> dict[str, int]:
+    """Return the index of the first name with each key."""
+    return {key_of(name): index for index, name in reversed(list(enumerate(names)))}
+
+
+def _keyed(cells: Cells, key_of: Callable[[str], str]) -> tuple[list[str], NDArray[np.int32]]:
+    """Return the distinct keys of a column's words, and each row's index among them, which is -1 for a gap."""
+    index: dict[str, int] = {}
+    indices = [index.setdefault(key_of(as_text(value) or ""), len(index)) for value in cells.values]
+    return list(index), np.array([*indices, -1], np.int32)[cells.codes]

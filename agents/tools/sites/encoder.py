@@ -22,6 +22,7 @@ import numpy as np
 from fedbus.agents.tools.sites import table_fit
 from fedbus.agents.tools.sites.learner import SiteProblemError, SiteRun, SiteSetup
 from fedbus.agents.tools.sites.own_schema import note_mapped_values, write_own_schema
+from fedbus.agents.tools.sites.read_table import read_table
 from fedbus.artifacts.example_form import form_of
 from fedbus.artifacts.manifest import TOKENIZER, ArtifactManifest
 from fedbus.artifacts.model_input import input_of
@@ -29,20 +30,18 @@ from fedbus.data.class_names import as_classes
 from fedbus.data.dataset import Dataset
 from fedbus.data.errors import PreparationError
 from fedbus.data.example_schema import ExampleSchema
-from fedbus.data.examples import Examples, standardise
+from fedbus.data.examples import Examples
 from fedbus.data.formats.text_files import Texts, join_texts
 from fedbus.data.image_format import ImageFormat, Resizing
 from fedbus.data.images.image_sources import ImageSource, origin_of
 from fedbus.data.preparing.options import SourceOptions
 from fedbus.data.preparing.row_labels import labels_of
-from fedbus.data.preparing.table_rows import vectors_like
 from fedbus.data.preparing.text_examples import texts_of, texts_to_classify
 from fedbus.data.preparing.text_windows import windows
 from fedbus.data.sites.source import SitePart, SiteSource
 from fedbus.data.tables.content import Contents
-from fedbus.data.tables.notation import find_notation
 from fedbus.data.tables.origin import Origin
-from fedbus.data.tables.schema import CategoryColumn, ClassLabel, Column, TableSchema
+from fedbus.data.tables.schema import TableSchema
 from fedbus.data.tables.table import Table
 from fedbus.data.tokens import Tokenizer, open_tokenizer
 from fedbus.data.wording import Note, count_of, listed, quoted
@@ -146,42 +145,14 @@ class Encoder:
         return examples
 
     def _rows(self, table: Table, schema: TableSchema) -> Examples:
-        """Check a table against the run's schema, and encode each row as a standardised vector."""
-        names = [*(column.name for column in schema.columns), schema.label.name]
-        if schema.event:
-            # For survival times, this column says whether the event occurred or the row is censored.
-            names.append(schema.event)
-        table_fit.check_names_once(names)
-        # Refuse columns that could identify a person, unless the site's operator has released them.
-        table_fit.check_allowed(self._source.contents, names, self._setup)
-        table = table_fit.with_columns(table, names, self._setup)
-        # A part alone may not show how the site writes numbers and dates.
-        notation = find_notation(table, names, usual=self._source.contents.notation)
-        table_fit.check_types(table, schema, notation, self._setup.min_count)
+        """Check a table against the run's schema, and encode each labelled row as a standardised vector."""
+        read = read_table(table, schema, self._source, self._setup)
         self._run.check()
-        schema = schema.model_copy(
-            update={"columns": tuple(map(_with_fill_value, schema.columns)), **notation._asdict()}
-        )
         if not self._has_own_schema:
-            write_own_schema(self._setup, self._run, self._source, schema)
+            write_own_schema(self._setup, self._run, self._source, read.schema)
             self._has_own_schema = True
-        if isinstance(schema.label, ClassLabel):
-            schema = schema.model_copy(update={"label": self._with_own_classes(table, schema.label)})
-        # With ``skip_unknown=False``, an unknown class raises an error. The schema now has all of the site's classes.
-        examples = vectors_like(table, schema, SourceOptions(), skip_unknown=False, note=self._note)
-        if scaling := self._run.dataset.scaling:
-            (examples,) = standardise([examples], scaling)
-        return examples
-
-    def _with_own_classes(self, table: Table, label: ClassLabel) -> ClassLabel:
-        """Append the site's rare classes that the run lacks, so that encoding their rows does not fail.
-
-        ``min_count.py`` later replaces these rows, like those of any other rare class.
-        """
-        labels = labels_of(table, label.name, SourceOptions(), classes=label.classes, note=self._note)
-        self._check_classes(labels)
-        own_classes = {*as_classes([*filter(None, labels)], label.classes)} - {*label.classes}
-        return label.model_copy(update={"classes": (*label.classes, *sorted(own_classes))})
+        read.note_misfits(self._note)
+        return read.examples(np.arange(len(table)), self._run.dataset.scaling)
 
     def _images(self, images: list[ImageSource], image_format: ImageFormat) -> Examples:
         """Decode image files to the model's input format, or to ``image_format`` if the model prescribes none."""
@@ -241,13 +212,3 @@ class Encoder:
         """Return the number of tokens in an example. A model's fixed input length overrides that of the schema."""
         assert schema.tokens is not None
         return form_of(self._graph.model).shape[0] if self._graph else schema.tokens
-
-
-def _with_fill_value(column: Column) -> Column:
-    """Give a column a value for its missing cells (``gap``), even if the schema has none and would skip their rows.
-
-    Otherwise, a coordinator could declare nearly all values to be missing, so that only chosen rows remain.
-    """
-    if isinstance(column, CategoryColumn) or column.gap is not None:
-        return column
-    return column.model_copy(update={"gap": 0.0})

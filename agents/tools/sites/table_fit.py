@@ -1,4 +1,4 @@
-"""Check that the schema of a run matches a site's table, before ``encoder.py`` encodes it.
+"""Check that the schema of a run matches a site's table, before its rows are used.
 
 A site is an institution that keeps its data, and the schema comes from the coordinator, which it does not trust. The
 site refuses a column that it lacks or withholds (``--without``), one with ids or free text (unless ``--allow`` names
@@ -11,6 +11,7 @@ when ``folded``, which ignores case and blanks.
 
 from __future__ import annotations
 
+import math
 from collections import Counter
 from collections.abc import Sequence
 
@@ -22,25 +23,20 @@ from fedbus.data.examples import Examples
 from fedbus.data.sites.column_kinds import ANY_WORD, has_ids, is_free_text, is_id_column, is_own_text
 from fedbus.data.sites.places import has_place_name
 from fedbus.data.sites.rare_values import without_outliers
+from fedbus.data.sites.single_cells import Declared, Floats, ReadColumn
 from fedbus.data.sites.units import has_other_scale
-from fedbus.data.tables.content import READABLE_SHARE, Content, Contents, read_as
+from fedbus.data.tables.content import Content, Contents
 from fedbus.data.tables.encode import positions_of
-from fedbus.data.tables.notation import Notation, units_in
-from fedbus.data.tables.schema import (
-    CategoryColumn,
-    ClassLabel,
-    DateColumn,
-    NumberColumn,
-    QuantityLabel,
-    TableSchema,
-    YesNoColumn,
-)
+from fedbus.data.tables.notation import unit_of
+from fedbus.data.tables.schema import CategoryColumn, ClassLabel, NumberColumn, QuantityLabel
 from fedbus.data.tables.spellings import folded
-from fedbus.data.tables.table import Cells, Table
-from fedbus.data.wording import listed, quoted
+from fedbus.data.tables.table import Table
+from fedbus.data.wording import count_of, listed, quoted
 
 SCHEMA_HINT = "correct your data, or ask the coordinator to change the schema"
 MAP_HINT = f"if only the name differs, join again with --map; otherwise {SCHEMA_HINT}"
+_FEWEST_MISFITS = 10
+"""Fewest cells that show another type. At a tiny site, most cells of a column can be like ``<5`` by chance."""
 _FLOAT32_ERROR = 1e-6
 """Relative error of a number that was scaled and stored as float32, which has about seven digits."""
 
@@ -149,33 +145,46 @@ def _missing(name: str, reason: str, hint: str) -> SiteProblemError:
     return SiteProblemError("missing_column", message, hint=hint, column=name)
 
 
-def check_types(table: Table, schema: TableSchema, notation: Notation, min_count: int) -> None:
-    """Refuse a column of numbers, dates or yes/no values that the table has in another type or unit.
-
-    ``notation`` says how the site writes numbers and dates. A ``QuantityLabel`` is a numeric label.
-    """
-    for column in (*schema.columns, schema.label):
-        if isinstance(column, NumberColumn | QuantityLabel):
-            _check_numbers(table, column, notation, min_count)
-        elif isinstance(column, DateColumn | YesNoColumn):
-            _check_readable(table, column.name, read_as(column.type, table.cells(column.name), notation, unit=""))
+def check_width(table: Table, column: Declared) -> None:
+    """Refuse a column whose cells have more or fewer numbers than the schema declares."""
+    declared = column.width if isinstance(column, NumberColumn) else 1
+    found = math.prod(table.columns[column.name].shape[1:])
+    if found != declared:
+        message = f"{table.source}: {column.name} has {count_of(found, 'value')} in each row, and the run {declared}"
+        raise SiteProblemError("unreadable_column", message, hint=SCHEMA_HINT, column=column.name)
 
 
-def _check_numbers(table: Table, column: NumberColumn | QuantityLabel, notation: Notation, min_count: int) -> None:
-    """Refuse a numeric column whose cells name another unit, are no numbers, or lie far from the schema's range."""
+def check_type(table: Table, column: Declared, read: ReadColumn, min_count: int) -> None:
+    """Refuse a column of numbers, dates or yes/no values that the table has in another type or unit."""
+    if isinstance(column, CategoryColumn | ClassLabel):
+        return
+    misfits = np.flatnonzero(read.is_misfit)
+    if len(misfits) > read.fitting and len(misfits) >= max(min_count, _FEWEST_MISFITS):
+        raise _other_type(table, column, read.texts(misfits), int(misfits[0]))
+    if isinstance(column, NumberColumn | QuantityLabel):
+        _check_scale(column, read.values, min_count)
+
+
+def _other_type(table: Table, column: Declared, cells: Counter[str], first_row: int) -> SiteProblemError:
+    """Return the error for a column in which most filled cells are the misfits ``cells``."""
     name = column.name
-    cells = table.cells(name)
-    # Only cells of text (``Cells``) can carry a unit, as in "70 kg".
-    units = set(units_in(cells)) if isinstance(cells, Cells) else set()
-    other_units = sorted(units - {column.unit})
-    if other_units:
-        message = f"{name} is in {listed(other_units)} here, and the run has {column.unit or 'no unit'}"
-        raise SiteProblemError("other_unit", message, hint=SCHEMA_HINT, column=name)
-    content = read_as("number", cells, notation, unit=column.unit)
-    _check_readable(table, name, content)
+    units = {unit_of(cell) for cell in cells}
+    if isinstance(column, NumberColumn | QuantityLabel) and "" not in units:
+        message = f"{name} is in {listed(sorted(units))} here, and the run has {column.unit or 'no unit'}"
+        return SiteProblemError("other_unit", message, hint=SCHEMA_HINT, column=name)
+    kind = "number" if isinstance(column, QuantityLabel) else column.type
+    first_cell = next(iter(cells))
+    place = f"{table.source}, {table.row(first_row)}"
+    message = f"{place}: {name} is {quoted(first_cell)}, and the run needs the type {kind}"
+    return SiteProblemError("unreadable_column", message, hint=SCHEMA_HINT, column=name)
+
+
+def _check_scale(column: NumberColumn | QuantityLabel, values: Floats, min_count: int) -> None:
+    """Refuse a column whose numbers lie so far from the schema's range that they seem to have another unit."""
+    name = column.name
     # `fedbus site schema` compares the scales too, but not those of a site that has joined later. Outliers are left
     # out, so that a few rows cannot cause the refusal.
-    numbers = without_outliers(content.numbers, min_count)
+    numbers = without_outliers(values, min_count)
     # A column called "hospital", "state" or the like has codes, which are expected to differ between sites.
     if has_other_scale(numbers, column) and not has_place_name(name):
         raise SiteProblemError(
@@ -185,14 +194,3 @@ def _check_numbers(table: Table, column: NumberColumn | QuantityLabel, notation:
             hint="convert it; if it is right, ask the coordinator to widen its low and high in the schema",
             column=name,
         )
-
-
-def _check_readable(table: Table, name: str, content: Content) -> None:
-    """Refuse a column in which too few of the non-empty cells can be parsed, and quote one of the others."""
-    # ``filled`` counts the cells that were parsed, and ``example`` is one of the ``unreadable`` ones.
-    if content.filled < READABLE_SHARE * (content.filled + content.unreadable):
-        row, cell = content.example
-        message = (
-            f"{table.source}, {table.row(row)}: {name} is {quoted(cell)}, and the run needs the type {content.kind}"
-        )
-        raise SiteProblemError("unreadable_column", message, hint=SCHEMA_HINT, column=name)

@@ -28,8 +28,8 @@ from fedbus.agents.core.schemas.real_users import Problem, ScoreSums, UserSums
 from fedbus.agents.core.schemas.results import Score
 from fedbus.agents.core.views.contents import contents_of
 from fedbus.agents.runtime.fit_examples import score_sums
+from fedbus.agents.tools.sites.fits.labelled import labelled_rows
 from fedbus.agents.tools.sites.fits.owner import GuardedOwner
-from fedbus.agents.tools.sites.fits.reading import read_rows
 from fedbus.agents.tools.sites.fits.rows import guarded_rows
 from fedbus.agents.tools.sites.learner import LocalTask, SiteProblemError, SiteRun, SiteSetup, Trained, Vector
 from fedbus.agents.tools.sites.outdated import unreadable_error
@@ -78,7 +78,7 @@ class FitLearner:
         self._study = study_of(run.dataset.table, run.dataset.scaling)
         # This refuses a study beyond the limits before the site reads its table.
         self._fit.start(self._study)
-        all_rows, training_count = read_rows(setup, run, self._study)
+        all_rows, training_count = labelled_rows(setup, run, self._study)
         self.rows = guarded_rows(all_rows, training_count, self._fit, setup.min_count)
         # ``has_grids`` adds a histogram of each numeric input, which the additive model needs for its curves.
         self.owner = GuardedOwner(self.rows, run, setup.min_count, has_grids=self._fit.has_curves)

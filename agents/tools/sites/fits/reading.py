@@ -1,154 +1,202 @@
-"""Read a site's table as the rows of a fit, which is a linear or additive model that is solved from sums.
+"""Read every row of a site's table for a fit, with the cells that do not fit the run's schema.
 
-The table first passes the same ``Encoder`` and checks as for a neural network. That fills missing values (gaps) and
-rounds numeric labels, so the exact values are then read again from the cells, which the examples' ``origin`` points to.
-
-The ``Study`` describes the model's variables. A categorical variable has ``levels``. In a survival analysis, the label
-is a time, and ``study.event`` is the column that says whether the event occurred.
+Only whole columns are refused here. The fit's rules decide what follows from single cells.
 """
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Sequence
+from typing import NamedTuple
 
 import numpy as np
+from numpy.typing import NDArray
 
-from fedbus.agents.core.fits.interface import LARGEST_TOTAL, Floats
-from fedbus.agents.core.fits.study import Rows, Study
+from fedbus.agents.core.fits.interface import LARGEST_TOTAL
+from fedbus.agents.core.fits.study import Rows, Study, Variable
 from fedbus.agents.runtime.prepared_rows import PreparedRows
 from fedbus.agents.tools.sites.data_files import opened_data
 from fedbus.agents.tools.sites.encoder import Encoder
-from fedbus.agents.tools.sites.learner import SiteProblemError, SiteRun, SiteSetup
+from fedbus.agents.tools.sites.learner import SiteRun, SiteSetup
+from fedbus.agents.tools.sites.own_schema import write_own_schema
+from fedbus.agents.tools.sites.read_table import Indices, ReadTable, read_table
 from fedbus.agents.tools.sites.site_data import checked_findings, keep_findings
 from fedbus.agents.tools.sites.split_history import keep_split, read_split
 from fedbus.data.class_names import as_classes
 from fedbus.data.errors import PreparationError
-from fedbus.data.examples import Examples
-from fedbus.data.tables.content import Content, read_as
-from fedbus.data.tables.encode import encode
-from fedbus.data.tables.origin import Origin
-from fedbus.data.wording import quoted
+from fedbus.data.findings import Finding
+from fedbus.data.sites.single_cells import ReadColumn, class_key, word_key
+from fedbus.data.sites.source import Division
+from fedbus.data.tables.table import Cells, Table, as_text
+from fedbus.data.wording import Note
 
-UNKNOWN_CLASS = -1
-"""The label of a row whose class the run lacks. The encoder has refused such a class unless it is rare."""
+Words = NDArray[np.int32]
 
 
-def read_rows(setup: SiteSetup, run: SiteRun, study: Study) -> tuple[Rows, int]:
-    """Return the site's labelled rows, and the number of training rows. These come first, and held-out rows follow.
+class Misfit(NamedTuple):
+    """The filled cells of a variable that do not fit it.
 
-    Also store the findings of the data checks, and the split into both parts, which later runs have to repeat.
+    Attributes:
+        rows: whether each of ``ReadRows.rows`` has such a cell.
+        cells: how many rows have each of them.
+        place: the file and the first such row in it, for the site's operator.
+    """
+
+    rows: NDArray[np.bool]
+    cells: Counter[str]
+    place: str
+
+
+class ReadRows(NamedTuple):
+    """A site's rows. The keys of ``words`` and ``misfits`` are indices of ``study.variables``.
+
+    Attributes:
+        rows: every row, also those without a label, training rows first. A gap, a cell that does not fit and a class
+            that the schema lacks are NaN. An unlisted category of an input is "other".
+        training: the number of first rows that are not held out.
+        words: for each variable with levels, an index of each row's own word, and -1 for a gap. It does not depend on
+            the schema, and rows with one index are in one level under any schema.
+        misfits: the cells of another type or unit, negative times, events that are neither yes nor no, numbers that are
+            too large for the sums, and unlisted classes.
+        findings: the warnings of the data checks.
+    """
+
+    rows: Rows
+    training: int
+    words: dict[int, Words]
+    misfits: dict[int, Misfit]
+    findings: tuple[Finding, ...]
+
+
+class _Part(NamedTuple):
+    """Rows of one table, in the order in which the fit gets them."""
+
+    table: ReadTable
+    rows: Indices
+
+
+def read_rows(setup: SiteSetup, run: SiteRun, study: Study) -> ReadRows:
+    """Return the site's rows. Store the findings, and the split into training and held-out rows for later runs.
 
     Raises:
-        SiteProblemError: the data are unusable for this run.
+        SiteProblemError: a column is missing, withheld or an id, or most of its cells have another type or unit.
     """
     with opened_data(setup) as (source, note):
-        # Divide the rows into a training and a held-out part, in keeping with the split that the site has stored.
         division = source.divided(read_split(run))
-        encoder = Encoder(setup, run, source, note)
-        parts = [encoder.examples(part) for part in division.parts()]
-        # ``columns`` is an array [variables, rows], with the inputs, the label and any event.
-        rows = Rows(study, np.hstack([_rows_of(part, run, study).columns for part in parts]))
-        _check_outcomes(rows, setup)
-        # Findings are warnings of likely mistakes in the data. They are stored with a fingerprint of the examples.
-        # ``trains`` records that the site has enough examples to take part.
-        findings = checked_findings(parts, source, setup, run, note)
-        keep_findings(run, findings, division.fingerprint(), trains=True)
+        are_tables = isinstance(source.data, Table) and isinstance(source.held_out, Table | None)
+        read = (_read_tables if are_tables else _read_prepared)(division, setup, run, study, note)
+        keep_findings(run, read.findings, division.fingerprint(), trains=True)
     keep_split(run, division.split)
-    _check_magnitudes(rows, sites=run.started.config.users)
-    training = parts[0]
-    return rows, len(training)
+    return read
 
 
-def _rows_of(examples: Examples, run: SiteRun, study: Study) -> Rows:
-    """Return the exact inputs and outcomes of these examples, with NaN for missing values."""
-    origin = examples.origin
-    if origin is None:
-        # These examples come from `fedbus data prepare`, and their cells are gone.
-        if study.event:
-            raise PreparationError("a prepared table has no events", hint="name the table itself")
-        return PreparedRows(run.dataset).rows(examples.values, _class_indices(examples, run.dataset.classes))
-    assert examples.table is not None
-    # Encode the cells again. In the examples, gaps are filled with the mean, and cannot be told from real values.
-    # ``known=True`` only omits notes on unusual values. ``origin.rows`` then picks the examples' rows from the file's.
-    values, _ = encode(origin.contents.table, examples.table.columns, origin.contents, known=True)
-    values = values[origin.rows]
+def _read_tables(division: Division, setup: SiteSetup, run: SiteRun, study: Study, note: Note) -> ReadRows:
+    source = division.source
+    schema = run.dataset.table
+    assert schema is not None
+    assert isinstance(source.data, Table)
+    training, held_out = division.rows()
+    table = read_table(source.data, schema, source, setup)
+    write_own_schema(setup, run, source, table.schema)
+    run.check()
+    parts = [_Part(table, np.concatenate([training, held_out]))]
+    sides = [_Part(table, training), _Part(table, held_out)]
+    if isinstance(source.held_out, Table):
+        parts.append(_Part(read_table(source.held_out, schema, source, setup), np.arange(len(source.held_out))))
+        sides = parts
+    examples = [side.table.examples(side.rows, run.dataset.scaling) for side in sides]
+    findings = checked_findings([*filter(len, examples)], source, setup, run, note) if len(examples[0]) else ()
+
+    columns = np.empty((len(study.variables), sum(len(part.rows) for part in parts)))
+    words = {}
+    misfits = {}
+    for index, variable in enumerate(study.variables):
+        read = [_variables_of(part.table)[index] for part in parts]
+        is_time = study.event is not None and variable is study.label
+        read = [_within_limits(column, variable, run.started.config.users, is_time=is_time) for column in read]
+        np.concatenate([column.values[part.rows] for column, part in zip(read, parts, strict=True)], out=columns[index])
+        if variable.levels:
+            words[index] = _words(read, parts, is_label=variable is study.label)
+        if any(column.is_misfit.any() for column in read):
+            misfits[index] = _misfit(read, parts)
+    return ReadRows(Rows(study, columns), len(training), words, misfits, findings)
+
+
+def _variables_of(table: ReadTable) -> list[ReadColumn]:
+    """Return a column for each variable. A column of arrays gives one for each position."""
+    variables = []
+    for column in table.columns.values():
+        if column.values.ndim == 1:
+            variables.append(column)
+            continue
+        assert not isinstance(column.source, Cells)
+        source = column.source.reshape(column.values.shape)
+        for cells, values in zip(source.T, column.values.T, strict=True):
+            variables.append(ReadColumn(cells, values, column.is_misfit & np.isnan(values)))
+    return variables
+
+
+def _within_limits(column: ReadColumn, variable: Variable, sites: int, *, is_time: bool) -> ReadColumn:
+    """Reject negative times, and numbers whose square alone exceeds a site's share of what the sums can hold."""
+    if variable.levels:
+        return column
+    reach = abs(variable.spread) * np.sqrt(LARGEST_TOTAL / sites)
+    is_wrong = np.abs(column.values - variable.centre) > reach
+    if is_time:
+        is_wrong |= column.values < 0
+    return column.rejecting(is_wrong)
+
+
+def _words(columns: Sequence[ReadColumn], parts: Sequence[_Part], *, is_label: bool) -> Words:
+    """Return the indices of the words in the order of the fit, with one index for a word that both files have."""
+    key_of = class_key if is_label else word_key
+    index: dict[str, int] = {}
+    words = []
+    for column, part in zip(columns, parts, strict=True):
+        cells = column.source
+        assert isinstance(cells, Cells)
+        indices = [index.setdefault(key_of(as_text(value) or ""), len(index)) for value in cells.values]
+        words.append(np.array([*indices, -1], np.int32)[cells.codes[part.rows]])
+    return np.concatenate(words)
+
+
+def _misfit(columns: Sequence[ReadColumn], parts: Sequence[_Part]) -> Misfit:
+    masks = []
+    cells = Counter[str]()
+    places: list[str] = []
+    for column, part in zip(columns, parts, strict=True):
+        masks.append(column.is_misfit[part.rows])
+        rows = np.flatnonzero(column.is_misfit)
+        cells += column.texts(rows)
+        places += map(part.table.place, rows[:1].tolist())
+    return Misfit(np.concatenate(masks), cells, places[0])
+
+
+def _read_prepared(division: Division, setup: SiteSetup, run: SiteRun, study: Study, note: Note) -> ReadRows:
+    """Restore the rows of ``fedbus data prepare``, whose cells are gone."""
+    encoder = Encoder(setup, run, division.source, note)
+    parts = [encoder.examples(part) for part in division.parts()]
+    if study.event:
+        raise PreparationError("a prepared table has no events", hint="name the table itself")
+    labels = as_classes([entry.label or "" for part in parts for entry in part.entries], run.dataset.classes)
+    index_of = {name: index for index, name in enumerate(dict.fromkeys([*run.dataset.classes, *labels]))}
+    indices = np.array([index_of[label] for label in labels], np.int64)
+    is_unlisted = indices >= len(run.dataset.classes)
+    values = np.concatenate([part.values for part in parts])
+    rows = PreparedRows(run.dataset).rows(values, np.where(is_unlisted, 0, indices))
+    rows.labels[is_unlisted] = np.nan
+
+    words = {
+        index: np.nan_to_num(rows.columns[index], nan=-1).astype(np.int32)
+        for index, variable in enumerate(study.inputs)
+        if variable.levels
+    }
+    label_index = len(study.inputs)
     if study.label.levels:
-        return Rows.of_encoded(study, values, _class_indices(examples, study.label.levels))
-    # The label is a number or a survival time, which the examples have only in rounded form.
-    cells = origin.contents.table.cells(study.label.name)
-    content = read_as("number", cells, origin.contents.notation, unit=study.label.unit)
-    numbers = content.numbers.ravel()[origin.rows]
-    if study.event is None:
-        return Rows.of_encoded(study, values, numbers)
-    _check_times(numbers, study.label.name, origin)
-    return Rows.of_encoded(study, values, numbers, _events(study.event.name, origin))
-
-
-def _class_indices(examples: Examples, classes: Sequence[str]) -> np.typing.NDArray[np.int64]:
-    index_of = {name: index for index, name in enumerate(classes)}
-    names = as_classes([entry.label or "" for entry in examples.entries], classes)
-    return np.array([index_of.get(name, UNKNOWN_CLASS) for name in names], np.int64)
-
-
-def _check_times(times: Floats, name: str, origin: Origin) -> None:
-    if times.min() < 0:
-        table = origin.contents.table
-        row = table.row(int(origin.rows[times.argmin()]))
-        message = f"{table.source}, {row}: {name} is {times.min():g}, and a time cannot be negative"
-        raise SiteProblemError("negative_time", message, hint="correct it, or empty the cell", column=name)
-
-
-def _events(name: str, origin: Origin) -> Floats:
-    """Return 1 for each row with an event, 0 for a censored one, and NaN for a gap. Raise SiteProblemError."""
-    table = origin.contents.table
-    content: Content = origin.contents[name]
-    if content.kind != "number":
-        content = read_as("yes-no", table.cells(name), origin.contents.notation)
-    events = content.numbers.ravel().astype(np.float64)
-    other_numbers = np.flatnonzero(~np.isin(events, (0, 1)) & ~np.isnan(events))
-    if content.unreadable or len(other_numbers):
-        if content.unreadable:
-            # Some cells could not be parsed, and ``example`` is one of them.
-            row, cell = content.example
-        else:
-            row = other_numbers[0]
-            cell = f"{events[row]:g}"
-        raise SiteProblemError(
-            "unreadable_column",
-            f"{table.source}, {table.row(row)}: the event {name} is {quoted(cell)}",
-            hint="write 1 or yes for an event, and 0 or no for a censored row",
-            column=name,
-        )
-    return events[origin.rows]
-
-
-def _check_outcomes(rows: Rows, setup: SiteSetup) -> None:
-    """Refuse a table without events or with one class, which usually is a wrong export. --min-count 1 allows both."""
-    label = rows.study.label
-    event = rows.study.event
-    hint = "check the column; if it is right, join with --min-count 1, or ask the coordinator to leave this site out"
-    if setup.min_count <= 1:
-        return
-    if event and not (rows.events == 1).any():
-        message = f"no row of {setup.data} has an event in {quoted(event.name)}"
-        raise SiteProblemError("no_events", message, hint=hint, column=event.name)
-    if label.levels and len(np.unique(rows.labels)) < 2:
-        message = f"all rows of {setup.data} have the same class in {quoted(label.name)}"
-        raise SiteProblemError("one_class", message, hint=hint, column=label.name)
-
-
-def _check_magnitudes(rows: Rows, sites: int) -> None:
-    """Raise SiteProblemError if a column's sum of squares is too large for the fixed-point numbers of an update.
-
-    The total over all sites must not exceed ``LARGEST_TOTAL``, so each site may use an equal share of that.
-    """
-    for variable, values in zip(rows.study.variables, rows.columns, strict=True):
-        squares = variable.standardised(values) ** 2
-        if not variable.levels and np.nansum(squares) > LARGEST_TOTAL / sites:
-            raise SiteProblemError(
-                "too_large",
-                f"{variable.name} has the number {values[np.nanargmax(squares)]:g}, and the run expects about "
-                f"{variable.centre:.4g}",
-                hint="correct it; if it stands for a gap, empty the cell",
-                column=variable.name,
-            )
+        words[label_index] = indices.astype(np.int32)
+    misfits = {}
+    if is_unlisted.any():
+        unlisted = Counter(labels[row] for row in np.flatnonzero(is_unlisted).tolist())
+        misfits[label_index] = Misfit(is_unlisted, unlisted, str(setup.data))
+    findings = checked_findings(parts, division.source, setup, run, note)
+    return ReadRows(rows, len(parts[0]), words, misfits, findings)

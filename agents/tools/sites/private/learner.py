@@ -33,8 +33,8 @@ from fedbus.agents.core.schemas.results import Score
 from fedbus.agents.core.schemas.task_spec import TaskSpec
 from fedbus.agents.runtime.fit_examples import score_sums
 from fedbus.agents.tools.sites.budget import Budget
+from fedbus.agents.tools.sites.fits.labelled import labelled_rows
 from fedbus.agents.tools.sites.fits.learner import checked_model
-from fedbus.agents.tools.sites.fits.reading import read_rows
 from fedbus.agents.tools.sites.fits.rows import guarded_rows
 from fedbus.agents.tools.sites.learner import LocalTask, SiteProblemError, SiteRun, SiteSetup, Trained, Vector
 from fedbus.agents.tools.sites.participant import Measured, Participant
@@ -87,7 +87,7 @@ class NoisyLearner:
 
     def _guarded_rows(self, run: SiteRun) -> DividedRows:
         """Return the rows with their rare values merged. Raise SiteProblemError if too few are left for a fit."""
-        all_rows, training_count = read_rows(self._setup, run, self._study)
+        all_rows, training_count = labelled_rows(self._setup, run, self._study)
         rows = guarded_rows(all_rows, training_count, self._fit.exact, self._setup.min_count)
         if rows.shortage:
             raise SiteProblemError(rows.shortage.code, rows.shortage.message, hint="join with --epsilon")

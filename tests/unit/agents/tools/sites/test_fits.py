@@ -183,7 +183,7 @@ def test_the_result_names_a_column_with_merged_categories_and_keeps_texts_as_tex
         ),
         ("days", lambda rows: rows.assign(days=rows.days.mask(rows.index == 5, -2)), "row 7: days is -2"),
         ("days", lambda rows: rows.assign(died=0), "has an event in 'died'"),
-        ("days", lambda rows: rows.assign(died=rows.died + 1), "the event died is '2'"),
+        ("days", lambda rows: rows.assign(died=rows.died + 1), "died is '2'"),
         ("days", lambda rows: rows.drop(columns="died"), "needs the column 'died'"),
     ],
 )
