@@ -30,6 +30,11 @@ If a category has this name itself, the value is called "any other".
 """
 Unit = Annotated[str, Field(exclude_if=lambda unit: not unit)]
 """The unit in the cells of a column of numbers, or an empty text if they have none."""
+Misfits = Annotated[Literal["stop", "missing"], Field(exclude_if=lambda choice: choice == "stop")]
+"""The analyst's choice for filled cells that do not fit their column, such as `<5` among numbers, or an unlisted class.
+
+A linear fit stops for them, unless they count as "missing". The choice of a survival label also covers its event.
+"""
 
 
 class Scaling(Frozen):
@@ -64,8 +69,8 @@ class NumberColumn(Frozen):
     gap: float | None = None
     width: Annotated[int, Field(ge=1, exclude_if=lambda width: width == 1)] = 1
     unit: Unit = ""
-
     gap_codes: tuple[float, ...] = Field(default=(), exclude_if=lambda codes: not codes)
+    misfits: Misfits = "stop"
 
 
 class YesNoColumn(Frozen):
@@ -77,6 +82,7 @@ class YesNoColumn(Frozen):
     type: Literal["yes-no"] = "yes-no"
     name: str
     gap: float | None = None
+    misfits: Misfits = "stop"
 
 
 class DateColumn(Frozen):
@@ -90,6 +96,7 @@ class DateColumn(Frozen):
     name: str
     first: Annotated[str, Field(pattern=r"^-?[0-9]{4,6}-[0-9]{2}-[0-9]{2}$")]
     gap: float | None = None
+    misfits: Misfits = "stop"
 
 
 class CategoryColumn(Frozen):
@@ -119,6 +126,7 @@ class ClassLabel(Frozen):
     type: Literal["classes"] = "classes"
     name: str
     classes: tuple[ClassName, ...]
+    misfits: Misfits = "stop"
 
 
 class QuantityLabel(Frozen):
@@ -137,6 +145,7 @@ class QuantityLabel(Frozen):
     event: str = Field(default="", exclude_if=lambda name: not name)
     levels: tuple[float, ...]
     unit: Unit = ""
+    misfits: Misfits = "stop"
 
 
 class TableSchema(Frozen):
