@@ -7,10 +7,14 @@ from __future__ import annotations
 
 from pydantic import Field
 
-from fedbus.bus.schemas.values import Frozen
+from fedbus.bus.schemas.values import Frozen, optional
 
 MAX_FINDINGS = 5
 """Most findings of a dataset. People skip a longer list, and fixing the worst problems often fixes others too."""
+CODES = "codes"
+"""Kind of the finding that a column has a number, such as 999, which seems to stand for a gap."""
+REPEATED_PERSONS = "repeated"
+"""Kind of the finding that persons have several rows of a site's table, so that these are not independent."""
 
 
 class Finding(Frozen):
@@ -22,6 +26,7 @@ class Finding(Frozen):
     options: tuple[str, ...] = Field(default=(), description="the arguments of `fedbus data prepare` in the advice")
     # This is true if scores cannot be trusted, as with a leaked label, and false if the problem only weakens the model.
     doubtful: bool = Field(default=True, description="whether it makes the figures of a run doubtful")
+    column: str = optional("", "at a site, the input or label of the schema that it concerns, if there is one")
 
     def __str__(self) -> str:
         return f"{self.evidence}; {self.advice}"

@@ -332,14 +332,19 @@ ONLY = {
 
 UNUSED = {
     "AugmentationSpec": "per_image",
+    "ClassLabel": "misfits",
+    "DateColumn": "misfits",
     "ErrorMessage": "lease upload",
     "Details": "report_half",
     "EvaluationFailed": "model",
+    "Finding": "column",
     "ImagesLabelled": "shard dropped provider model prompt_version prompt_tokens completion_tokens",
     "Manifest": "mode build",
     "MasksSummed": "sum inputs",
     "ModelEvaluated": "model",
     "ModelPublished": "parent inputs_digest strategy examples server_state clip_norm negative_variances",
+    "NumberColumn": "misfits",
+    "QuantityLabel": "misfits",
     "ReportedMetrics": "fetch_s platform",
     "RoundClosed": "accepted rejected",
     "RoundExtended": "deadline progress",
@@ -360,6 +365,7 @@ UNUSED = {
     "UserAccuracy": "alone",
     "UserEvaluated": "model sums",
     "UserJoined": "attempt",
+    "YesNoColumn": "misfits",
     "UserSummary": "alone better_than_alone worse_than_alone",
 }
 """The fields that the page neither checks nor keeps, of the other classes. A new field is read unless it is here."""

@@ -14,7 +14,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from fedbus.data.checks.closeness import find_neighbours
-from fedbus.data.checks.codes import find_codes
+from fedbus.data.checks.codes import find_codes, find_codes_by_column
 from fedbus.data.checks.copies import find_copies
 from fedbus.data.checks.images import find_edited_copies
 from fedbus.data.checks.inputs import find_poor_inputs
@@ -23,12 +23,14 @@ from fedbus.data.checks.leaks import find_leaks
 from fedbus.data.checks.masks import find_masks
 from fedbus.data.checks.names import find_named_persons
 from fedbus.data.checks.persons import find_shared_persons, find_shared_users, person_column
+from fedbus.data.checks.repeated_persons import find_repeated_persons
 from fedbus.data.checks.strongest import note_strongest
 from fedbus.data.checks.survey import MIN_PAIRS, Column, Survey
 from fedbus.data.examples import Examples
 from fedbus.data.findings import MAX_FINDINGS, Finding
 from fedbus.data.preparing.options import SourceOptions
 from fedbus.data.splits import ROW
+from fedbus.data.tables.content import Contents
 from fedbus.data.wording import Note
 
 
@@ -49,27 +51,56 @@ def check_examples(
         has_schema: whether an existing schema has chosen the columns and the label, so that options cannot.
         note: receives a sentence on the inputs that explain most of the label.
     """
+    if not _can_be_checked(parts):
+        return ()
+    survey = Survey(parts, options)
+    ranked = (*_find_faults(survey, person_column(survey), are_files=are_files), *find_codes(survey))
+    return _most_serious(survey, ranked, note, has_schema=has_schema)
+
+
+def check_site_table(parts: Sequence[Examples], contents: Contents, note: Note) -> tuple[Finding, ...]:
+    """Return the findings of `check_examples` for rows that a site has encoded with a schema.
+
+    Codes and repeated persons falsify estimates. So they are sought in a table of any size, each column with a code
+    gets a finding of its own, and no other finding displaces them.
+
+    Args:
+        contents: the site's whole table, also with the columns of `--without`.
+    """
+    survey = Survey(parts, SourceOptions(gaps="fill"))
+    persons = None
+    findings: tuple[Finding, ...] = ()
+    if _can_be_checked(parts):
+        persons = person_column(survey)
+        findings = _most_serious(survey, _find_faults(survey, persons, are_files=False), note, has_schema=True)
+    return *findings, *find_repeated_persons(survey, persons, contents), *find_codes_by_column(survey)
+
+
+def _can_be_checked(parts: Sequence[Examples]) -> bool:
     form = parts[0].form
     # Among examples of tokens, only texts to classify state a vocabulary. The others train a language model.
     is_running_text = form.name == "tokens" and not form.vocabulary
-    if is_running_text or sum(map(len, parts)) < MIN_PAIRS:
-        return ()
-    survey = Survey(parts, options)
-    # This is the column that seems to identify persons, such as a patient's number, or None.
-    persons = person_column(survey)
+    return not is_running_text and sum(map(len, parts)) >= MIN_PAIRS
+
+
+def _find_faults(survey: Survey, persons: Column | None, *, are_files: bool) -> tuple[Finding, ...]:
+    """Run all rules but those on codes. `persons` is the column that seems to identify persons, if any does."""
     masks = list(find_masks(survey))
     wrong_labels = list(find_wrong_labels(survey))
     # Segmentation masks resemble each other, so the checks of the split would report them again, as copies.
     split_faults = [] if masks else _check_split(survey, persons, are_files=are_files)
-    ranked = (
+    return (
         *masks,
         *wrong_labels,
         *find_poor_inputs(survey, persons),
         *find_leaks(survey, ignored=_accounted_for(survey, wrong_labels + split_faults)),
         *split_faults,
-        *find_codes(survey),
     )
-    findings = ranked[:MAX_FINDINGS]
+
+
+def _most_serious(survey: Survey, ranked: Sequence[Finding], note: Note, *, has_schema: bool) -> tuple[Finding, ...]:
+    """Return the first findings with advice that can be followed, and note the strongest inputs."""
+    findings = tuple(ranked[:MAX_FINDINGS])
     note_strongest(survey, note, "remove it from schema.json" if has_schema else "leave it out with --without")
     return tuple(map(_for_schema, findings)) if has_schema else findings
 

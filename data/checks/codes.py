@@ -6,7 +6,6 @@ The check warns of such numbers, and advises `--gap-code`, with which `fedbus da
 
 from __future__ import annotations
 
-import re
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from typing import NamedTuple
@@ -14,18 +13,18 @@ from typing import NamedTuple
 import numpy as np
 
 from fedbus.data.checks.advice import MAX_NAMED, finding, repeated
+from fedbus.data.checks.far_codes import far_codes, is_usual_code, may_be_code
 from fedbus.data.checks.survey import (
     Column,
     Indices,
     Numbers,
     Survey,
 )
-from fedbus.data.findings import Finding
+from fedbus.data.findings import CODES, Finding
+from fedbus.data.tables.schema import NumberColumn, QuantityLabel
 from fedbus.data.tables.table import as_text
-from fedbus.data.wording import listed
+from fedbus.data.wording import count_of, listed
 
-_USUAL_CODE = re.compile(r"-?(9{2,}[6-9]?|9[78]|8{2,}|7{2,})(\.9+)?")
-"""Numbers that questionnaires use as codes, such as 97, 98, 99, 777, 888 and -999.9."""
 _MAX_ADJACENT_CODES = 3
 """Most codes at one end of a column, such as 97 for "refused", 98 for "unknown" and 99 for "no answer"."""
 _MIN_ROWS_PER_CODE = 3
@@ -76,18 +75,12 @@ def find_codes(survey: Survey) -> Iterator[Finding]:
     Limits: it misses codes within or near the range, such as 9 on a scale to 7. It is wrong about a real 0 or a real
     cap that lies far from all other values.
     """
-    numeric = [column for column in survey.inputs if column.content.kind == "number"]
-    columns = [column for column in numeric if not column.is_date]
+    columns = _numeric_inputs(survey)
     if survey.is_quantity and survey.origin:
         # Only examples from a table have an `origin`. Their numeric label can contain codes too, so it is wrapped like
         # an input: with its name, its parsed cells, its values, and no reason for being left out.
         columns.append(Column(survey, survey.label, survey.origin.contents[survey.label], survey.labels, left_out=""))
-    # The first pass judges each column alone. The second is more lenient about the codes that the first has found.
-    clear_codes = [code for column in columns for code in _codes_in(column, confirmed=set())]
-    if not clear_codes:
-        return
-    confirmed = {code.value for code in clear_codes}
-    codes = [code for column in columns for code in _codes_in(column, confirmed)]
+    clear_codes, codes = _frequent_codes(columns)
     if not codes:
         return
     options = repeated("--gap-code", _option_values(codes, columns, survey.label))
@@ -97,7 +90,68 @@ def find_codes(survey: Survey) -> Iterator[Finding]:
     # Codes among the inputs weaken a model, but only codes in the label falsify its score.
     is_in_label = any(code.column.name == survey.label for code in codes)
     evidence = _evidence(codes, clear_codes)
-    yield finding("codes", evidence, "if that means a missing value, add", *options, doubtful=is_in_label)
+    yield finding(CODES, evidence, "if that means a missing value, add", *options, doubtful=is_in_label)
+
+
+def find_codes_by_column(survey: Survey) -> Iterator[Finding]:
+    """Yield a warning for each column of a site's table with codes that its schema does not declare.
+
+    Besides the frequent codes of `find_codes`, it reports those of `far_codes`, even in a single row.
+    """
+    assert survey.schema is not None
+    described = {column.name: column for column in (*survey.schema.columns, survey.schema.label)}
+    columns = _numeric_inputs(survey)
+    # The examples have a quantity only in rounded form, so its cells are read like those of an input.
+    label = survey.column(survey.schema.label.name)
+    if label and label.content.kind == "number":
+        columns.append(label)
+    _, frequent_codes = _frequent_codes(columns)
+    for column in columns:
+        name = column.name.rpartition("[")[0] if column.is_in_array else column.name
+        entry = described[name]
+        if not isinstance(entry, NumberColumn | QuantityLabel):
+            # The schema lists the values of categories and classes, so a code among them is no surprise.
+            continue
+        declared = entry.gap_codes if isinstance(entry, NumberColumn) else ()
+        codes = {code.value for code in frequent_codes if code.column is column}
+        codes |= {*_far_codes_in(column, declared, (entry.low, entry.high))}
+        if undeclared := sorted(codes.difference(declared)):
+            yield _code_in_schema(entry, column, undeclared)
+
+
+def _far_codes_in(column: Column, declared: Sequence[float], usual: tuple[float, float]) -> list[float]:
+    """Return the `far_codes` in all rows of a column. Its sample would miss a rare one."""
+    numbers = column.values[np.isfinite(column.values) & ~np.isin(column.values, declared)]
+    # Counting the values of a long column is slow, and its two ends rule out most columns.
+    if not len(numbers) or not (may_be_code(float(numbers.max())) or may_be_code(float(numbers.min()))):
+        return []
+    return far_codes(*np.unique(numbers, return_counts=True), usual)
+
+
+def _code_in_schema(entry: NumberColumn | QuantityLabel, column: Column, codes: Sequence[float]) -> Finding:
+    rows = int(np.count_nonzero(np.isin(column.values, codes)))
+    texts = [*map(_text, codes)]
+    evidence = f"{column.name} is {' or '.join(texts)} in {count_of(rows, 'row')}, far from its other values"
+    is_label = isinstance(entry, QuantityLabel)
+    if is_label:
+        way = "empty these cells"
+    else:
+        way = f'ask the coordinator to add "gap_codes": [{", ".join(texts)}] to this column in schema.json'
+    found = finding(CODES, evidence, f"if that means a missing value, {way}", doubtful=is_label)
+    return found.model_copy(update={"column": entry.name})
+
+
+def _numeric_inputs(survey: Survey) -> list[Column]:
+    return [column for column in survey.inputs if column.content.kind == "number" and not column.is_date]
+
+
+def _frequent_codes(columns: Sequence[Column]) -> tuple[list[_Code], list[_Code]]:
+    """Return the codes that each column shows by itself, and all codes after a second, more lenient look for those."""
+    clear_codes = [code for column in columns for code in _codes_in(column, confirmed=set())]
+    if not clear_codes:
+        return [], []
+    confirmed = {code.value for code in clear_codes}
+    return clear_codes, [code for column in columns for code in _codes_in(column, confirmed)]
 
 
 def _evidence(codes: Sequence[_Code], clear_codes: Sequence[_Code]) -> str:
@@ -201,7 +255,7 @@ class _End:
             return self._is_impossible_zero()
         if self.is_low and self.suspects[-1] < 0 <= self.rest[0]:
             return self._are_negative_codes()
-        if self.is_confirmed or all(_USUAL_CODE.fullmatch(_text(value)) for value in self.suspects):
+        if self.is_confirmed or all(map(is_usual_code, self.suspects)):
             return self._are_usual_codes()
         return self._is_distant_code()
 

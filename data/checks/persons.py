@@ -60,8 +60,25 @@ _ALIKE_IN_SESSIONS = 0.85
 """Typical distance that is enough for blocks of equal length, which hardly arise by chance."""
 _MAX_COUNT_VARIATION = 0.8
 """Largest coefficient of variation of the examples per person. A measurement has frequent values and rare extremes."""
-_PERSON_NAME = re.compile(r"(volunteer|respondent|donor|subj|pat|pid|uid|mrn)( ?(id|no|nr))?")
-"""Column names that count here besides those of `PERSON_COLUMN`."""
+_PERSON_NAME = re.compile(r"volunteer|respondent|donor|subj|pat|(pid|uid|mrn)( ?(id|no|nr))?")
+"""Column names that count here besides those of `PERSON_COLUMN`. They are too ambiguous to withhold a column."""
+_PERSON = (
+    r"(patient(en)?|pat|pt|paciente|paziente|u?subj(ect)?|participant|person|proband|individual|volunteer|respondent|"
+    r"donor|case|child|animal|mouse)"
+)
+_NUMBER = r"(id|ident(ifier)?|no|nr|num|nbr|number|nummer|numero|key|code)"
+_PERSON_NUMBER = re.compile(rf"(\w+ )*{_PERSON} ?{_NUMBER}|(id|numero) (d[eu] )?{_PERSON}|medical record {_NUMBER}")
+"""Names such as `patient_num`, `USUBJID` and `id_paciente`, but not `num_patient`, which may be a count."""
+
+
+def has_person_number_name(name: str) -> bool:
+    """Return whether a column is called like the number of a person."""
+    return _PERSON_NUMBER.fullmatch(words_of(name)) is not None
+
+
+def has_person_name(name: str) -> bool:
+    """Return whether a column is called like a person, or like the number of one."""
+    return bool(PERSON_COLUMN.fullmatch(name) or _PERSON_NAME.fullmatch(words_of(name)) or has_person_number_name(name))
 
 
 def find_shared_users(survey: Survey) -> Iterator[Finding]:
@@ -121,7 +138,7 @@ def person_column(survey: Survey) -> Column | None:
         # `tally` has the distinct values in the sample, and the size of each one's group of examples.
         counts = column.tally.counts
         evenness = -counts.std() / counts.mean()
-        return _has_person_name(column), explained, column.content.kind == "words", evenness
+        return has_person_name(column.name), explained, column.content.kind == "words", evenness
 
     candidates = [column for column in survey.columns if _names_persons(survey, column)]
     return max(candidates, key=rank, default=None)
@@ -131,7 +148,7 @@ def _names_persons(survey: Survey, column: Column) -> bool:
     """Return whether a column may name persons. Its name is tried first, then its groups' labels, then their inputs."""
     if not _has_recurring_names(survey, column):
         return False
-    if _has_person_name(column):
+    if has_person_name(column.name):
         return True
     counts = column.tally.counts
     if column.distinct < MIN_GROUPS or counts.max() > MAX_GROUP_SHARE * counts.sum():
@@ -160,10 +177,6 @@ def _has_recurring_names(survey: Survey, column: Column) -> bool:
         return False
     # Unlike `tally`, `content` covers all rows. `filled` is the number of cells that are not empty.
     return column.content.distinct <= _MAX_DISTINCT_SHARE * column.content.filled
-
-
-def _has_person_name(column: Column) -> bool:
-    return bool(PERSON_COLUMN.fullmatch(column.name) or _PERSON_NAME.fullmatch(words_of(column.name)))
 
 
 def _groups_share_label(survey: Survey, column: Column, explained: float, distances: Numbers) -> bool:

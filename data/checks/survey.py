@@ -362,6 +362,13 @@ class Survey:
                 columns.append(Column(self, place.name, contents[place.column], values, reasons[place.column]))
         return columns
 
+    def column(self, name: str) -> Column | None:
+        """Return any column of the source's table, such as the label, or None if a part lacks it."""
+        values = self._values(_Place(name))
+        if self.origin is None or not len(values):
+            return None
+        return Column(self, name, self.origin.contents[name], values, left_out="")
+
     def _reasons_to_leave_out(self, origin: Origin) -> dict[str, str]:
         """Return `Column.left_out` for each column that has no special role.
 

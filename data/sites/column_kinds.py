@@ -16,6 +16,7 @@ import re
 import numpy as np
 from numpy.typing import NDArray
 
+from fedbus.data.checks.persons import has_person_number_name
 from fedbus.data.preparing.table_use import TEXT_COLUMN
 from fedbus.data.tables.content import Content, Contents
 from fedbus.data.tables.table import Cells
@@ -55,7 +56,7 @@ def has_id_name(name: str) -> bool:
 
 def has_ids(name: str, content: Content) -> bool:
     """Return whether the name or the values of a column show that it has ids."""
-    if PERSON_COLUMN.fullmatch(name) or _PERSONAL_NAME.fullmatch(name):
+    if PERSON_COLUMN.fullmatch(name) or _PERSONAL_NAME.fullmatch(name) or has_person_number_name(name):
         # The name suggests persons. With sentences in its cells, the column counts as free text instead.
         return not is_free_text(name, content)
     if is_id(name, content) or may_be_id(name, content) or is_row_number(content):

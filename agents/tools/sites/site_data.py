@@ -26,13 +26,14 @@ from fedbus.agents.tools.sites.split_history import keep_split, read_split
 from fedbus.bus.process.files import write_atomically
 from fedbus.bus.process.server_features import with_server_note
 from fedbus.bus.process.systems import shell_line
-from fedbus.data.checks.check import check_examples
+from fedbus.data.checks.check import check_examples, check_site_table
 from fedbus.data.examples import Examples
 from fedbus.data.findings import Finding
 from fedbus.data.preparing.options import HELD_OUT_SHARE, SourceOptions
 from fedbus.data.sites.known_sides import on_known_sides
 from fedbus.data.sites.source import SiteSource
 from fedbus.data.sites.split import Rows, halves_by_content
+from fedbus.data.tables.content import Contents
 from fedbus.data.wording import Note
 
 log = logging.getLogger(__name__)
@@ -130,12 +131,16 @@ def checked_findings(
     if isinstance(source.data, Examples):
         # These data come from ``fedbus data prepare``, which has checked them already.
         return source.findings
-    # Photos come as a list of files. Other sources are a table, or a mapping of running texts.
-    are_files = isinstance(source.data, list)
     # If the run's schema has chosen the columns, the advice must refer to that schema, and not to options.
     has_schema = run.dataset.table is not None
-    # The checks take the options of ``fedbus data prepare``. A site uses the defaults, and fills missing cells.
-    found = check_examples(parts, SourceOptions(gaps="fill"), are_files=are_files, has_schema=has_schema, note=note)
+    if has_schema:
+        contents = source.contents
+        if source.whole_table is not None:
+            contents = Contents(source.whole_table, contents.notation)
+        found = check_site_table(parts, contents, note)
+    else:
+        # Photos come as a list of files.
+        found = check_examples(parts, SourceOptions(gaps="fill"), are_files=isinstance(source.data, list), note=note)
     return tuple(_for_site(finding, setup, has_schema=has_schema) for finding in found)
 
 
