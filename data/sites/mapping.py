@@ -112,7 +112,7 @@ def check_values(source: SiteSource, rules: Sequence[str]) -> None:
 
 def new_names(names: Iterable[str], rules: Sequence[str]) -> tuple[str, ...]:
     """Return the names that some of the site's own columns have after the rules."""
-    renamed = dict(map(_old_and_new, rules))
+    renamed = dict(map(old_and_new, rules))
     return tuple(renamed.get(name, name) for name in names)
 
 
@@ -131,7 +131,8 @@ def value_changes(source: SiteSource, rules: Sequence[str]) -> list[str]:
     return [f"{old!r} by {new!r} in {column}" for column, values in columns.items() for old, new in values.items()]
 
 
-def _old_and_new(rule: str) -> tuple[str, str]:
+def old_and_new(rule: str) -> tuple[str, str]:
+    """Return the two sides of a rule. Raise PreparationError if it has none."""
     if (parts := _RULE.fullmatch(rule)) is None:
         raise PreparationError(f"cannot read --map {rule!r}", hint=_FORMS)
     return plain(parts["old"]), plain(parts["new"])
@@ -152,7 +153,7 @@ def _read_rules(source: SiteSource, rules: Sequence[str]) -> _Map:
     # `whole_table` also has the columns that --without removed, so that a rule for one gets a precise error below.
     # The identity check is true if the data are a table, and false for photos.
     table = source.whole_table if source.whole_table and usable is source.data else usable
-    pairs = [_old_and_new(rule) for rule in rules]
+    pairs = [old_and_new(rule) for rule in rules]
     changes = _Map()
     for old, new in pairs:
         if old in table.columns:

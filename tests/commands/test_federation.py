@@ -274,7 +274,7 @@ async def test_an_error_stays_at_its_site_and_the_run_waits_for_the_repair(shell
     assert b"Zebulon" not in b"".join(messages_in(traffic))
     await (await shell.start("watch", "heart")).says("its code raised an error; its own log says what to correct")
     (folder / "break-bern").unlink()
-    await federation.join("bern", *CODE)
+    await federation.join("bern", *CODE, "--forget", "run")
     events = await federation.until("heart")
     assert [it.problem for it in only(UserJoined, events) if it.user == "bern"] == [None, "code_failed", None]
     assert (events[-1].status, only(ModelEvaluated, events)[-1].users) == ("completed", ("bern",))

@@ -48,8 +48,8 @@ async def test_two_studies_use_up_a_budget_that_a_restart_does_not_forget(shell:
 
     await bern.stop()
     patients(0, 900)[1:].to_csv(shell.folder / "bern.csv", index=False)
-    bern = await federation.join("bern", "--allow", "ward")
-    assert "had --helper lyon at its last start" in bern.said
+    bern = await federation.join("bern", "--allow", "ward", "--forget", "helper:lyon")
+    assert "now runs without --helper lyon:" in bern.said
     assert "@summary: waits for your decision" in bern.said
     await federation.start("rest", "--like", "schema.json", "--model", "linear")
     events = await federation.until("rest")

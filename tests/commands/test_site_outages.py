@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import json
 import re
 import shutil
 import sys
@@ -13,15 +14,17 @@ from urllib.parse import urlsplit
 
 import pytest
 
-from fedbus.agents.core.schemas.events import ModelPublished, UpdateRejected, UserEvaluated, UserJoined
+from fedbus.agents.core.schemas.events import ModelPublished, UpdateRejected, UpdateSubmitted, UserEvaluated, UserJoined
 from tests.commands.conftest import Shell
-from tests.commands.federation import STUDY, Federation, only
+from tests.commands.federation import STUDY, Federation, only, patients
 from tests.conftest import wait_for
 
 CODE = ("--code", "study.py")
 ANSWERS = (("404 Not Found", "text/plain", "404 page not found\n"), ("200 OK", "text/html", "<html>Back soon</html>"))
 """What proxies answer while the server behind them is away. ``test_gateway_connection.py`` has further answers."""
 PATHS = ("/site/runs", "/site/joined", "/site/evaluations", "/runs/", "/objects/", "/ws")
+ON_SMALL_DISK = ("unshare", "-Urm", "sh", "-c", 'mount -t tmpfs -o size=48m none disk && cd disk && exec "$@"', "-")
+"""Runs a program on a disk of its own, in a private mount namespace."""
 
 
 class Proxy:
@@ -167,11 +170,9 @@ async def test_a_site_logs_each_rejected_update_with_the_reason(shell: Shell) ->
 async def test_a_run_names_a_full_disk_and_goes_on_when_it_has_space_again(shell: Shell) -> None:
     folder = shell.folder
     (folder / "disk").mkdir()
-    # The coordinator gets a small disk of its own, in a private mount namespace.
-    on_small_disk = ("unshare", "-Urm", "sh", "-c", 'mount -t tmpfs -o size=48m none disk && cd disk && exec "$@"', "-")
-    if not shutil.which("unshare") or await (await shell.start_program(*on_small_disk, "true")).ended() != 0:
+    if not shutil.which("unshare") or await (await shell.start_program(*ON_SMALL_DISK, "true")).ended() != 0:
         pytest.skip("this machine does not allow a tmpfs in a private mount namespace")
-    up = await shell.start_program(*on_small_disk, sys.executable, "-m", "fedbus", "up", "--port=0", "--nats-port=0")
+    up = await shell.start_program(*ON_SMALL_DISK, sys.executable, "-m", "fedbus", "up", "--port=0", "--nats-port=0")
     disk = Path(f"/proc/{up.process.pid}/cwd")
     (folder / ".fedbus").symlink_to(disk / ".fedbus")
     federation = await Federation.around(shell, up, "bern")
@@ -197,3 +198,43 @@ async def test_a_run_names_a_full_disk_and_goes_on_when_it_has_space_again(shell
         assert (await http.get("/readyz")).status_code == 200
     assert [each.updates for each in only(ModelPublished, events)] == [1, 1, 1]
     await bern.says("heart: the model of round 3 is in")
+
+
+@pytest.mark.chaos
+@pytest.mark.timeout(300)
+async def test_a_site_waits_while_its_disk_is_full_and_finishes_the_study_that_it_pays_for(shell: Shell) -> None:
+    federation = await Federation.of(shell, "bern", "lyon")
+    (shell.folder / "disk").mkdir()
+    if not shutil.which("unshare") or await (await shell.start_program(*ON_SMALL_DISK, "true")).ended() != 0:
+        pytest.skip("this machine does not allow a tmpfs in a private mount namespace")
+    for seed, name in enumerate(federation.tokens):
+        patients(seed, 900).to_csv(shell.folder / f"{name}.csv", index=False)
+    options = ("--token", federation.tokens["bern"], "--data", str(shell.folder / "bern.csv"), "--epsilon", "8")
+    bern = await shell.start_program(
+        *ON_SMALL_DISK, sys.executable, "-m", "fedbus", "site", "join", federation.url, *options
+    )
+    await asyncio.gather(bern.says("is connected"), federation.join("lyon", "--ask"))
+    disk = Path(f"/proc/{bern.process.pid}/cwd")
+    await shell.run("site", "approve", "@summary", "-o", "lyon")
+    await federation.sites["lyon"].says("sent the summary")
+    await shell.run("site", "schema", "--label", "ill", "--classes", "0,1")
+
+    # The study waits for lyon's approval, after bern has paid for its first answer.
+    await federation.start("heart", "--like", "schema.json", "--model", "additive")
+    await federation.until("heart", UpdateSubmitted, user="bern")
+    with pytest.raises(OSError, match="No space left"):
+        (disk / "filler").write_bytes(bytes(48 << 20))
+    await federation.sites["lyon"].says("heart: waits for your decision")
+    await shell.run("site", "approve", "heart", "-o", "lyon")
+    await bern.says("is full; the site sends nothing, and goes on when there is space")
+    (disk / "filler").unlink()
+
+    events = await federation.until("heart")
+    await bern.says("heart: the model of round")
+    assert events[-1].status == "completed"
+    assert {each.updates for each in only(ModelPublished, events)} == {2}
+    assert not any(each.problem for each in only(UserJoined, events) if each.user == "bern")
+    assert (bern.said.count("is full"), bern.said.count("Traceback"), bern.said.count("no gateway")) == (1, 0, 0)
+    entries = [json.loads(line) for line in (disk / "sent.jsonl").read_text().splitlines()]
+    recorded = {entry["message"].get("sha256") for entry in entries}
+    assert {each.update.sha256 for each in only(UpdateSubmitted, events) if each.user == "bern"} <= recorded

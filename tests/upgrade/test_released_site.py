@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import json
 import re
 import signal
 
@@ -141,3 +142,28 @@ async def test_a_released_site_trains_a_head_for_texts_and_sends_no_class_sums(
     assert [each.updates for each in only(ModelPublished, events)] == [1]
     assert [each.problem for each in only(UserJoined, events) if each.user == "bern"] == ["outdated"]
     assert "Traceback" not in bern.said
+
+
+@pytest.mark.parametrize("commit", ["09d6d0dc", "9026a199"])
+@pytest.mark.in_ci("9026a199")
+async def test_the_folder_of_a_released_site_keeps_its_protections_and_approvals(
+    shell: Shell, built_once: BuiltOnce, commit: str
+) -> None:
+    federation = await Federation.of(shell, "bern")
+    options = ("--without", "ward", "--min-count", "15", "--keep-scores")
+    bern = await join(federation, released(commit, built_once), "bern", *options)
+    await shell.run("site", "schema", "--label", "ill")
+    # The first release knows no fits, and a network takes long to build.
+    model = ("--rounds", "1") if commit == "09d6d0dc" else ("--model", "additive")
+    await shell.run("run", "start", "--name", "heart", "--sites", "all", "--like", "schema.json", *model)
+    await federation.until("heart", UserEvaluated)
+    await bern.stop()
+    requests = [*(shell.folder / "bern").glob(".studies/heart.request.json")]
+    digests = [json.loads(path.read_bytes())["digest"] for path in requests]
+
+    bern = await federation.join("bern")
+    await bern.says("heart: joined")
+    for option in ("--without ward", "--min-count 15", "--keep-scores"):
+        assert f"{option} still holds" in bern.said
+    assert [json.loads(path.read_bytes())["digest"] for path in requests] == digests
+    assert "ward" not in json.dumps(federation.sent("bern"))

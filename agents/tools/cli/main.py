@@ -5,6 +5,7 @@ Commands are listed by their import paths, so that only the module of the one th
 
 from __future__ import annotations
 
+import errno
 import os
 import sys
 from typing import Annotated
@@ -210,14 +211,11 @@ def main() -> None:
         _print_error(invalid)
         sys.exit(1)
     except OSError as error:
-        if error.filename is None:
+        if error.filename is None and error.errno not in (errno.ENOSPC, errno.EDQUOT):
             # This is not a mistyped path. Finding the cause takes the whole traceback.
             raise
-        _print_error(
-            FileProblemError(
-                f"{error.filename}: {error.strerror}", hint="check the path, its permissions and the free disk space"
-            )
-        )
+        message = f"{error.filename or 'cannot write'}: {error.strerror}"
+        _print_error(FileProblemError(message, hint="check the path, its permissions and the free disk space"))
         sys.exit(1)
 
 

@@ -77,17 +77,27 @@ def join(
     ] = None,
     run: Annotated[str | None, typer.Option("--run", help="Take part only in this run, and end after it.")] = None,
     min_count: Annotated[
-        int,
+        int | None,
         typer.Option(
             "--min-count",
             min=1,
-            help="Fewest examples behind a sum, or a value or class in training. Scores need twice as many.",
+            help="Fewest examples behind a sum, or a value or class in training. Scores need twice as many. "
+            f"Default: {MIN_COUNT}.",
         ),
-    ] = MIN_COUNT,
+    ] = None,
     keep_scores: Annotated[bool, typer.Option("--keep-scores", help="Send no scores, and only print them.")] = False,
     helpers: Annotated[
         list[str] | None,
         typer.Option("--helper", metavar="NAME:KEY", help="Take part only in runs that this helper masks."),
+    ] = None,
+    forget: Annotated[
+        list[str] | None,
+        typer.Option(
+            "--forget",
+            metavar="OPTION",
+            help="End a protection that the site's folder remembers from earlier starts, such as without:COLUMN, "
+            "helper:NAME or keep-scores.",
+        ),
     ] = None,
     out: Annotated[
         Path, typer.Option("--out", "-o", file_okay=False, help="Folder for models and sent.jsonl.")
@@ -98,29 +108,41 @@ def join(
     from fedbus.agents.runtime.own_code.source import FLOWER
     from fedbus.agents.tools.cli import site_start
     from fedbus.agents.tools.sites.learner import SiteSetup
+    from fedbus.agents.tools.sites.protections import Protections
+    from fedbus.bus.schemas.subjects import valid_token
 
     if python and not code:
         raise typer.BadParameter("--python is the interpreter of --code")
     if node_config and not (code or "").startswith(FLOWER):
         raise typer.BadParameter("--node-config is for --code flower:FOLDER")
     address = None if show else site_start.checked_address(gateway, token.strip())
-    policy = site_start.policy_with(helpers)
+    site_start.print_logs()
+    given = Protections.of_options(
+        without=without or (),
+        mapping=mapping or (),
+        keeps_scores=keep_scores,
+        min_count=min_count,
+        run=run and valid_token(run),
+        has_code=bool(code),
+        policy=site_start.policy_with(helpers),
+    )
+    protections = site_start.with_remembered(given, out, data, forget or ())
     budget = site_start.budget_of(out, epsilon, share_noise)
     if budget and code:
         raise typer.BadParameter("noise cannot protect what --code sends, and this site has a privacy budget")
     # With shared noise, this site's part is too small to protect its rows. So masks must hide all but the total.
-    if share_noise > 1 and not (budget and policy.pins):
+    if share_noise > 1 and not (budget and protections.policy.pins):
         raise typer.BadParameter("--share-noise needs --epsilon, and --helper NAME:KEY with a helper whom you trust")
     setup = SiteSetup(
         data,
         held_out,
-        without=tuple(without or ()),
+        without=protections.values("without"),
         code=code,
         python=python,
-        min_count=min_count,
-        keeps_scores=keep_scores,
+        min_count=protections.min_count,
+        keeps_scores=protections.keeps_scores,
         node_config=site_start.read_node_config(node_config or ()),
         allowed=tuple(allow or ()),
         budget=budget,
     )
-    site_start.run_site(setup, address, out, mapping=mapping or (), ask=ask, policy=policy, run=run)
+    site_start.run_site(setup, address, out, protections, ask)

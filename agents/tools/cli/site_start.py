@@ -23,41 +23,48 @@ from fedbus.agents.runtime.network import keeps_secrets
 from fedbus.agents.tools.cli.console import errors
 from fedbus.agents.tools.sites.budget import Budget, Ledger
 from fedbus.agents.tools.sites.data_watch import DataWatch
+from fedbus.agents.tools.sites.earlier_protections import earlier_protections
+from fedbus.agents.tools.sites.full_disk import DiskFullError, wait_for_space
 from fedbus.agents.tools.sites.learner import SiteSetup
 from fedbus.agents.tools.sites.opening import first_summary, open_learner
+from fedbus.agents.tools.sites.protections import Protections
 from fedbus.agents.tools.sites.service import serve_site
 from fedbus.bus.manual import with_local_pages
+from fedbus.bus.process.disks import lacks_space
 from fedbus.bus.process.logs import escaped
 from fedbus.bus.process.tasks import EXIT_TIMEOUT_S, run_until, set_by_signals
-from fedbus.bus.schemas.subjects import valid_token
 from fedbus.bus.schemas.tokens import id_of
 
 
-def run_site(
-    setup: SiteSetup,
-    address: Address | None,
-    out: Path,
-    *,
-    mapping: Sequence[str],
-    ask: bool | None,
-    policy: ClientPolicy,
-    run: str | None,
-) -> None:
+def run_site(setup: SiteSetup, address: Address | None, out: Path, protections: Protections, ask: bool | None) -> None:
     """Run the site until a signal stops it. Without an address, only print what it would send."""
-    _print_logs()
     # Tests can make the site crash at named points. This rejects a misspelt name.
     check_crash_points()
-    if mapping:
-        setup = _with_mapping(setup, tuple(mapping))
+    if mapping := protections.values("map"):
+        setup = _with_mapping(setup, mapping)
     if address is None:
         # This is ``--show``, which does not connect.
         typer.echo(first_summary(setup) or "Your own code reads the data, so the site sends no summary of them.")
         errors.print(_what_runs_send(setup), soft_wrap=True)
         return
-    only_run = valid_token(run) if run else run
-    watch = DataWatch(setup, out, first_summary)
-    site = serve_site(address, setup, out, open_learner, data=watch, asks=ask, policy=policy, only_run=only_run)
-    asyncio.run(_until_signal(site))
+    while True:
+        try:
+            watch = DataWatch(setup, out, first_summary)
+            site = serve_site(address, setup, out, open_learner, data=watch, protections=protections, asks=ask)
+            asyncio.run(_until_signal(site))
+            return
+        except Exception as error:
+            if not (isinstance(error, DiskFullError) or lacks_space(error)):
+                raise
+        is_stopped = asyncio.run(_until_signal(wait_for_space(out)))
+        if is_stopped:
+            return
+
+
+def with_remembered(given: Protections, folder: Path, data: Path, forget: Sequence[str]) -> Protections:
+    """Return the protections of this start: those of its options, and those that the site's folder remembers."""
+    remembered = Protections.of_site(folder) or earlier_protections(folder, data, given)
+    return given.added_to(remembered, forget)
 
 
 def policy_with(helpers: list[str] | None) -> ClientPolicy:
@@ -143,14 +150,17 @@ class _Lines(logging.Formatter):
         return "\n".join(map(escaped, text.splitlines()))
 
 
-def _print_logs() -> None:
+def print_logs() -> None:
+    """Send the site's log to the terminal."""
     handler = logging.StreamHandler()
     handler.setFormatter(_Lines("%(asctime)s  %(message)s", "%H:%M:%S"))
     logging.basicConfig(level=logging.WARNING, handlers=[handler], force=True)
     logging.getLogger("fedbus.agents.tools.sites").setLevel(logging.INFO)
 
 
-async def _until_signal(work: Coroutine[Any, Any, None]) -> None:
+async def _until_signal(work: Coroutine[Any, Any, None]) -> bool:
+    """Do the work, and return whether a signal has stopped it."""
     stop = asyncio.Event()
     with set_by_signals(stop, gone_s=EXIT_TIMEOUT_S):
         await run_until(stop, work)
+    return stop.is_set()

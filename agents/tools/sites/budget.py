@@ -11,11 +11,11 @@ sum.
 
 from __future__ import annotations
 
+import contextlib
 import math
 import os
 import threading
 from pathlib import Path
-from typing import Self
 
 from pydantic import BaseModel, Field, ValidationError
 
@@ -24,8 +24,10 @@ from fedbus.agents.core.privacy.row_budget import best_guess, cost_of, epsilon_a
 from fedbus.agents.core.schemas.fits import MAX_ROW_EPSILON, MIN_ROW_EPSILON
 from fedbus.agents.core.schemas.real_users import SiteBudget
 from fedbus.agents.runtime.errors import WrongUsageError
+from fedbus.agents.tools.sites.audit import last_note
+from fedbus.agents.tools.sites.study_book import STUDIES, SUMMARY, Request, StudyBook
 from fedbus.bus.process.files import write_atomically
-from fedbus.bus.process.systems import create_private_folder
+from fedbus.bus.process.systems import create_private_folder, when_free
 
 BUDGET = ".budget"
 """The subfolder of a site's folder with the ledger, and with the noisy summaries that are paid for."""
@@ -64,17 +66,35 @@ class Ledger(BaseModel):
     epsilon: float = Field(ge=MIN_ROW_EPSILON, le=MAX_ROW_EPSILON)
     accounts: dict[str, Account]
 
-    @classmethod
-    def of_site(cls, folder: Path) -> Self | None:
-        """Return the ledger in a site's folder, if it has one. Raise WrongUsageError if that is damaged."""
+    @staticmethod
+    def of_site(folder: Path) -> Ledger | None:
+        """Return the ledger in a site's folder, or None if the site has never had a budget.
+
+        Raises:
+            WrongUsageError: the ledger is lost, damaged, or older than its copy.
+        """
+        # The copy is read first, because a running site may pay between the two readings.
+        copy = _read_ledger(_copy_file(folder))
         path = _ledger_file(folder)
-        try:
-            return cls.model_validate_json(path.read_bytes())
-        except FileNotFoundError:
+        ledger = _read_ledger(path)
+        if ledger is not None and (copy is None or ledger._has_payments_of(copy)):
+            return ledger
+        if ledger is None and not _had_budget(folder):
             return None
-        except (ValidationError, OSError):
-            hint = "restore its newest version; without it, the site cannot know how much it has revealed"
-            raise WrongUsageError(f"cannot read the privacy budget in {path.absolute()}", hint=hint) from None
+        if ledger is not None:
+            problem = f"the privacy budget in {path.absolute()} lacks answers that the site has paid for"
+        else:
+            problem = f"cannot read the privacy budget in {path.absolute()}"
+        newest = f"it from {_copy_file(folder).absolute()}" if copy else "its newest version"
+        hint = f"restore {newest}; without it, the site cannot know how much it has revealed, and sends nothing"
+        raise WrongUsageError(problem, hint=hint)
+
+    def _has_payments_of(self, other: Ledger) -> bool:
+        for key, paid in other.accounts.items():
+            account = self.accounts.get(key)
+            if account is None or account.cost < paid.cost or not account.answers >= paid.answers:
+                return False
+        return True
 
     @property
     def cost(self) -> float:
@@ -116,6 +136,27 @@ def _ledger_file(folder: Path) -> Path:
     return folder / BUDGET / "ledger.json"
 
 
+def _copy_file(folder: Path) -> Path:
+    """Return the file that shows whether the ledger was lost or set back. It is outside of the ledger's folder."""
+    return folder / STUDIES / "ledger-copy.json"
+
+
+def _read_ledger(path: Path) -> Ledger | None:
+    """Return the ledger in a file, or None if that is missing or damaged."""
+    with contextlib.suppress(ValidationError, OSError):
+        return Ledger.model_validate_json(when_free(path.read_bytes))
+    return None
+
+
+def _had_budget(folder: Path) -> bool:
+    """Return whether a site has ever started with a budget here. A draft of the summary can come from ``--show``."""
+    if _ledger_file(folder).exists() or _copy_file(folder).exists() or last_note(folder, "budget"):
+        return True
+    # Earlier versions kept no copy, and their audit trail may have been moved away.
+    summary = StudyBook(folder).load(SUMMARY, Request)
+    return summary is not None and any(line.startswith("budget:") for line in summary.lines)
+
+
 class Budget:
     """The budget of a running site. Several threads may use it, but only the process that has locked the folder.
 
@@ -153,9 +194,10 @@ class Budget:
         self._write(self._read())
 
     def _write(self, ledger: Ledger) -> None:
-        path = _ledger_file(self.folder)
-        create_private_folder(path.parent)
-        write_atomically(path, ledger.model_dump_json(indent=1).encode())
+        # The copy comes second, so that a crash never leaves it ahead of the ledger.
+        for path in (_ledger_file(self.folder), _copy_file(self.folder)):
+            create_private_folder(path.parent)
+            write_atomically(path, ledger.model_dump_json(indent=1).encode())
         self.ledger = ledger
 
     def available(self, key: str = "") -> float:

@@ -14,9 +14,7 @@ import asyncio
 import contextlib
 import json
 from collections.abc import Callable, Mapping
-from datetime import UTC, datetime
 from http import HTTPStatus
-from typing import IO
 
 import httpx
 from pydantic import BaseModel
@@ -35,7 +33,9 @@ from fedbus.agents.core.schemas.events import SiteEvaluation, TaskAssigned, User
 from fedbus.agents.core.schemas.real_users import WAITING, SiteRuns, SiteStatus
 from fedbus.agents.runtime.gateway_connection import GatewayConnection, RequestRefusedError, patiently
 from fedbus.agents.tools.sites.consent import PausedError
+from fedbus.agents.tools.sites.full_disk import DiskFullError
 from fedbus.bus.interface import JSON_TYPE
+from fedbus.bus.process.disks import lacks_space
 
 Check = Callable[[], None]
 """Raises PausedError if a message must not leave any more."""
@@ -45,12 +45,12 @@ class SiteGateway(GatewayConnection):
     """The HTTP requests of a site. Those that only read are not logged.
 
     Args:
-        sent: the open log of the site's messages.
+        write_entry: adds an entry to the log of the site's messages.
     """
 
-    def __init__(self, http: httpx.AsyncClient, sent: IO[str]) -> None:
+    def __init__(self, http: httpx.AsyncClient, write_entry: Callable[[Mapping[str, object]], None]) -> None:
         super().__init__(http)
-        self._sent = sent
+        self._write_entry = write_entry
         self._posting = asyncio.Lock()
         self._revision = REVISION
         """The gateway's revision of the protocol. It counts as the site's own until ``site_runs`` has read it."""
@@ -119,13 +119,13 @@ class SiteGateway(GatewayConnection):
         return first_vocabulary().reduce_frame(frame) if self._revision == FIRST_REVISION else frame
 
     def record(self, path: str, message: object, about: Mapping[str, object] | None = None) -> None:
-        """Write a message to the site's log. ``about`` has further fields for its entry."""
-        now = datetime.now(UTC).isoformat(timespec="seconds")
-        entry = {"time": now, "to": path, "message": message}
-        if about:
-            entry.update(about)
-        self._sent.write(json.dumps(entry, ensure_ascii=False) + "\n")
-        self._sent.flush()
+        """Write a message to the site's log, or raise so that it does not leave. ``about`` has further fields."""
+        try:
+            self._write_entry({"to": path, "message": message, **(about or {})})
+        except OSError as error:
+            if lacks_space(error):
+                raise DiskFullError from error
+            raise
 
     async def _deliver(self, path: str, body: bytes, check: Check) -> None:
         """Log a message once, and post it until the gateway answers. Messages leave in the order of the log."""

@@ -11,6 +11,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
+import shutil
 from collections.abc import Sequence
 from dataclasses import replace
 from pathlib import Path
@@ -99,9 +100,16 @@ def export_models(events: EventLog, participant: Participant) -> dict[int, Path]
 
     for number, out in folders.items():
         check_folder(out)
-        parameters = asyncio.run(write(number, out))
-        # The site's own code can add files in its own format.
-        participant.learner.save(parameters, out)
+        is_new = not out.exists()
+        try:
+            parameters = asyncio.run(write(number, out))
+            # The site's own code can add files in its own format.
+            participant.learner.save(parameters, out)
+        except Exception:
+            # The next attempt, as after a full disk, would take a part of an export for somebody's own files.
+            if is_new:
+                shutil.rmtree(out, ignore_errors=True)
+            raise
     if fit_result:
         # A fit also gets report.html, which embeds the run's events.
         recording = asyncio.run(recorded_to_view(_bus_with(events, run, shared), list(events)))

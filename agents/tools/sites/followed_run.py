@@ -50,6 +50,7 @@ from fedbus.agents.tools.sites.consent import DECISION_EVERY_S, Consent, PausedE
 from fedbus.agents.tools.sites.context import SiteContext
 from fedbus.agents.tools.sites.data_watch import DataVersion
 from fedbus.agents.tools.sites.export import export_models
+from fedbus.agents.tools.sites.full_disk import DiskFullError, is_from_full_disk
 from fedbus.agents.tools.sites.learner import SiteProblemError, SiteRun
 from fedbus.agents.tools.sites.opening import check_noise, participant_with
 from fedbus.agents.tools.sites.outdated import outdated_error, unreadable_error
@@ -91,7 +92,7 @@ class _Stage(enum.Enum):
     LEFT = enum.auto()
     """The run has finished, the site has a problem, or the site is stopping."""
     OUTDATED = enum.auto()
-    """The run was paused or rewound, or the gateway has refused it. Its tasks belong to a new object."""
+    """The run was paused, rewound or refused by the gateway, or the disk is full. Its tasks belong to a new object."""
 
 
 class FollowedRun:
@@ -160,10 +161,11 @@ class FollowedRun:
             RunRewoundError: the coordinator has lost events of the run. Follow it with a new object.
             PausedError: the approval has ended, or the data have changed. Follow it with a new object too.
             RequestRefusedError: the gateway has no such run for this site, or refuses the token.
+            DiskFullError: the site has to wait for space.
         """
         try:
             return await self._follow_feed()
-        except (RunRewoundError, PausedError, RequestRefusedError):
+        except (RunRewoundError, PausedError, RequestRefusedError, DiskFullError):
             self._stage = _Stage.OUTDATED
             raise
         finally:
@@ -489,7 +491,13 @@ class FollowedRun:
     # Shared by all steps
 
     def _fail(self, error: Exception) -> None:
-        """Keep the first error as the run's problem, and wake ``_score_models`` so that it ends."""
+        """Keep the first error as the run's problem, and wake ``_score_models`` so that it ends.
+
+        Raises:
+            DiskFullError: the error is no problem of the run. The whole site waits, and then goes on with the run.
+        """
+        if is_from_full_disk(error, self._site.folder):
+            raise DiskFullError from error
         if self.problem is None and self._stage is not _Stage.OUTDATED:
             if not isinstance(error, FedbusError):
                 log.error("%s: unexpected error", self._run, exc_info=error)

@@ -110,10 +110,10 @@ def _agreed_code(setup: SiteSetup, run: SiteRun) -> Source | None:
         raise SiteProblemError(
             "other_code",
             f"the run has {theirs}, and this site has {ours}",
-            hint=hint if wanted else "join without --code, or ask the coordinator to start the run with it",
+            hint=hint if wanted else "join with --forget code, or ask the coordinator to start the run with it",
         )
     if run.started.config.sends_sums and source:
-        raise SiteProblemError("other_code", "a fit would not run this site's code", hint="join without --code")
+        raise SiteProblemError("other_code", "a fit would not run this site's code", hint="join with --forget code")
     return source
 
 

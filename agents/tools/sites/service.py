@@ -13,11 +13,9 @@ import logging
 from collections.abc import Callable, Iterator
 from functools import partial
 from pathlib import Path
-from typing import IO
 
 from fedbus.agents.client.handshake import GatewayRefusedError, TokenRefusedError
 from fedbus.agents.client.objects import ClientObjects, default_cache
-from fedbus.agents.core.privacy.client_rules import ClientPolicy
 from fedbus.agents.core.schemas.real_users import SiteRuns
 from fedbus.agents.runtime.address import Address, GatewayUnreachableError
 from fedbus.agents.runtime.errors import WrongUsageError
@@ -30,13 +28,14 @@ from fedbus.agents.runtime.gateway_connection import (
     http_client,
     patiently,
 )
-from fedbus.agents.tools.sites.audit import SENT_LOG, has_answered, write_note
+from fedbus.agents.tools.sites.audit import SENT_LOG, append_entry, has_answered, last_note, write_note
 from fedbus.agents.tools.sites.budget import Budget, Ledger
 from fedbus.agents.tools.sites.connection import SiteGateway
 from fedbus.agents.tools.sites.context import SiteContext
 from fedbus.agents.tools.sites.data_watch import DataWatch
 from fedbus.agents.tools.sites.followed_run import WORK
 from fedbus.agents.tools.sites.learner import SiteLearner, SiteRun, SiteSetup
+from fedbus.agents.tools.sites.protections import Protections
 from fedbus.agents.tools.sites.run_roster import OnlyRunEnded, RunRoster
 from fedbus.agents.tools.sites.seed_secret import with_secret
 from fedbus.agents.tools.sites.site_client import SiteClient
@@ -59,26 +58,27 @@ async def serve_site(
     open_learner: Callable[[SiteSetup, SiteRun], SiteLearner],
     *,
     data: DataWatch,
+    protections: Protections,
     asks: bool | None = None,
-    policy: ClientPolicy | None = None,
-    only_run: str | None = None,
 ) -> None:
-    """Run a site until it is cancelled, or until ``only_run`` has ended.
+    """Run a site until it is cancelled, or until the only run that it takes part in has ended.
 
     Args:
         setup: the operator's options for the data, including any privacy budget.
         folder: gets the log of all messages, and a folder for each run.
         open_learner: creates the object that trains and evaluates for one run.
         data: tracks which version of the site's files may be used.
+        protections: the options that the folder has to remember. ``setup`` already follows them.
         asks: whether each study needs the operator's approval. By default, as at the last start in this folder.
-        policy: the protection of updates that the site demands from each run.
 
     Raises:
         GatewayRefusedError: the token is wrong or revoked, or the address has no gateway for sites.
-        SiteProblemError: the site cannot take part in ``only_run``, or that run has failed.
+        SiteProblemError: the site cannot take part in its only run, or that run has failed.
+        DiskFullError: the site has to wait for space, and start again. An OSError can mean the same.
     """
     async with contextlib.AsyncExitStack() as stack:
-        sent = stack.enter_context(_locked_log(folder))
+        stack.enter_context(_locked(folder))
+        protections.keep(folder)
         # The book stores in the folder which runs (studies) were requested, and what the site's operator has decided.
         book = StudyBook(folder)
         _choose_asking(book, asks)
@@ -86,7 +86,7 @@ async def serve_site(
         # A secret in the folder keeps the coordinator from computing the random numbers of the site's own code.
         setup = with_secret(setup, folder)
 
-        gateway = SiteGateway(await stack.enter_async_context(http_client(address)), sent)
+        gateway = SiteGateway(await stack.enter_async_context(http_client(address)), partial(append_entry, folder))
         objects = ClientObjects(address, default_cache())
         stack.push_async_callback(objects.close)
         coordinator = without_login(address.url)
@@ -97,18 +97,13 @@ async def serve_site(
             coordinator=coordinator,
             setup=setup,
             folder=folder,
-            policy=policy or ClientPolicy(),
-            only_run=only_run,
+            policy=protections.policy,
+            only_run=protections.only_run,
             gateway=gateway,
             objects=objects,
             open_learner=open_learner,
             data=data,
         )
-        # ``limits`` lists the options that restrict what the site sends, such as ``--without``. The operator may have
-        # forgotten one since the last start.
-        for option in site.book.dropped_limits(site.terms.limits):
-            log.warning("this site had %s at its last start, and now runs without that option", option)
-
         try:
             await _serve(address, site, listed)
         except OnlyRunEnded:
@@ -120,27 +115,29 @@ async def serve_site(
 
 
 @contextlib.contextmanager
-def _locked_log(folder: Path) -> Iterator[IO[str]]:
-    """Open the log of sent messages. Its lock keeps a second process out of the site's folder."""
+def _locked(folder: Path) -> Iterator[None]:
+    """Create the log of sent messages. Its lock keeps a second process out of the site's folder."""
     folder.mkdir(parents=True, exist_ok=True)
     path = folder / SENT_LOG
-    with open(path, "a", encoding="utf-8", newline="\n", opener=open_to_append) as sent, locked_file(path) as is_locked:
+    with open(path, "ab", opener=open_to_append), locked_file(path) as is_locked:
         if not is_locked:
             raise WrongUsageError(f"a site is already running in {folder.absolute()}", hint="stop it, or use --out")
-        yield sent
+        yield
 
 
 def _keep_budget(budget: Budget | None, folder: Path) -> None:
     """Store the privacy budget of ``--epsilon``, note a changed ε in the audit trail, and log how much is left."""
     if budget is None:
         return
-    # The ledger records the budget and what was spent. It is absent until the first start with ``--epsilon``.
-    earlier = Ledger.of_site(folder)
-    if earlier is None and has_answered(folder):
+    is_first = Ledger.of_site(folder) is None
+    if is_first and has_answered(folder):
         log.warning("this site has answered without noise before, and --epsilon cannot take that back")
-    if earlier is None or earlier.epsilon != budget.epsilon:
-        write_note(folder, "budget", by=operator(), lines=[f"ε = {budget.epsilon:g}"])
+    # The note comes second, because one without a ledger means that the ledger is lost.
     budget.keep()
+    lines = [f"ε = {budget.epsilon:g}"]
+    noted = last_note(folder, "budget")
+    if noted is None or noted["lines"] != lines:
+        write_note(folder, "budget", by=operator(), lines=lines)
     for line in budget.ledger.in_words():
         log.info("%s", line)
 

@@ -40,9 +40,8 @@ OPEN = "open"
 M = TypeVar("M", bound=BaseModel)
 Verdict = Literal["approved", "unasked", "undecided", "declined"]
 """``unasked`` means that the site needs no approval and takes part, and ``undecided`` that it waits for one."""
-# These files in ``STUDIES`` store whether approvals are on, the last start's limits, and why the data are not in use.
+# These files in ``STUDIES`` store whether approvals are on, and why the data are not in use.
 _ASKS = "asks"
-_LIMITS = "limits"
 _HELD_BACK = "held-back"
 _COORDINATOR = "coordinator"
 """The file with the address at which a gateway has last admitted the site."""
@@ -153,13 +152,6 @@ class StudyBook:
     def note_reached(self, coordinator: str) -> None:
         """Record that a gateway at this address has admitted the site."""
         self._write(self._files / _COORDINATOR, coordinator)
-
-    def dropped_limits(self, limits: list[str]) -> list[str]:
-        """Record this start's privacy options. Return those of the previous start that it lacks, for a warning."""
-        path = self._files / _LIMITS
-        earlier = path.read_text("utf-8").splitlines() if path.exists() else []
-        self._write(path, "\n".join(limits))
-        return [option for option in earlier if option not in limits]
 
     def command(self, verb: str, name: str) -> str:
         """Return a command about a study, as the operator types it in the present folder."""

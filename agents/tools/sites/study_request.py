@@ -46,18 +46,6 @@ class SiteTerms:
     policy: ClientPolicy
 
     @property
-    def limits(self) -> list[str]:
-        """The options that keep something at the site, and must be repeated at each start.
-
-        The site compares them with those of its previous start, to notice one that the operator has forgotten.
-        """
-        options = [f"--without {name!r}" for name in self.setup.without]
-        options += [f"--helper {name}" for name in self.policy.pins]
-        if self.setup.keeps_scores:
-            options.append("--keep-scores")
-        return options
-
-    @property
     def choices(self) -> dict[str, object]:
         """The options that decide what leaves in a run. An approval does not outlast a change of these.
 

@@ -112,7 +112,7 @@ class SummaryOffer:
             # ``site.terms`` are the site's own conditions, which the operator approves together with the summary.
             request = summary_request(site.terms, version.summary)
             if self._would_pay_again():
-                # A restart that omits an option such as --without changes the summary, and would spend budget again by
+                # A restart that omits an option such as --allow changes the summary, and would spend budget again by
                 # accident. A renewed request needs the operator's approval, even at a site without --ask.
                 request.renewals = 1
             self._consent = Consent(site.book, site.book.enter(request))

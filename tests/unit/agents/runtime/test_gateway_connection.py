@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import hashlib
-import io
 import json
 import logging
 from collections.abc import AsyncIterator, Callable
@@ -39,7 +38,7 @@ def response(status: int, body: bytes, media_type: str = "text/plain") -> httpx.
 
 def site_gateway(respond: Callable[[httpx.Request], httpx.Response]) -> SiteGateway:
     http = httpx.AsyncClient(base_url="http://gateway", transport=httpx.MockTransport(respond))
-    return SiteGateway(http, io.StringIO())
+    return SiteGateway(http, [].append)
 
 
 def event_json(data: Payload) -> dict:

@@ -147,14 +147,6 @@ def test_a_summary_is_drawn_once_and_paid_for_only_when_it_leaves():
     assert not pay_for_summary(first_summary(replace(site, without=("ward",))), site.budget)
 
 
-def test_a_damaged_ledger_stops_the_site():
-    site = site_with(cohort(0))
-    site.budget.keep()
-    (site.budget.folder / ".budget/ledger.json").write_text("")
-    with pytest.raises(FedbusError, match="cannot read the privacy budget"):
-        restarted(site)
-
-
 def test_the_coordinator_names_classes_that_the_noise_hides():
     summaries = {"lyon": first_summary(site_with(cohort(0, "grade", 90), 2))}
     with pytest.raises(FedbusError) as error:

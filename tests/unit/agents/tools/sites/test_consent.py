@@ -1,6 +1,5 @@
 """An approval is for one content, and the site holds each request to it."""
 
-import io
 from dataclasses import replace
 from pathlib import Path
 from unittest.mock import AsyncMock
@@ -119,7 +118,7 @@ async def test_a_refusal_stops_a_repeated_message_and_the_next_frame_of_an_updat
         raise httpx.ConnectError("away")
 
     async with httpx.AsyncClient(transport=httpx.MockTransport(refuse_during_outage), base_url="http://mock") as http:
-        gateway = SiteGateway(http, io.StringIO())
+        gateway = SiteGateway(http, [].append)
         with pytest.raises(PausedError):
             await gateway.send(UserJoined(run="heart", user="lyon", examples=7), consent.check)
     wire = AsyncMock()

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import contextlib
-import io
 import stat
 from dataclasses import replace
 from pathlib import Path
@@ -184,7 +183,7 @@ async def test_a_released_gateway_gets_a_score_that_follows_from_the_sums_it_can
     listed = httpx.ByteStream(b'{"site": "oslo", "runs": []}')
     released = httpx.MockTransport(lambda request: httpx.Response(200, stream=listed))
     async with httpx.AsyncClient(transport=released, base_url="http://127.0.0.1") as http:
-        gateway = SiteGateway(http, io.StringIO())
+        gateway = SiteGateway(http, [].append)
         assert "epsilon" in gateway.readable(message)
         await gateway.site_runs()
     assert "epsilon" not in gateway.readable(message)
