@@ -10,11 +10,12 @@ from datetime import datetime
 from typing import TYPE_CHECKING, Any, NamedTuple, cast
 
 from fedbus.bus.process.installation import PackageMissingError, import_package, install_command
+from fedbus.bus.process.logs import escaped
 
 if TYPE_CHECKING:
     from pandas import DataFrame
 
-_FORMULA_STARTS = ("=", "+", "-", "@", "\t", "\r")
+_FORMULA_STARTS = ("=", "+", "-", "@")
 """First characters of texts that a spreadsheet would read as a formula."""
 
 
@@ -56,7 +57,7 @@ def as_polars(table: ResultTable) -> Any:
 def as_csv(table: ResultTable) -> str:
     """Return the table as CSV with a header. Missing values are empty, and times are UTC in ISO 8601.
 
-    An apostrophe precedes texts that a spreadsheet would read as a formula.
+    An apostrophe precedes texts that a spreadsheet would read as a formula. Control characters become escapes.
     """
     text = io.StringIO(newline="")
     writer = csv.writer(text, lineterminator="\n")
@@ -67,7 +68,10 @@ def as_csv(table: ResultTable) -> str:
 def _csv_cell(cell: Any) -> Any:
     if isinstance(cell, datetime):
         return cell.isoformat()
-    if isinstance(cell, str) and cell.startswith(_FORMULA_STARTS):
+    if not isinstance(cell, str):
+        return cell
+    cell = escaped(cell)
+    if cell.startswith(_FORMULA_STARTS):
         # A number such as "-1.5" also starts like a formula, but is harmless.
         try:
             float(cell)

@@ -31,7 +31,7 @@ from fedbus.agents.tools.sites.protections import Protections
 from fedbus.agents.tools.sites.service import serve_site
 from fedbus.bus.manual import with_local_pages
 from fedbus.bus.process.disks import lacks_space
-from fedbus.bus.process.logs import escaped
+from fedbus.bus.process.logs import escaped, escaped_json
 from fedbus.bus.process.tasks import EXIT_TIMEOUT_S, run_until, set_by_signals
 from fedbus.bus.schemas.tokens import id_of
 
@@ -44,7 +44,10 @@ def run_site(setup: SiteSetup, address: Address | None, out: Path, protections: 
         setup = _with_mapping(setup, mapping)
     if address is None:
         # This is ``--show``, which does not connect.
-        typer.echo(first_summary(setup) or "Your own code reads the data, so the site sends no summary of them.")
+        if summary := first_summary(setup):
+            typer.echo(escaped_json(summary.decode()).encode())
+        else:
+            typer.echo("Your own code reads the data, so the site sends no summary of them.")
         errors.print(_what_runs_send(setup), soft_wrap=True)
         return
     while True:
@@ -147,7 +150,8 @@ class _Lines(logging.Formatter):
 
     def format(self, record: logging.LogRecord) -> str:
         text = with_local_pages(super().format(record))
-        return "\n".join(map(escaped, text.splitlines()))
+        # A traceback has several lines. With the indent, a line break in a cell cannot forge a line of the log.
+        return "\n    ".join(map(escaped, text.split("\n")))
 
 
 def print_logs() -> None:

@@ -18,6 +18,7 @@ from pathlib import Path
 from typing import Any, Literal
 
 from fedbus.agents.runtime.errors import WrongUsageError
+from fedbus.bus.process.logs import escaped_json
 from fedbus.bus.process.systems import open_to_append
 
 SENT_LOG = "sent.jsonl"
@@ -57,7 +58,7 @@ def append_entry(folder: Path, entry: Mapping[str, object]) -> None:
         OSError: the line is not in the log, as on a full disk.
     """
     timed = {"time": datetime.now(UTC).isoformat(timespec="seconds"), **entry}
-    line = (json.dumps(timed, ensure_ascii=False) + "\n").encode(errors="replace")
+    line = (escaped_json(json.dumps(timed, ensure_ascii=False)) + "\n").encode(errors="replace")
     # Without a buffer, a line that has failed cannot reach the log later.
     with open(folder / SENT_LOG, "a+b", buffering=0, opener=open_to_append) as file:
         size = file.seek(0, os.SEEK_END)
