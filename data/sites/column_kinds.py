@@ -1,4 +1,4 @@
-"""Recognise the columns of a site's table that can identify a person: ids and free text.
+"""Recognise the columns of a site's table that need care in its summary: ids, free text, and censored measurements.
 
 A site, such as a hospital, shares a statistical summary of its table. It keeps the values of these columns out of that
 summary, and out of training unless it allows them. The checks here are therefore stricter than those of
@@ -18,7 +18,8 @@ from numpy.typing import NDArray
 
 from fedbus.data.checks.persons import has_person_number_name
 from fedbus.data.preparing.table_use import TEXT_COLUMN
-from fedbus.data.tables.content import Content, Contents
+from fedbus.data.tables.content import Content, Contents, read_as
+from fedbus.data.tables.notation import is_code
 from fedbus.data.tables.table import Cells
 from fedbus.data.tables.useless_columns import MANY_ROWS, PERSON_COLUMN, has_sentences, is_id, is_row_number, may_be_id
 
@@ -34,8 +35,38 @@ _MOSTLY_DISTINCT = 0.9
 _MANY_NEIGHBOURS = 20
 """Pairs of neighbouring values, such as 7 and 8, that show a counter. Measurements with this many pairs would have
 about ten repeated values. Only one such column in 20,000 would have none, and be mistaken for a counter."""
+_BOUND = re.compile(r"(?:[<>]=?|[≤≥])\s*[-+]?[.,]?\d.*")
+_FEWEST_MEASUREMENTS = 5
+"""Fewest distinct numbers beside bounds that are no categories, as 1, 2, 3 and `>3` are."""
+_NUMBERS_PER_WORD = 10
+"""Measurements have more than this many distinct numbers for each other word, such as `n.d.`."""
 ANY_WORD = Content("words", np.empty(0), Cells(["word"], np.zeros(1, np.int64)))
 """A dummy column of words, for judging a column by its name alone."""
+
+
+def is_bound(word: str) -> bool:
+    """Return whether a cell is a limit of detection, such as `<5`."""
+    return _BOUND.fullmatch(word) is not None
+
+
+def as_measurements(name: str, contents: Contents) -> Content:
+    """Return the content of a column, as numbers if it seems to have words only because many cells are like `<5`.
+
+    This decides only what the summary proposes. The other cells stay misfits, about which the analyst is asked.
+    """
+    content = contents[name]
+    if content.kind != "words" or content.cells is None or name in contents.table.nominal:
+        return content
+    words = [str(value) for value in content.cells.values]
+    # Most columns of words have few cells that begin with a digit, and need not be parsed again.
+    if sum(word[:1].isdigit() for word in words) < _FEWEST_MEASUREMENTS or any(map(is_code, words)):
+        return content
+    numbers = read_as("number", content.cells, contents.notation, unit="")
+    assert numbers.cells is not None
+    readable = np.unique(numbers.cells.codes[~np.isnan(numbers.numbers)])
+    others = len(numbers.cells.values) - len(readable) - sum(map(is_bound, words))
+    are_measured = len(readable) >= _FEWEST_MEASUREMENTS and len(readable) > _NUMBERS_PER_WORD * others
+    return numbers if are_measured else content
 
 
 def is_free_text(name: str, content: Content) -> bool:

@@ -21,7 +21,7 @@ from fedbus.data.examples import Examples
 from fedbus.data.image_format import ImageFormat, as_size
 from fedbus.data.images.image_sources import ImageSource
 from fedbus.data.preparing.table_use import TEXT_COLUMN
-from fedbus.data.sites.column_kinds import is_free_text, is_id_column
+from fedbus.data.sites.column_kinds import as_measurements, is_free_text, is_id_column
 from fedbus.data.sites.source import SiteSource
 from fedbus.data.sites.split import Rows
 from fedbus.data.sites.split_rule import Split
@@ -63,7 +63,10 @@ class Sums(Frozen):
 
 
 class ColumnSummary(Frozen):
-    """A column. `count` cells are filled, and `sums` has an entry for each number in a cell.
+    """A column. `count` cells have its type, and `sums` has an entry for each number in a cell.
+
+    Rows that are in neither `count` nor `gaps` are misfits, such as `<5` among numbers. If those are rare, all but one
+    count as gaps. They have no field of their own, because released coordinators would reject the whole summary.
 
     `frequent` has the rows of each frequent value, or is None if the values are no categories. A summary with noise
     has no sums. Its numbers have `magnitudes`, and `noise` is the standard deviation in each count of the column.
@@ -127,7 +130,7 @@ def _table_fields(contents: Contents, rows: Rows, min_count: int, allowed: Colle
         if is_id_column(name, contents) and name not in allowed:
             columns.append(ColumnSummary(name=name, type="id"))
         else:
-            columns.append(_column(contents, name, rows, min_count))
+            columns.append(_column(contents, name, rows, min_count, is_allowed=name in allowed))
     return {"data": "table", "columns": tuple(columns), **contents.notation._asdict()}
 
 
@@ -187,15 +190,17 @@ def _looks_like_cell(name: str, table: Table, *, are_numbered: bool) -> bool:
     return is_sentence and has_sentences(cells)
 
 
-def _column(contents: Contents, name: str, rows: Rows, min_count: int) -> ColumnSummary:
+def _column(contents: Contents, name: str, rows: Rows, min_count: int, *, is_allowed: bool) -> ColumnSummary:
     """Describe these rows of a column. Its type follows from all rows."""
-    # This is the parsed column. Its `kind` is "number", "date", "yes-no" or "words".
-    content = contents[name]
-    is_text = is_free_text(name, content)
+    content = as_measurements(name, contents)
+    # At a tiny site, long categories hardly recur, and look like free text until the operator allows them.
+    is_text = is_free_text(name, content) and not (is_allowed and content.distinct <= FEW_VALUES)
     # This is [rows, numbers in a cell], because a cell can be an array.
     numbers = _as_numbers(content)[rows].astype(np.float64).reshape(len(rows), -1)
-    count = int(np.count_nonzero(~np.isnan(numbers).all(axis=1)))
-    fields = dict[str, Any](name=name, type="text" if is_text else content.kind, count=count, gaps=len(rows) - count)
+    is_read = ~np.isnan(numbers).all(axis=1)
+    count = int(np.count_nonzero(is_read))
+    gaps = len(rows) - count - _shown_misfits(content, rows[~is_read], min_count)
+    fields = dict[str, Any](name=name, type="text" if is_text else content.kind, count=count, gaps=gaps)
     if count < min_count:
         return ColumnSummary(**fields)
     if is_text:
@@ -203,13 +208,27 @@ def _column(contents: Contents, name: str, rows: Rows, min_count: int) -> Column
         texts = contents.table.at(rows).texts(name, option="")
         return ColumnSummary(**fields, usual_length=usual_length(texts, open_tokenizer()))
     is_listed = numbers.shape[1] == 1 and _may_be_categories(name, content)
+    # A rare value may occur only in held-out rows. A linear fit uses those too, so the summary must not deny it.
+    held_out_values = 0
     if is_listed:
-        fields["frequent"] = _frequent(_count_words(contents, name, rows, numbers), min_count)
+        words = _count_words(contents.table.cells(name), content, rows, numbers)
+        held_out_values = max(0, content.distinct - len(words))
+        fields["frequent"] = _frequent(words, min_count, held_out_values)
     if content.kind != "words":
-        fields["sums"] = tuple(_sums(position, min_count, are_listed=is_listed) for position in numbers.T)
+        fields["sums"] = tuple(
+            _sums(position, min_count, held_out_values, are_listed=is_listed) for position in numbers.T
+        )
     if content.unit:
         fields["unit"] = content.unit
     return ColumnSummary(**fields)
+
+
+def _shown_misfits(content: Content, unread_rows: Rows, min_count: int) -> int:
+    """Return how many of these rows have a filled cell, or 1 if they are rare."""
+    if not content.unreadable or content.cells is None:
+        return 0
+    misfits = int(np.count_nonzero(content.cells.codes[unread_rows] >= 0))
+    return misfits if misfits >= min_count else min(misfits, 1)
 
 
 def _as_numbers(content: Content) -> NDArray[Any]:
@@ -234,9 +253,10 @@ def _may_be_categories(name: str, content: Content) -> bool:
     return has_label_name and not is_quantity(content)
 
 
-def _count_words(contents: Contents, name: str, rows: Rows, numbers: NDArray[np.float64]) -> Counter[str]:
+def _count_words(
+    cells: Cells | NDArray[Any], content: Content, rows: Rows, numbers: NDArray[np.float64]
+) -> Counter[str]:
     """Count the values of these rows. Cells with equal `numbers` are one value, spelt as in its first row."""
-    cells = contents.table.cells(name)
     values, first_indices, counts = np.unique(numbers, return_index=True, return_counts=True)
     is_filled = ~np.isnan(values)
     words = Counter[str]()
@@ -244,14 +264,14 @@ def _count_words(contents: Contents, name: str, rows: Rows, numbers: NDArray[np.
         # `codes` has each row's index into the distinct cells.
         cell = cells.values[cells.codes[row]] if isinstance(cells, Cells) else cells[row].item()
         word = as_text(cell) or ""
-        if contents[name].kind != "words":
+        if content.kind != "words":
             # Write a number such as 1.0 as 1.
             word = plain_label(word)
         words[word] += count
     return words
 
 
-def _frequent(counts: Counter[str], min_count: int) -> dict[str, int]:
+def _frequent(counts: Counter[str], min_count: int, held_out_values: int = 0) -> dict[str, int]:
     """Return the counts of the frequent values, with the largest count lowered by `_padding`.
 
     They are sorted by name, so that their order tells nothing about single rows.
@@ -263,20 +283,22 @@ def _frequent(counts: Counter[str], min_count: int) -> dict[str, int]:
     if frequent:
         most_frequent = next(iter(frequent))
         rare = counts.total() - sum(frequent.values())
-        frequent[most_frequent] -= _padding(rare, min_count)
+        frequent[most_frequent] -= _padding(rare, min_count, held_out_values)
     return dict(sorted(frequent.items()))
 
 
-def _padding(rare: int, min_count: int) -> int:
+def _padding(rare: int, min_count: int, held_out_values: int) -> int:
     """Return by how much to lower the count of the most frequent value, if `rare` cells have rare values.
 
     Reporting "no" 143 times for 144 cells would reveal a single "yes". With the lower count, `min_count` cells are
-    unaccounted for, and nobody can tell how many of them are rare.
+    unaccounted for, and nobody can tell how many of them are rare. `held_out_values` are the values that only held-out
+    rows have. They are rare too, unless the site hides nothing.
     """
-    return min_count - rare if 0 < rare < min_count else 0
+    hides_values = rare > 0 or (held_out_values > 0 and min_count > 1)
+    return max(0, min_count - rare) if hides_values else 0
 
 
-def _sums(numbers: NDArray[np.float64], min_count: int, *, are_listed: bool) -> Sums:
+def _sums(numbers: NDArray[np.float64], min_count: int, held_out_values: int, *, are_listed: bool) -> Sums:
     """Add up numbers, or return empty sums if they would reveal single rows.
 
     The coordinator could subtract the values that it knows from the sums, and so find the remaining ones. If those are
@@ -294,7 +316,7 @@ def _sums(numbers: NDArray[np.float64], min_count: int, *, are_listed: bool) -> 
         values = values[is_known]
         counts = counts[is_known]
         if len(counts):
-            counts[counts.argmax()] -= _padding(rare, min_count)
+            counts[counts.argmax()] -= _padding(rare, min_count, held_out_values)
     elif 0 < counts.sum() - counts.max() < min(_FEWEST_HIDDEN, min_count):
         # All but one or two numbers are equal, and the two sums would determine these exceptions.
         return Sums()
