@@ -80,7 +80,7 @@ def _is_far(code: float, rows: int, smaller: NDArray[np.float64]) -> bool:
     largest = np.abs(smaller).max()
     if code not in _DIGIT_CODES:
         return bool(code > _FAR_FACTOR * largest)
-    if (smaller % 1).any():
+    if (smaller % 1).any() or smaller[0] < -1:
         return False
     if largest <= _SHORT_SCALE:
         return True

@@ -37,7 +37,7 @@ _MANY_NEIGHBOURS = 20
 about ten repeated values. Only one such column in 20,000 would have none, and be mistaken for a counter."""
 _BOUND = re.compile(r"(?:[<>]=?|[≤≥])\s*[-+]?[.,]?\d.*")
 _FEWEST_MEASUREMENTS = 5
-"""Fewest distinct numbers beside bounds that are no categories, as 1, 2, 3 and `>3` are."""
+"""Fewest distinct numbers of a measurement. With fewer, as in 1, 2, 3 and `>3`, the column has categories."""
 _NUMBERS_PER_WORD = 10
 """Measurements have more than this many distinct numbers for each other word, such as `n.d.`."""
 ANY_WORD = Content("words", np.empty(0), Cells(["word"], np.zeros(1, np.int64)))

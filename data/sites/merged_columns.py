@@ -1,9 +1,7 @@
 """Merge the sites' summaries of each input column into its encoding in their common schema.
 
-Sites, such as hospitals, share no rows, so `fedbus site schema` derives the encoding from their summaries. In all
-functions, `columns` maps each site's name to its summary of the same column. A summary counts the filled cells
-(`count`) and the empty ones (`gaps`), and contains `sums` for mean and deviation, or the `frequent` values. For
-privacy, sites hide values that fewer than `--min-count` rows have. `conflict` receives a sentence on each disagreement.
+In all functions, `columns` maps each site's name to its summary of the same column. Sites hide rare values, and a tiny
+site shows none at all. What the summaries cannot describe is never dropped or guessed without a remark.
 """
 
 from __future__ import annotations
@@ -15,10 +13,15 @@ from typing import NamedTuple
 
 import numpy as np
 
+from fedbus.data.checks.persons import has_person_number_name
 from fedbus.data.examples import MAX_RANGE_RATIO
+from fedbus.data.sites.codings import other_codings, report_reversed
+from fedbus.data.sites.column_kinds import ANY_WORD, has_id_name
+from fedbus.data.sites.column_types import guessed_type
 from fedbus.data.sites.places import names_places
-from fedbus.data.sites.summary import ColumnSummary, Sums
-from fedbus.data.sites.sums import BySite, difference, moments, sites_by_value
+from fedbus.data.sites.remarks import Remarks, entry_of, sites_that
+from fedbus.data.sites.summary import Sums
+from fedbus.data.sites.sums import ANSWERS, BySite, SiteColumn, difference, moments, number_in, sites_by_value
 from fedbus.data.sites.units import in_usual_unit
 from fedbus.data.tables.schema import (
     MAX_CATEGORIES,
@@ -34,11 +37,11 @@ from fedbus.data.tables.schema import (
 )
 from fedbus.data.tables.series import series_of
 from fedbus.data.tables.spellings import category_key
-from fedbus.data.tables.useless_columns import CONSTANT, ID
+from fedbus.data.tables.useless_columns import CONSTANT, ID, MANY_ROWS, PERSON_COLUMN, is_id
 from fedbus.data.wording import Note, listed, quoted
 
 FREE_TEXT = "free text"
-_NEARLY_CONSTANT = "at each site, too few rows differ from its usual value"
+UNDESCRIBED = "no summary shows its values"
 _FIRST_DAY = -719_000
 _LAST_DAY = 2_932_800
 """Days since 1970 in the years 1 and 9999, between which a schema can name a date."""
@@ -51,46 +54,134 @@ class Input(NamedTuple):
     sums: Sequence[Sequence[Sums]] = ()
 
 
-def merge_column(name: str, columns: BySite, sites: Sequence[str], conflict: Note) -> Input | LeftOutColumn:
+def merge_column(name: str, columns: BySite, sites: Sequence[str], remarks: Remarks) -> Input | LeftOutColumn:
     """Return a column of the schema for these sites, or the reason to leave it out."""
-    # First rule out columns that cannot be inputs: ids, those on which sites disagree, free text, and hidden ones.
-    # The types are "number", "date", "yes-no", "words" (categories), "text" (free text) and "id".
-    types = {column.type for column in columns.values()}
-    if types == {"id"}:
-        return LeftOutColumn(name=name, reason=ID)
-    informative = {site: column for site, column in columns.items() if _shows_its_type(column)}
-    if misfit := _misfit(columns, informative, sites):
-        conflict(f"{name} {misfit}, so it is left out")
-        return LeftOutColumn(name=name, reason=f"it {misfit}")
-    if "text" in types:
-        return LeftOutColumn(name=name, reason=FREE_TEXT)
-    if "id" in types or not informative:
-        return LeftOutColumn(name=name, reason="no site has enough cells or a frequent value")
-    empty = [site for site, column in columns.items() if column.gaps > column.count]
+    shown = {site: column for site, column in columns.items() if column.shows_values}
+    if reason := _why_left_out(name, columns, shown, sites, remarks.conflict):
+        return LeftOutColumn(name=name, reason=reason)
+    if not shown:
+        return _undescribed(name, columns, remarks.check)
+    empty = [site for site, column in columns.items() if column.gaps > column.count + column.misfits]
     if empty:
-        conflict(f"{name} is empty in most rows of {listed(empty)}")
+        remarks.conflict(f"{name} is empty in most rows of {listed(empty)}")
+    merged = _described(name, columns, shown, remarks)
+    if isinstance(merged, Input):
+        _report_other_guesses(merged.column, columns, remarks.conflict)
+    return merged
 
-    # The sites agree, so the type decides: yes and no become 1 and 0, words become categories, and the rest is scaled.
-    types = {column.type for column in informative.values()}
+
+def _why_left_out(name: str, columns: BySite, shown: BySite, sites: Sequence[str], conflict: Note) -> str:
+    """Return why a column cannot be an input, or "". Report the sites that could change that."""
+    withholding = [site for site, column in columns.items() if column.type in ("id", "text")]
+    reason = ID if any(column.type == "id" for column in columns.values()) else FREE_TEXT
+    # Row numbers look like measurements in a few rows, so only larger sites contradict.
+    is_contradicted = any(column.count >= MANY_ROWS for column in shown.values())
+    if withholding and is_contradicted and not has_id_name(name):
+        conflict(
+            f"{sites_that(withholding, 'takes', 'take')} {name} for {reason}, so it is left out; to use it, join "
+            f"there with --allow {quoted(name)}"
+        )
+    if reason == ID or _is_id_of_earlier_sites(name):
+        return ID
+    if lacking := [site for site in sites if site not in columns]:
+        disagreement = f"is missing at {listed(lacking)}"
+    elif withholding:
+        return FREE_TEXT
+    elif differing := difference(shown):
+        disagreement = f"has {differing}"
+    elif _has_numbers(shown) and not names_places(name, shown) and (codings := other_codings(shown)):
+        disagreement = f"has different codes ({codings})"
+    else:
+        return ""
+    conflict(f"{name} {disagreement}, so it is left out")
+    return f"it {disagreement}"
+
+
+def _is_id_of_earlier_sites(name: str) -> bool:
+    """Return whether a name such as `patient_num` marks an id, which released sites describe without `--allow`."""
+    return has_person_number_name(name) and not (PERSON_COLUMN.fullmatch(name) or is_id(name, ANY_WORD))
+
+
+def _has_numbers(shown: BySite) -> bool:
+    return {column.type for column in shown.values()} == {"number"}
+
+
+def _undescribed(name: str, columns: BySite, check: Note) -> Input | LeftOutColumn:
+    """Take a column of numbers or answers that tiny sites have filled. Leave out any other, and say how to add it."""
+    kind = guessed_type(columns)
+    if not kind:
+        return LeftOutColumn(name=name, reason=UNDESCRIBED)
+    is_filled = sum(column.count - column.gaps for column in columns.values()) > 0
+    if is_filled and kind == "yes-no":
+        return Input(YesNoColumn(name=name, gap=0.5))
+    if is_filled and kind == "number":
+        check(f'no summary shows the size of {name}; set its "low" and "high" to the range of most of its numbers')
+        unit = max(column.unit for column in columns.values())
+        return Input(NumberColumn(name=name, low=-SPREAD, high=SPREAD, unit=unit))
+    check(f'no summary shows the values of {name}; to use it, add {entry_of(name, kind)} to "columns"')
+    return LeftOutColumn(name=name, reason=UNDESCRIBED)
+
+
+def _described(name: str, columns: BySite, shown: BySite, remarks: Remarks) -> Input | LeftOutColumn:
+    """Encode a column by its type: yes and no become 1 and 0, words become categories, and the rest is scaled."""
+    types = {column.type for column in shown.values()}
+    if "words" in types and "yes-no" not in types:
+        return Input(_categories(name, shown, remarks))
+    # A column that identifies the site or its region, such as a postcode, differs between sites by nature.
+    is_comparable = "date" not in types and not names_places(name, shown)
+    if is_comparable:
+        report_reversed(name, shown, remarks.conflict)
+    # `moments` pools the sites' sums into a mean and a deviation. `gap` is the number that fills empty cells.
+    sums = [sums for column in shown.values() for sums in column.sums]
+    mean, _ = moments(sums)
     if "yes-no" in types:
-        # `moments` pools the sites' sums into a mean and a deviation. `gap` is the number that fills empty cells.
-        mean, _ = moments(sums for column in informative.values() for sums in column.sums)
         return Input(YesNoColumn(name=name, gap=mean))
-    if "words" in types:
-        return Input(_categories(name, informative, conflict))
-    # Sites that seem to use another unit would spoil the scaling, so their sums are dropped. A column that identifies
-    # the site or its region, such as a postcode, is exempt, because it differs between sites by nature.
-    if types == {"number"} and not names_places(name, informative):
-        informative = {**in_usual_unit(name, informative, conflict)}
-    merged = _numbers_or_dates(name, informative, are_dates="date" in types)
-    return merged or _without_deviation(name, columns, conflict)
+    if is_comparable:
+        # Sites that seem to use another unit would spoil the scaling, so their sums are dropped.
+        shown = in_usual_unit(name, shown, remarks.conflict)
+    if _is_flag_with_unseen_sites(columns):
+        return Input(YesNoColumn(name=name, gap=mean), [sums])
+    merged = _numbers_or_dates(name, shown, are_dates="date" in types)
+    return merged or _without_deviation(name, columns, shown, remarks.check)
 
 
-def _numbers_or_dates(name: str, informative: BySite, *, are_dates: bool) -> Input | None:
+def _is_flag_with_unseen_sites(columns: BySite) -> bool:
+    """Return whether a column has only 0 and 1 as far as it is shown, while some site may hide another coding.
+
+    As a column of yes and no, it then makes the 2 of such a site a misfit, where a column of numbers would accept it.
+    """
+    named = [{*map(number_in, column.frequent or ())} for column in columns.values()]
+    if {0, 1} != set().union(*named) or not all(column.has_only(0, 1) for column in columns.values()):
+        return False
+    hiding = [values for values, column in zip(named, columns.values(), strict=True) if column.hidden]
+    # A site that names both values and still hides cells has a third one.
+    return bool(hiding) and {0, 1} not in hiding
+
+
+def _report_other_guesses(column: Column, columns: BySite, conflict: Note) -> None:
+    """Report the sites that show no values, and whose cells seem to have another type than the schema's."""
+    fitting: set[str] = {column.type}
+    if isinstance(column, CategoryColumn):
+        fitting = {"words"}
+        if any(number_in(word) is not None for word in column.categories):
+            fitting.add("number")
+        # Pairs of letters such as F and T pass for answers at a site that has no others.
+        if any(word.lower() in ANSWERS for word in column.categories):
+            fitting.add("yes-no")
+    elif isinstance(column, YesNoColumn):
+        # A site with 0 and 1 guesses numbers, and one with only "no" guesses words.
+        fitting |= {"number", "words"}
+    guesses = {site: summary.type for site, summary in columns.items() if summary.count and not summary.shows_values}
+    odd = [site for site, kind in guesses.items() if kind not in fitting]
+    if odd:
+        conflict(f"{column.name} seems to have another type at {listed(odd)} than in the schema ({column.type})")
+
+
+def _numbers_or_dates(name: str, shown: BySite, *, are_dates: bool) -> Input | None:
     """Describe a column by its pooled mean and deviation. Return None if the sums show only one value."""
     # A cell may be an array. A site sends one `Sums` (count, sum and sum of squares) for each position in it, and this
     # groups them by position.
-    sums_by_value = [*zip(*(column.sums for column in informative.values() if column.sums), strict=False)]
+    sums_by_value = [*zip(*(column.sums for column in shown.values() if column.sums), strict=False)]
     mean, deviation = moments(sums for value in sums_by_value for sums in value)
     if not deviation:
         return None
@@ -102,29 +193,13 @@ def _numbers_or_dates(name: str, informative: BySite, *, are_dates: bool) -> Inp
         first = math.floor(min(max(low, _FIRST_DAY), _LAST_DAY))
         return Input(DateColumn(name=name, first=str(np.datetime64(first, "D")), gap=mean - first), sums_by_value)
     # `max` prefers any unit to the empty string of a site that names none.
-    unit = max(column.unit for column in informative.values())
+    unit = max(column.unit for column in shown.values())
     return Input(
         NumberColumn(name=name, low=low, high=high, gap=mean, width=len(sums_by_value), unit=unit), sums_by_value
     )
 
 
-def _shows_its_type(column: ColumnSummary) -> bool:
-    """Return whether a summary shows what the column contains. It does not if all its cells are empty or hidden."""
-    return bool(column.sums or column.frequent or column.type == "id")
-
-
-def _misfit(columns: BySite, informative: BySite, sites: Sequence[str]) -> str:
-    """Return why the sites cannot encode a column alike, or an empty text."""
-    lacking = [site for site in sites if site not in columns]
-    if lacking:
-        return f"is missing at {listed(lacking)}"
-    # This describes differing types or units.
-    if differing := difference(informative):
-        return f"has {differing}"
-    return ""
-
-
-def _categories(name: str, columns: BySite, conflict: Note) -> CategoryColumn:
+def _categories(name: str, columns: BySite, remarks: Remarks) -> CategoryColumn:
     """Unite the sites' frequent words, and keep the most frequent ones as categories.
 
     Report a site that shares none of its words with another one, unless the column names sites or regions.
@@ -132,32 +207,40 @@ def _categories(name: str, columns: BySite, conflict: Note) -> CategoryColumn:
     # The most frequent word comes first. Spellings such as "Male" and "male" count as one word.
     sites_by_word = sites_by_value(columns, category_key)
     if len(columns) > 1 and not names_places(name, columns):
+        is_any_apart = False
         for site in columns:
             words = [word for word, sites in sites_by_word.items() if site in sites]
             if all(len(sites_by_word[word]) == 1 for word in words):
-                conflict(f"{name} has {listed(map(quoted, words))} only at {site}; it may use other spellings")
+                is_any_apart = True
+                own = listed(map(quoted, words))
+                remarks.conflict(f"{name} has {own} only at {site}; it may use other spellings")
+        if not is_any_apart and (codings := other_codings(columns)):
+            remarks.check(f"{name} has {codings}; if these are other spellings, let the sites use --map")
     return CategoryColumn(name=name, categories=tuple(sorted([*sites_by_word][:MAX_CATEGORIES])))
 
 
-def _without_deviation(name: str, columns: BySite, conflict: Note) -> LeftOutColumn:
-    """Leave out a column whose sums show only one value, and report it if that is due to hidden values.
+def _without_deviation(name: str, columns: BySite, shown: BySite, check: Note) -> Input | LeftOutColumn:
+    """Leave out a column whose sums show only one value, unless sites hide others, as they do with a rare exposure.
 
-    A site that has summed fewer cells than are filled hides the others. These may have any size, so the column is not
-    constant, but cannot be scaled either.
+    The hidden numbers may have any size. That matters neither to a linear fit, nor to a model for which each site
+    merges its rare values.
     """
-    hiding = [site for site, column in columns.items() if _summed(column) < column.count]
-    if not hiding:
+    if all(_summed(column) == column.count for column in columns.values()):
         return LeftOutColumn(name=name, reason=CONSTANT)
-    # A few odd cells at one of several sites are no loss.
-    if len(hiding) > 1 or len(columns) == 1:
-        conflict(
-            f"{name} differs from its usual value in too few rows of {listed(hiding)}, so its scale is unknown and it "
-            "is left out; to use it, these sites need a lower --min-count"
-        )
-    return LeftOutColumn(name=name, reason=_NEARLY_CONSTANT)
+    first = next(iter(shown.values()))
+    if first.type == "date" or len(first.sums) > 1:
+        check(f'no summary shows how {name} varies; to use it, add {entry_of(name, first.type)} to "columns"')
+        return LeftOutColumn(name=name, reason=UNDESCRIBED)
+    usual, _ = moments(sums for column in shown.values() for sums in column.sums)
+    if not any(map(_summed, shown.values())):
+        # Each site has too few rows with its usual number for sums, but names it.
+        usual = number_in(next(iter(first.frequent or ()), "")) or 0
+    check(f"{name} is {usual:g} in all rows that the summaries show; if it never differs, delete its entry")
+    unit = max(column.unit for column in shown.values())
+    return Input(NumberColumn(name=name, low=usual - SPREAD, high=usual + SPREAD, unit=unit))
 
 
-def _summed(column: ColumnSummary) -> int:
+def _summed(column: SiteColumn) -> int:
     """Return how many of a column's cells the site has included in its sums."""
     return column.sums[0].summed if column.sums else 0
 
@@ -166,8 +249,10 @@ def scaling_of(inputs: Sequence[Input]) -> Scaling:
     """Return the mean and deviation with which all sites standardise each input.
 
     The inputs of a series, such as pixel1 and pixel2, share theirs if their magnitudes are similar. Inputs without
-    sums, such as categories, get 0 and 1, which leave them as they are.
+    sums, such as categories, get 0 and 1, which leave them as they are. Numbers without sums get no scaling here, so
+    that it follows from the range that the analyst gives them.
     """
+    inputs = [merged for merged in inputs if merged.sums or not isinstance(merged.column, NumberColumn)]
     # A column becomes one or several inputs of the model, such as one for each category. `names_of` lists them.
     # Both mappings are by the name of an input. `sums` contains the sums of all sites, and `scales` mean and deviation.
     sums = {name: value for column, by_value in inputs for name, value in zip(names_of(column), by_value, strict=False)}
@@ -182,5 +267,6 @@ def scaling_of(inputs: Sequence[Input]) -> Scaling:
             # The sums count days from 1970, but the examples from the column's first day. `gap` is the mean from there.
             _, deviation = scales[column.name]
             scales[column.name] = column.gap or 0, deviation
-    means, deviations = zip(*scales.values(), strict=True)
-    return Scaling(mean=means, deviation=tuple(deviation or 1 for deviation in deviations), columns=tuple(scales))
+    means = tuple(mean for mean, _ in scales.values())
+    deviations = tuple(deviation or 1 for _, deviation in scales.values())
+    return Scaling(mean=means, deviation=deviations, columns=tuple(scales))

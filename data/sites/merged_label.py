@@ -1,30 +1,43 @@
 """Merge the sites' summaries of the label column into the label of their common schema.
 
-Sites, such as hospitals, keep their rows and send only summaries. `merging.py` calls this for `fedbus site schema`.
-`columns` is always one column's summary by the name of the site. In a summary, `sums[0]` has the count, sum and sum of
-squares of the column's numbers, and `frequent` counts each value that has at least the site's `--min-count` rows.
-
-A label has classes, or is a number to estimate, a *quantity*. A disagreement that would spoil training raises an error,
-and lesser ones are passed to `conflict` as sentences.
+A label has classes, is a quantity, or is a survival time with a column of events. A disagreement that would spoil
+training raises an error, and so does a label whose kind the summaries leave open. Lesser ones become remarks.
 """
 
 from __future__ import annotations
 
 import math
+from collections import Counter, defaultdict
 from collections.abc import Mapping, Sequence
 from statistics import mode
 from typing import NamedTuple
 
 import numpy as np
 
+from fedbus.bus.process.systems import shell_line
 from fedbus.bus.schemas.values import MAX_CLASS_NAME, MAX_CLASSES
 from fedbus.data.class_names import lookup_key, sorted_names
 from fedbus.data.errors import PreparationError
-from fedbus.data.sites.summary import ColumnSummary
-from fedbus.data.sites.sums import ANSWERS, BySite, by_value, difference, moments, sites_by_value
+from fedbus.data.sites.codings import other_codings, report_reversed
+from fedbus.data.sites.column_types import guessed_type
+from fedbus.data.sites.noisy_merging import with_opposite
+from fedbus.data.sites.open_points import check_misfits, has_unnamed_values, shown_codes
+from fedbus.data.sites.outcome_words import may_name_opposite_of_event, names_opposite_of_event, reference_first
+from fedbus.data.sites.remarks import Remarks, sites_that
+from fedbus.data.sites.summary import FEW_VALUES
+from fedbus.data.sites.sums import (
+    ANSWERS,
+    BySite,
+    SiteColumn,
+    by_value,
+    difference,
+    moments,
+    numbers_among,
+    sites_by_value,
+)
 from fedbus.data.sites.units import in_usual_unit
 from fedbus.data.tables.levels import MAX_LEVELS, levels_of
-from fedbus.data.tables.marks import YES
+from fedbus.data.tables.marks import NO_CELLS, YES_CELLS
 from fedbus.data.tables.schema import SPREAD, ClassLabel, QuantityLabel
 from fedbus.data.wording import Note, count_of, listed, quoted
 
@@ -36,6 +49,10 @@ REPAIR = (
 """What sites and coordinator do about a conflict."""
 _LEVEL_REACH = 20
 """Deviations between the mean of a quantity and its outermost levels. Sites send no extremes, so it is generous."""
+_FEW_GRADES = 4
+_FEWEST_IN_CLASS = 10
+"""Sites with a low --min-count name rare numbers too. More than four numbers may be a count if one has fewer rows."""
+_ANOTHER_LABEL = "choose another label"
 
 
 class _Group(NamedTuple):
@@ -45,119 +62,145 @@ class _Group(NamedTuple):
     classes: set[str]
 
 
-def merge_label(name: str, columns: BySite, conflict: Note) -> ClassLabel | QuantityLabel:
-    """Return the label of the schema. Raise PreparationError if the sites have none that they could train together."""
-    filled = {site: column for site, column in columns.items() if _has_values(column)}
-    numbers = {site: column for site, column in filled.items() if _has_numbers(column)}
-    # `moments` pools the sites' sums into a mean and a standard deviation.
-    _, deviation = moments(column.sums[0] for column in numbers.values())
+def merge_label(name: str, columns: BySite, remarks: Remarks) -> ClassLabel | QuantityLabel:
+    """Return the label that the summaries suggest. Raise PreparationError if they suggest none, or leave it open."""
+    numbers = [column for column in _shown(columns).values() if column.type == "number"]
+    _, deviation = moments(sums for column in numbers for sums in column.sums[:1])
     # A site lists the frequent values of a column only if they may be classes. So a label is a quantity if its numbers
     # vary, and some site has sent no such list.
-    is_quantity = deviation > 0 and any(column.frequent is None for column in numbers.values())
-    # This describes different types or units, and is empty if the sites agree.
-    differing = difference(filled)
-    if is_quantity:
-        if differing:
-            raise _disagreement(f"the label {name} has {differing}")
-        return _quantity(name, numbers, conflict)
+    if deviation > 0 and any(column.frequent is None for column in numbers):
+        return merge_quantity(name, columns, remarks)
+    _refuse_possible_count(name, columns)
+    return merge_classes(name, columns, remarks)
+
+
+def _refuse_possible_count(name: str, columns: BySite) -> None:
+    """Raise PreparationError for a numeric label whose frequent numbers would leave rows without a class."""
+    shown = _shown(columns)
+    named = sorted_names(sites_by_value(shown, _class_key))
+    numbers = numbers_among(named)
+    are_numbers = len(numbers) == len(named) and all(column.type == "number" for column in shown.values())
+    if not are_numbers or len(numbers) < 2:
+        return
+    # A site lists more values only for a column that is named like a label, and whose numbers recur as classes do.
+    if any(len(column.frequent or ()) > FEW_VALUES for column in shown.values()):
+        return
+    rows = Counter[str]()
+    for column in shown.values():
+        rows.update(column.frequent or {})
+    has_rare_numbers = len(numbers) > _FEW_GRADES and 0 < min(rows.values()) < _FEWEST_IN_CLASS
+    has_hidden_numbers = len(numbers) > 2 and has_unnamed_values(named, shown)
+    if has_rare_numbers or has_hidden_numbers or any(column.has_others_than(numbers) for column in shown.values()):
+        raise PreparationError(
+            f"the label {name} has {listed(named, FEW_VALUES)} and rare numbers, so it may be an amount or classes",
+            hint="add --predict quantity to estimate the number, or name all classes with --classes",
+        )
+
+
+def merge_classes(name: str, columns: BySite, remarks: Remarks) -> ClassLabel:
+    """Return a label with the classes that the summaries name. Raise PreparationError if they disagree or name few."""
+    shown = _shown(columns)
     # Find the sites that list each class. Spellings with the same key count as one class.
     sites_by_class = sites_by_value(columns, _class_key)
-    if _has_other_spellings(filled, sites_by_class):
-        spellings = {site: "/".join(sorted(column.frequent or ())[:5]) for site, column in filled.items()}
+    if _has_other_spellings(shown, sites_by_class):
+        spellings = {site: "/".join(sorted(column.frequent or ())[:5]) for site, column in shown.items()}
         raise _disagreement(f"the sites write the label {name} in different ways: {by_value(spellings)}")
-    if differing:
-        conflict(f"the label {name} has {differing}")
+    if differing := difference(shown):
+        remarks.conflict(f"the label {name} has {differing}")
     if not 2 <= len(sites_by_class) <= MAX_CLASSES:
         raise PreparationError(
             f"the sites name {len(sites_by_class):,} of the classes in {name}, and a model needs 2 to {MAX_CLASSES:,}",
-            hint="choose another --label; a site names no ids, and only classes with at least --min-count examples. If "
-            "noise hides them, name them with --classes",
+            hint=_how_to_declare(columns, [*sites_by_class]),
         )
-    _report_classes(columns, sites_by_class, conflict)
-    return ClassLabel(name=name, classes=sorted_names(sites_by_class))
+    classes = reference_first(sorted_names(sites_by_class))
+    _report_codings(name, shown, remarks.conflict)
+    _report_classes(columns, sites_by_class, remarks.conflict)
+    _check_further_classes(name, classes, columns, remarks.check)
+    return ClassLabel(name=name, classes=classes)
 
 
-def label_with_classes(name: str, classes: Sequence[str], columns: BySite, conflict: Note) -> ClassLabel:
-    """Return a label with the classes that the coordinator has named, and report those that only the sites name."""
+def _how_to_declare(columns: BySite, named: Sequence[str]) -> str:
+    """Return the hint for a label of which the summaries name too few classes."""
+    kind = guessed_type(columns)
+    if kind in ("", "date", "text") or len(named) > MAX_CLASSES:
+        return "choose another --label; a site describes no ids. If noise hides the classes, name them with --classes"
+    pair = with_opposite(dict.fromkeys(named, 0))
+    example: Sequence[str] = ("0", "1") if kind == "number" else ("no", "yes")
+    if len(pair) == 2:
+        example = sorted(pair, key=lambda word: word.lower() in YES_CELLS)
+    classes = shell_line(["--classes", ",".join(example)])
+    quantity = ", or add --predict quantity for a number" if kind == "number" else ""
+    return f"sites hide rare classes, so name all of them, the reference first, as in {classes}{quantity}"
+
+
+def label_with_classes(name: str, classes: Sequence[str], columns: BySite, remarks: Remarks) -> ClassLabel:
+    """Return a label with the classes that the analyst has named, and report those that only the sites name."""
+    class_keys = {*map(_class_key, classes)}
     are_valid = all(0 < len(word) <= MAX_CLASS_NAME for word in classes)
-    are_distinct = len(set(classes)) == len(classes)
-    if not (are_valid and are_distinct and 2 <= len(classes) <= MAX_CLASSES):
+    if not (are_valid and len(class_keys) == len(classes) and 2 <= len(classes) <= MAX_CLASSES):
         raise PreparationError(
             f"--classes takes 2 to {MAX_CLASSES:,} different names of up to {MAX_CLASS_NAME} characters",
             hint="write them with commas between them, as in --classes no,yes",
         )
-    class_keys = set(map(lookup_key, classes))
-    others = [word for word in sites_by_value(columns, lookup_key) if lookup_key(word) not in class_keys]
+    known = {*map(lookup_key, classes)}
+    others = [word for word in sites_by_value(columns, lookup_key) if lookup_key(word) not in known]
     if others:
-        conflict(f"--classes lacks {listed(map(quoted, others))}, which the summaries name")
+        remarks.conflict(f"--classes lacks {listed(map(quoted, others))}, which the summaries name")
+    else:
+        _check_further_classes(name, classes, columns, remarks.check)
+    _report_codings(name, _shown(columns), remarks.conflict)
     return ClassLabel(name=name, classes=tuple(classes))
 
 
-def merge_times(name: str, columns: BySite, event: str, conflict: Note) -> QuantityLabel:
-    """Return the label of survival times. Raise PreparationError unless the sites have numbers that can be times.
+def _report_codings(name: str, shown: BySite, conflict: Note) -> None:
+    if codings := other_codings(shown):
+        conflict(f"the label {name} has {codings}; if these are codes for the same classes, the model will be wrong")
+    report_reversed(name, shown, conflict)
 
-    `event` names the column that says whether each time ended in the event or was censored.
-    """
-    filled = {site: column for site, column in columns.items() if _has_values(column)}
-    if differing := difference(filled):
-        raise _disagreement(f"the time {name} has {differing}")
-    numbers = {site: column for site, column in columns.items() if _has_numbers(column)}
-    mean, deviation = moments(column.sums[0] for column in numbers.values())
-    if mean <= 0 or not deviation:
-        raise PreparationError(
-            f"the time {name} has {'negative numbers' if mean < 0 else 'no numbers that differ'}",
-            hint="name a --label with the time from the start of follow-up to the event or to its end, such as days",
+
+def _check_further_classes(name: str, classes: Sequence[str], columns: BySite, check: Note) -> None:
+    """Report classes that may be codes for gaps, and filled cells that surely have none of the classes."""
+    codes = [code for code in shown_codes(columns) if code in classes]
+    if codes:
+        check(
+            f"the label {name} has the class {listed(codes)}, far from its others; if that means a missing value, let "
+            f'the sites join with --map "{name}:{codes[0]}="'
         )
-    label = _quantity(name, numbers, conflict)
-    # Cox's model takes the exact times and does not round them. Two levels keep the schema short, which people edit.
-    return label.model_copy(update={"event": event, "levels": levels_of(np.array([0, label.high]))})
+    if has_unnamed_values(classes, columns) or any(column.misfits for column in columns.values()):
+        as_number = " add --predict quantity for a count," if guessed_type(columns) == "number" else ""
+        check(
+            f"the label {name} has further values that no summary names, and a linear fit stops for them; name all "
+            f'classes with --classes,{as_number} or add "misfits": "missing" to the label to leave these rows out'
+        )
 
 
-def check_events(name: str, columns: BySite, sites: Sequence[str], conflict: Note) -> None:
-    """Raise PreparationError unless the event column of a survival label has only yes and no, and yes at some site."""
-    hint = f"write 1 or yes for an event, and 0 or no for a censored row; {REPAIR}"
-    sites_with_events = []
-    for site, column in columns.items():
-        words = {word.lower() for word in column.frequent or ()}
-        # `ANSWERS` are all spellings of yes and no, including 1 and 0.
-        if column.frequent is None or not words <= ANSWERS:
-            values = listed(map(quoted, sorted(column.frequent or ()))) or "many values"
-            raise PreparationError(f"the event {name} has {values} at {site}", hint=hint)
-        if words & (YES | {"1"}):
-            sites_with_events.append(site)
-    if not sites_with_events:
-        raise PreparationError(f"there are no events in {name}, or fewer than --min-count at each site", hint=hint)
-    lacking = [site for site in sites if site not in sites_with_events]
-    if lacking:
-        conflict(f"the event {name} is missing or rare at {listed(lacking)}; a site needs --min-count events")
-
-
-def _has_values(column: ColumnSummary) -> bool:
-    return bool(column.sums or column.frequent)
-
-
-def _has_numbers(column: ColumnSummary) -> bool:
-    return column.type == "number" and bool(column.sums)
-
-
-def _class_key(word: str) -> str:
-    """Return a class name without differences in case and blanks. A single letter stays, as a and A may differ."""
-    return lookup_key(word) if len(word) > 1 else word
-
-
-def _disagreement(message: str) -> PreparationError:
-    return PreparationError(f"{message}; no schema was written", hint=f"agree on one way to write it; {REPAIR}")
-
-
-def _quantity(name: str, columns: BySite, conflict: Note) -> QuantityLabel:
-    """Describe a numeric label by its pooled mean and deviation.
+def merge_quantity(name: str, columns: BySite, remarks: Remarks, role: str = "label") -> QuantityLabel:
+    """Describe a numeric label by its pooled mean and deviation. Raise PreparationError if it has no numbers.
 
     Sites send no extremes, so `low` and `high` are estimates. Training rounds the label to fixed values, its *levels*.
     """
-    unit = mode(column.unit for column in columns.values())
+    shown = _shown(columns)
+    if differing := difference(shown):
+        raise _disagreement(f"the {role} {name} has {differing}")
+    if guessed_type(shown or columns) != "number":
+        raise PreparationError(f"the {role} {name} has no numbers", hint="choose another --label")
+    unit = mode(column.unit for column in (shown or columns).values())
     # Report and leave out the sites whose scale suggests another unit than that of the other sites.
-    comparable = in_usual_unit(name, columns, conflict)
-    mean, deviation = moments(column.sums[0] for column in comparable.values())
+    comparable = in_usual_unit(name, shown, remarks.conflict)
+    mean, deviation = moments(sums for column in comparable.values() for sums in column.sums[:1])
+    if not deviation:
+        if not any(column.hidden for column in columns.values()):
+            raise PreparationError(f"the {role} {name} has no numbers that differ", hint="choose another --label")
+        remarks.check(
+            f'no summary shows how {name} varies; set its "low" and "high" to the range of most of its numbers'
+        )
+        deviation = 1
+    check_misfits(name, columns, remarks.check, last_way=_ANOTHER_LABEL)
+    if codes := shown_codes(columns):
+        remarks.check(
+            f"the {role} {name} has {' and '.join(codes)}, far from its other values; if that means a missing value, "
+            f'let the sites join with --map "{name}:{codes[0]}="'
+        )
     # The levels are dense near the mean, and still reach rare, distant values.
     steps = np.sinh(np.linspace(-1, 1, MAX_LEVELS) * math.asinh(_LEVEL_REACH))
     return QuantityLabel(
@@ -167,6 +210,79 @@ def _quantity(name: str, columns: BySite, conflict: Note) -> QuantityLabel:
         levels=levels_of(mean + deviation * steps),
         unit=unit,
     )
+
+
+def merge_times(name: str, columns: BySite, event: str, remarks: Remarks) -> QuantityLabel:
+    """Return the label of survival times. Raise PreparationError unless the sites have numbers that can be times.
+
+    `event` names the column that says whether each time ended in the event or was censored.
+    """
+    label = merge_quantity(name, columns, remarks, role="time")
+    if label.low + label.high < 0:
+        raise PreparationError(
+            f"the time {name} has negative numbers",
+            hint="name a --label with the time from the start of follow-up to the event or to its end, such as days",
+        )
+    # Cox's model takes the exact times and does not round them. Two levels keep the schema short, which people edit.
+    return label.model_copy(update={"event": event, "levels": levels_of(np.array([0, label.high]))})
+
+
+def check_events(name: str, columns: BySite, sites: Sequence[str], remarks: Remarks) -> None:
+    """Raise PreparationError unless the column of events has only yes and no, and yes can mean an event."""
+    hint = f"write 1 or yes for an event, and 0 or no for a censored row; {REPAIR}"
+    odd = {site: values for site, column in _shown(columns).items() if (values := _other_than_answers(column))}
+    if odd:
+        raise PreparationError(f"the event {name} has {by_value(odd)}", hint=hint)
+    named = [*sites_by_value(columns, str.lower)]
+    names_events = any(word.lower() in YES_CELLS for word in named)
+    may_hide_events = any(column.hidden or column.noise for column in columns.values())
+    if not (names_events or may_hide_events):
+        raise PreparationError(f"there are no events in {name}", hint=hint)
+    _check_direction(name, named, remarks.check)
+    if lacking := [site for site in sites if site not in columns]:
+        remarks.conflict(f"the event {name} is missing at {listed(lacking)}, which cannot take part")
+    if misfits := [site for site, column in columns.items() if column.misfits]:
+        remarks.check(
+            f"the event {name} has cells at {listed(misfits)} that are neither 1 nor 0, and a linear fit stops for "
+            'them; add "misfits": "missing" to the label to leave these rows out, or let these sites use --map'
+        )
+
+
+def _other_than_answers(column: SiteColumn) -> str:
+    """Describe the values of a site if they are not all yes and no, or 1 and 0. Otherwise return ""."""
+    if column.frequent is None:
+        return "many values"
+    if not {word.lower() for word in column.frequent} <= ANSWERS:
+        return listed(map(quoted, sorted(column.frequent)))
+    return "" if column.has_only(0, 1) else "other numbers than 0 and 1"
+
+
+def _check_direction(name: str, named: Sequence[str], check: Note) -> None:
+    """Refuse a column whose name says that yes is no event, and ask about one whose name leaves that open."""
+    no = next((word for word in named if word.lower() in NO_CELLS), "0")
+    yes = next((word for word in named if word.lower() in YES_CELLS), "1")
+    swap = f'--map "{name}:{no}={yes}" --map "{name}:{yes}={no}"'
+    if names_opposite_of_event(name):
+        raise PreparationError(
+            f"1 or yes in {name} would count as the event, although its name says the opposite",
+            hint=f'let each site join with --map "{name}=event" {swap}, and use --event event; if 1 is the event, '
+            "only the first rule is needed",
+        )
+    if may_name_opposite_of_event(name):
+        check(f"1 or yes in {name} counts as the event; if it marks censored rows, let each site join with {swap}")
+
+
+def _shown(columns: BySite) -> BySite:
+    return {site: column for site, column in columns.items() if column.shows_values}
+
+
+def _class_key(word: str) -> str:
+    """Return a class name without differences in case and blanks. A single letter stays, as a and A may differ."""
+    return lookup_key(word) if len(word) > 1 else word
+
+
+def _disagreement(message: str) -> PreparationError:
+    return PreparationError(f"{message}; no schema was written", hint=f"agree on one way to write it; {REPAIR}")
 
 
 def _has_other_spellings(columns: BySite, sites_by_class: Mapping[str, set[str]]) -> bool:
@@ -211,16 +327,19 @@ def _groups(sites_by_class: Mapping[str, set[str]]) -> list[_Group]:
 def _report_classes(columns: BySite, sites_by_class: Mapping[str, set[str]], conflict: Note) -> None:
     """Report classes that only one site has, that a site lacks, or that a site hides because they are rare."""
     shared = [word for word, sites in sites_by_class.items() if len(sites) > 1]
-    for site, column in columns.items():
+    sites_by_lack = defaultdict[str, list[str]](list)
+    for site in columns:
         own_classes = [quoted(word) for word, sites in sites_by_class.items() if sites == {site}]
         if own_classes and len(columns) > 1:
             conflict(f"only {site} names the class {listed(own_classes)}")
-        lacking = [quoted(word) for word in shared if site not in sites_by_class[word]]
-        if lacking:
-            conflict(f"{site} has few or no examples of the class {listed(lacking)}, so its scores hardly test that")
-        unnamed = column.count - sum((column.frequent or {}).values())
-        if unnamed > 0:
-            conflict(
-                f"{site} does not name the class of up to {count_of(unnamed, 'example')}, because it has too few of "
-                "that class; it neither trains nor scores on such a class, unless it lowers its --min-count"
-            )
+        if lacking := [quoted(word) for word in shared if site not in sites_by_class[word]]:
+            sites_by_lack[listed(lacking)].append(site)
+    for classes, sites in sites_by_lack.items():
+        conflict(f"{sites_that(sites, 'has', 'have')} few or no examples of the class {classes}")
+    hidden = {site: column.hidden for site, column in columns.items() if column.hidden}
+    if hidden:
+        examples = count_of(sum(hidden.values()), "example")
+        conflict(
+            f"{sites_that(hidden, 'does', 'do')} not name the class of up to {examples}; by default, a site uses no "
+            "class of which it has fewer than --min-count"
+        )

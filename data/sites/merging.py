@@ -1,9 +1,7 @@
 """Merge the summaries of several sites into one schema, for `fedbus site schema`.
 
-A site is an institution whose data never leave it. It sends a summary with counts and sums for each column. The schema
-tells all sites how to turn their files into the same inputs and labels. This module matches the columns and chooses the
-kind of schema. `merged_label.py` and `merged_columns.py` merge each column, which they get as a `BySite`: its summary
-by the name of the site.
+This module matches the columns and chooses the kind of schema. `merged_label.py` and `merged_columns.py` merge each
+column, which they get as a `BySite`: its summary by the name of the site.
 """
 
 from __future__ import annotations
@@ -11,55 +9,71 @@ from __future__ import annotations
 from collections import Counter, defaultdict
 from collections.abc import Mapping, Sequence
 from statistics import median_low, mode
+from typing import Literal, NamedTuple
 
 from fedbus.data.errors import PreparationError
 from fedbus.data.example_schema import ExampleSchema
 from fedbus.data.image_format import ImageFormat, as_size
 from fedbus.data.preparing.options import DEFAULT_TOKENS
 from fedbus.data.preparing.table_use import TEXT_COLUMN
-from fedbus.data.sites.merged_columns import FREE_TEXT, Input, merge_column, scaling_of
-from fedbus.data.sites.merged_label import check_events, label_with_classes, merge_label, merge_times
+from fedbus.data.sites.column_types import with_common_type
+from fedbus.data.sites.merged_columns import FREE_TEXT, UNDESCRIBED, Input, merge_column, scaling_of
+from fedbus.data.sites.merged_label import (
+    check_events,
+    label_with_classes,
+    merge_classes,
+    merge_label,
+    merge_quantity,
+    merge_times,
+)
 from fedbus.data.sites.noisy_merging import with_estimates
-from fedbus.data.sites.summary import ColumnSummary, Summary
-from fedbus.data.sites.sums import BySite, by_value
+from fedbus.data.sites.open_points import check_inputs
+from fedbus.data.sites.remarks import Remarks
+from fedbus.data.sites.summary import Summary
+from fedbus.data.sites.sums import BySite, SiteColumn, by_value
 from fedbus.data.tables.label import usual_label
 from fedbus.data.tables.schema import ClassLabel, LeftOutColumn, QuantityLabel, SchemaFile
 from fedbus.data.tables.spellings import folded
 from fedbus.data.tokens import BYTES
 from fedbus.data.wording import Note, listed
 
+Predicted = Literal["classes", "quantity"]
 _SHOWN_REASONS = 5
 _SHOWN_COLUMNS = 20
 """Most left-out columns, and most names of columns, in an error message. A table can have thousands."""
 
 
-def merge(
-    summaries: Mapping[str, Summary],
-    label: str | None,
-    conflict: Note,
-    event: str | None = None,
-    classes: Sequence[str] = (),
-) -> SchemaFile | ExampleSchema:
-    """Return the schema for the kind of data that most sites have.
+class LabelChoice(NamedTuple):
+    """What the analyst says about the label. The summaries decide the rest.
 
-    That is a `SchemaFile` for tables, and an `ExampleSchema` for images and texts.
-
-    Args:
-        summaries: the summary of each site, by the site's name.
-        label: the column to predict. By default, it is one with a usual name such as "target".
-        conflict: receives a sentence for each disagreement that still allows a schema.
+    Attributes:
+        name: the column to predict. By default, it is one with a usual name such as "target".
         event: the column that says whether the event has happened. The label is then a survival time.
-        classes: the label's classes, if the coordinator names them instead of relying on the summaries.
+        classes: the label's classes, the reference first.
+        predict: whether the label's numbers are classes or a quantity.
+    """
+
+    name: str | None = None
+    event: str | None = None
+    classes: Sequence[str] = ()
+    predict: Predicted | None = None
+
+
+def merge(summaries: Mapping[str, Summary], choice: LabelChoice, remarks: Remarks) -> SchemaFile | ExampleSchema:
+    """Return the schema for the kind of data that most sites have, given the summary of each by its name.
+
+    That is a `SchemaFile` for tables, and an `ExampleSchema` for images and texts. A table's has no columns if the
+    analyst must declare them all.
 
     Raises:
         PreparationError: the sites have no usable label or no input in common.
     """
     kind = mode(summary.data for summary in summaries.values())
-    sites = _sites_of_kind(summaries, kind, conflict)
+    sites = _sites_of_kind(summaries, kind, remarks.conflict)
     # Summaries with differential privacy have noisy counts, from which `with_estimates` derives sums and usual values.
     columns = {name: with_estimates(by_site) for name, by_site in _columns_by_name(sites).items()}
-    if not label:
-        label = usual_label(columns)
+    columns = {name: with_common_type(by_site) for name, by_site in columns.items()}
+    label = choice.name or usual_label(columns)
     has_only_text = kind == "running text" or list(columns) == [TEXT_COLUMN]
     if label is None and has_only_text:
         # Unlabelled text trains a language model, which predicts the byte after each window.
@@ -70,22 +84,25 @@ def merge(
     labelled_sites = list(columns[label])
     lacking = [site for site in sites if site not in columns[label]]
     if lacking:
-        conflict(f"the label {label} is missing at {listed(lacking)}, which cannot take part")
-    predicted, other_columns = _separate_label(columns, label, event, classes, conflict)
+        remarks.conflict(f"the label {label} is missing at {listed(lacking)}, which cannot take part")
+    predicted, other_columns = _separate_label(columns, label, choice, remarks)
 
     images = [summary.image for summary in sites.values() if summary.image]
     if images and isinstance(predicted, ClassLabel):
         return ExampleSchema(kind="images", image=_usual_format(images), classes=predicted.classes)
 
-    merged = [merge_column(name, by_site, labelled_sites, conflict) for name, by_site in other_columns.items()]
+    merged = [merge_column(name, by_site, labelled_sites, remarks) for name, by_site in other_columns.items()]
     inputs = [column for column in merged if isinstance(column, Input)]
     left_out = tuple(column for column in merged if isinstance(column, LeftOutColumn))
     if inputs:
+        check_inputs([(column, columns[column.name]) for column, _ in inputs], remarks.check)
         return _table_schema(sites, inputs, left_out, predicted)
     # Free text cannot be an input of a table's model. If nothing else is left, the task is to classify that text.
     texts = {column.name: columns[column.name] for column in left_out if column.reason == FREE_TEXT}
     if texts and isinstance(predicted, ClassLabel):
         return _text_schema(texts, predicted)
+    if any(column.reason == UNDESCRIBED for column in left_out):
+        return _table_schema(sites, inputs, left_out, predicted)
     why = "".join(f"; {column.name}: {column.reason}" for column in left_out[:_SHOWN_REASONS])
     raise PreparationError(f"the sites have no input column in common{why}", hint="use the same columns at all sites")
 
@@ -100,23 +117,21 @@ def _sites_of_kind(summaries: Mapping[str, Summary], kind: str, conflict: Note) 
 
 
 def _separate_label(
-    columns: Mapping[str, BySite], label: str, event: str | None, classes: Sequence[str], conflict: Note
+    columns: Mapping[str, BySite], label: str, choice: LabelChoice, remarks: Remarks
 ) -> tuple[ClassLabel | QuantityLabel, dict[str, BySite]]:
-    """Return the schema's label, and the columns that remain as possible inputs.
-
-    With `classes`, the label has these classes. Otherwise it is a survival time if there is an `event` column. Without
-    both, the summaries decide between classes and a quantity, the target of a regression.
-    """
+    """Return the schema's label, and the columns that remain as possible inputs."""
     others = dict(columns)
     label_by_site = others.pop(label)
-    if classes:
-        return label_with_classes(label, classes, label_by_site, conflict), others
-    if event is None:
-        return merge_label(label, label_by_site, conflict), others
-    event = _find_event(others, event, label)
-    event_by_site = others.pop(event)
-    check_events(event, event_by_site, list(label_by_site), conflict)
-    return merge_times(label, label_by_site, event, conflict), others
+    if choice.classes:
+        return label_with_classes(label, choice.classes, label_by_site, remarks), others
+    if choice.event is None:
+        if choice.predict == "quantity":
+            return merge_quantity(label, label_by_site, remarks), others
+        merge_as = merge_classes if choice.predict == "classes" else merge_label
+        return merge_as(label, label_by_site, remarks), others
+    event = _find_event(others, choice.event, label)
+    check_events(event, others.pop(event), list(label_by_site), remarks)
+    return merge_times(label, label_by_site, event, remarks), others
 
 
 def _table_schema(
@@ -145,7 +160,7 @@ def _text_schema(texts: Mapping[str, BySite], label: ClassLabel) -> ExampleSchem
 
 def _columns_by_name(sites: Mapping[str, Summary]) -> dict[str, BySite]:
     """Match the sites' columns, whatever the case and the blanks of their names. Each gets its usual spelling."""
-    by_key = defaultdict[str, dict[str, ColumnSummary]](dict)
+    by_key = defaultdict[str, dict[str, SiteColumn]](dict)
     for site, summary in sites.items():
         spellings = Counter(folded(column.name) for column in summary.columns)
         for column in summary.columns:
@@ -153,7 +168,7 @@ def _columns_by_name(sites: Mapping[str, Summary]) -> dict[str, BySite]:
             if spellings[key] > 1:
                 # This site has columns such as x and X, which must stay apart. So their exact names are the keys.
                 key = column.name
-            by_key[key][site] = column
+            by_key[key][site] = SiteColumn.of(column, summary)
     return {mode(column.name for column in by_site.values()): by_site for by_site in by_key.values()}
 
 

@@ -62,7 +62,7 @@ def _pooled_words(columns: Sequence[ColumnSummary]) -> ColumnSummary:
     if columns[0].type != "yes-no" or not {*map(str.lower, counts)} <= ANSWERS:
         return pooled
     even_odds = Sums(summed=2, sum=1, sum_of_squares=1)
-    return pooled.model_copy(update={"type": "yes-no", "sums": (even_odds,), "frequent": _with_opposite(counts)})
+    return pooled.model_copy(update={"type": "yes-no", "sums": (even_odds,), "frequent": with_opposite(counts)})
 
 
 def _pooled_numbers(columns: Sequence[ColumnSummary]) -> ColumnSummary:
@@ -82,11 +82,11 @@ def _pooled_numbers(columns: Sequence[ColumnSummary]) -> ColumnSummary:
     variance = max(float(counts @ (POINTS - mean) ** 2) / rows, smallest_deviation**2)
     sums = Sums(summed=rows, sum=rows * mean, sum_of_squares=rows * (variance + mean**2))
     digits = {str(digit): int(count) for digit, count in enumerate(counts[:DIGITS]) if count}
-    frequent = None if counts[DIGITS:].any() else _with_opposite(digits)
+    frequent = None if counts[DIGITS:].any() else with_opposite(digits)
     return ColumnSummary(name="", type="number", count=rows, sums=(sums,), frequent=frequent)
 
 
-def _with_opposite(counts: dict[str, int]) -> dict[str, int]:
+def with_opposite(counts: dict[str, int]) -> dict[str, int]:
     """Return the counts. If their only value is one of a pair in `_OPPOSITES`, add the other with the count 0."""
     words = {*map(str.lower, counts)}
     for pair in _OPPOSITES:

@@ -15,8 +15,8 @@ from fedbus.data.tables.spellings import category_key
 
 _PLACE_NAME = re.compile(
     r"((study|trial|home|addr|address|us) )?"
-    r"(site|hospital|clinic|cent(er|re)|institution|facility|practice|school|branch|location|region|state|province|"
-    r"county|country|district|city|town|zip|post ?code)( ?(code|name|number|no|nr))?"
+    r"(site|hosp(ital)?|clinic|cent(er|re)|inst(itution)?|facility|practice|school|branch|location|region|state|"
+    r"province|county|country|district|city|town|zip|post ?code)( ?(code|name|number|num|no|nr))?"
 )
 _FEWEST_REGIONS = 3
 """Fewest sites whose disjoint words count as regions. With only two sites, different spellings are more likely."""

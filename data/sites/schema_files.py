@@ -1,18 +1,14 @@
-"""Read a `schema.json` as the description of a dataset whose examples are elsewhere.
+"""Write and read the `schema.json` that an analyst edits, as the description of a dataset whose examples are elsewhere.
 
-In a run at sites, such as hospitals, the server has no data, only the sites' common schema. Turning that into a dataset
-manifest without examples lets it build a model and start a run in the usual way.
+In a run at sites, the server has no data. Turning the schema into a dataset manifest without examples lets it build a
+model and start a run in the usual way.
 
 A schema describes a table (`SchemaFile`), or images or texts (`ExampleSchema`). Only the second has a key "kind".
-A table's label has classes, or for a regression *levels*: the numbers to which it is rounded, which serve as classes.
-
-Each column of a table becomes one or more numeric inputs of the model, its *values*, which `names_of` lists. A category
-has several, and a number has `width`. The `scaling` has a mean and a deviation for each value. A column's `gap` is the
-number that replaces its empty cells.
 """
 
 from __future__ import annotations
 
+import json
 import re
 from collections import Counter
 from pathlib import Path
@@ -26,12 +22,14 @@ from fedbus.data.dataset import DatasetManifest, load_dataset
 from fedbus.data.encodings import MAX_DESCRIPTION_BYTES, read_limited_text, read_short_text
 from fedbus.data.errors import PreparationError, reading
 from fedbus.data.example_schema import ExampleSchema
+from fedbus.data.sites.schema_text import parse_schema
 from fedbus.data.tables.levels import level_name
 from fedbus.data.tables.schema import (
     SPREAD,
     CategoryColumn,
     ClassLabel,
     Column,
+    DateColumn,
     NumberColumn,
     Scaling,
     SchemaFile,
@@ -43,6 +41,19 @@ from fedbus.data.tokens import BYTES
 _HINT = "correct it, or write it with fedbus site schema"
 _UNSCALED = 0.0, 1.0
 """The mean and the deviation that leave a value as it is."""
+_DAYS_OF_A_YEAR = 365.0
+
+
+def editable_json(schema: SchemaFile | ExampleSchema) -> bytes:
+    """Return the content of `schema.json`, with one line for each column, so that deleting a line removes it."""
+    lines = []
+    for key, value in schema.model_dump(mode="json").items():
+        text = json.dumps(value, ensure_ascii=False)
+        if key in ("columns", "left_out") and value:
+            entries = ",\n  ".join(json.dumps(entry, ensure_ascii=False) for entry in value)
+            text = f"[\n  {entries}\n ]"
+        lines.append(f' "{key}": {text}')
+    return ("{\n" + ",\n".join(lines) + "\n}\n").encode()
 
 
 def read_schema(path: Path) -> tuple[DatasetManifest, ExampleSchema | None]:
@@ -53,25 +64,17 @@ def read_schema(path: Path) -> tuple[DatasetManifest, ExampleSchema | None]:
     with reading(path, PreparationError, OSError, ValueError, hint=_HINT):
         text = read_limited_text(path)
     try:
-        if re.search(r'"kind"\s*:', text):
-            schema = ExampleSchema.model_validate_json(text)
+        schema = parse_schema(text)
+        if isinstance(schema, ExampleSchema):
             return _manifest(_example_fields(schema)), schema
-        return _manifest(_table_fields(SchemaFile.model_validate_json(text))), None
+        return _manifest(_table_fields(schema)), None
     except ValueError as error:
-        reason = _describe(error) if isinstance(error, ValidationError) else error
+        reason = describe_error(error) if isinstance(error, ValidationError) else error
         raise PreparationError(f"{path} is not a schema: {reason}", hint=_HINT) from error
 
 
 def _manifest(fields: dict[str, Any]) -> DatasetManifest:
     return DatasetManifest(name="suggested", licence="unknown", notice="", **fields)
-
-
-def _describe(error: ValidationError) -> str:
-    """Return the first error. Name the line of a syntax error, because people edit this file."""
-    first = error.errors()[0]
-    if error.error_count() == 1 and first["type"] == "json_invalid":
-        return f"it is not JSON: {first['ctx']['error']}"
-    return describe_error(error)
 
 
 def is_schema(path: Path) -> bool:
@@ -120,8 +123,12 @@ def _table_fields(file: SchemaFile) -> dict[str, Any]:
 def _check_table(file: SchemaFile, classes: int) -> None:
     """Raise ValueError if no run can have this schema. Check its size before anything of that size is built."""
     names = Counter(column.name for column in file.columns)
-    if classes < 2 or not names or file.label.name in names:
-        raise ValueError("it needs a column, and a label with two classes that is not among its columns")
+    if not names:
+        raise ValueError('its "columns" are empty')
+    if classes < 2:
+        raise ValueError("its label needs at least two classes or levels")
+    if file.label.name in names:
+        raise ValueError(f"its label {file.label.name!r} is also one of its columns")
     # In survival data, the event is the column that says whether the time in the label is censored.
     if file.event and file.event in (*names, file.label.name):
         raise ValueError(f"its event {file.event!r} is also its label or one of its columns")
@@ -138,17 +145,20 @@ def _check_table(file: SchemaFile, classes: int) -> None:
 def _known_scales(file: SchemaFile) -> dict[str, tuple[float, float]]:
     """Return the mean and the deviation of each input by name.
 
-    The stored scaling lacks a column that was renamed or added by hand. Its scale then follows from its range, which
-    is taken to reach `SPREAD` deviations to each side of the mean.
+    The stored scaling lacks a column that was renamed or added by hand, and leaves one unscaled that had another type.
+    Its scale then follows from its range, which is taken to reach `SPREAD` deviations to each side of the mean.
     """
     scales = {}
     for column in file.columns:
         if isinstance(column, NumberColumn):
             deviation = abs(column.high - column.low) / (2 * SPREAD) or 1
             scales[column.name] = (column.low + column.high) / 2, deviation
+        elif isinstance(column, DateColumn):
+            scales[column.name] = column.gap or 0.0, _DAYS_OF_A_YEAR
     if (scaling := file.scaling) is not None:
         stored_scales = zip(scaling.mean, scaling.deviation, strict=True)
-        scales.update(zip(scaling.columns or file.value_names, stored_scales, strict=False))
+        stored = dict(zip(scaling.columns or file.value_names, stored_scales, strict=False))
+        scales |= {name: scale for name, scale in stored.items() if scale != _UNSCALED}
     return scales
 
 

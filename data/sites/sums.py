@@ -1,26 +1,91 @@
-"""Combine the summaries that several sites have sent of one column.
-
-A site is an institution that keeps its rows. Its summary has the column's type, its sums and sums of squares, and its
-frequent values. These functions serve the merging of both inputs (`merged_columns.py`) and labels (`merged_label.py`)
-into a common schema.
-"""
+"""Combine the summaries that several sites have sent of one column, for the merging of both inputs and labels."""
 
 from __future__ import annotations
 
 import math
 from collections import Counter, defaultdict
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping, Sequence
 
-from fedbus.data.sites.summary import ColumnSummary, Sums
+from fedbus.data.sites.summary import ColumnSummary, Summary, Sums
 from fedbus.data.tables.marks import NO, YES
+from fedbus.data.tables.notation import is_code
 from fedbus.data.wording import listed
 
-BySite = Mapping[str, ColumnSummary]
-"""The summaries of one column, by the name of the site."""
 ANSWERS = YES | NO | {"0", "1"}
 """The spellings of yes and no, in lower case."""
 _ROUNDING = 1e-14
 """A variance below this share of the squared mean is an error of rounding."""
+_SUMMING_ERROR = 1e-12
+
+
+class SiteColumn(ColumnSummary):
+    """One site's summary of a column. Up to `misfits` further cells are filled, but do not have its type."""
+
+    misfits: int = 0
+
+    @classmethod
+    def of(cls, column: ColumnSummary, summary: Summary) -> SiteColumn:
+        """Return a column of a summary."""
+        misfits = 0
+        if column.type in ("number", "date", "yes-no") and not column.noise:
+            misfits = max(0, summary.training_examples - column.count - column.gaps)
+        # One misfit stands for any number that the site does not tell.
+        return cls(**dict(column), misfits=max(misfits, summary.min_count - 1) if misfits else 0)
+
+    @property
+    def shows_values(self) -> bool:
+        """Whether the summary has sums or frequent values. A tiny site sends neither."""
+        return bool(self.frequent) or any(sums.summed for sums in self.sums)
+
+    @property
+    def hidden(self) -> int:
+        """The number of cells whose value the summary does not name. Noisy counts cannot tell."""
+        return 0 if self.noise else self.count - sum((self.frequent or {}).values())
+
+    def has_only(self, low: float, high: float) -> bool:
+        """Return whether the sums agree with all summed numbers being one of two."""
+        return self._excess(low, high) == 0
+
+    def has_others_than(self, numbers: Sequence[float]) -> bool:
+        """Return whether the sums prove that the site has a number besides these."""
+        low = min(numbers)
+        high = max(numbers)
+        excess = self._excess(low, high)
+        if len(numbers) == 2 or not excess:
+            return excess != 0
+        # Only the hidden cells matter, so undo what the named numbers between the two ends have taken away.
+        named = [(number_in(word) or 0, count) for word, count in (self.frequent or {}).items()]
+        lowered = sum(count * (number - low) * (high - number) for number, count in named)
+        return excess + lowered > _SUMMING_ERROR * self.sums[0].sum_of_squares
+
+    def _excess(self, low: float, high: float) -> float:
+        """Return the sum of (number - low) * (number - high), or 0 for estimated sums.
+
+        These two numbers add nothing to it, those between them lower it, and all others raise it.
+        """
+        if self.noise or len(self.sums) != 1:
+            return 0
+        (sums,) = self.sums
+        excess = sums.sum_of_squares - (low + high) * sums.sum + low * high * sums.summed
+        return 0 if abs(excess) <= _SUMMING_ERROR * sums.sum_of_squares else excess
+
+
+BySite = Mapping[str, SiteColumn]
+"""The summaries of one column, by the name of the site."""
+
+
+def number_in(word: str) -> float | None:
+    """Return the number that a frequent value spells, with either decimal sign, or None for a word or a postcode."""
+    try:
+        number = float(word.replace(",", "."))
+    except ValueError:
+        return None
+    return number if math.isfinite(number) and not is_code(word) else None
+
+
+def numbers_among(words: Iterable[str]) -> list[float]:
+    """Return the numbers that some of these frequent values spell, in ascending order."""
+    return sorted(number for number in map(number_in, words) if number is not None)
 
 
 def moments(sums: Iterable[Sums]) -> tuple[float, float]:

@@ -12,12 +12,14 @@ such entries into a mean and a standard deviation.
 from __future__ import annotations
 
 import math
+from collections import defaultdict
+from collections.abc import Sequence
 from typing import NamedTuple
 
 import numpy as np
 from numpy.typing import NDArray
 
-from fedbus.data.sites.summary import ColumnSummary
+from fedbus.data.sites.summary import ColumnSummary, Sums
 from fedbus.data.sites.sums import BySite, moments
 from fedbus.data.tables.schema import SPREAD, NumberColumn, QuantityLabel
 from fedbus.data.wording import Note, listed
@@ -30,6 +32,10 @@ _FEWEST_FOR_SCALE = 10
 """Fewest numbers whose mean and deviation can show another unit."""
 _MAX_VARIATION = 2
 """Largest ratio of deviation to mean. A mean that is closer to 0 says nothing about the unit."""
+_FEWEST_FOR_MEAN = 30
+"""Fewest numbers whose mean suggests another unit without a matching deviation."""
+_NEARLY_ALL = 0.8
+"""Share of a site's cells that its sums must cover to show that the column is constant there."""
 
 
 class _Scale(NamedTuple):
@@ -51,19 +57,24 @@ def in_usual_unit(name: str, columns: BySite, conflict: Note) -> BySite:
     if not scales:
         return columns
     ranked = sorted(scales, key=scales.__getitem__)
-    smallest = scales[ranked[0]]
-    largest = scales[ranked[-1]]
-    if not _are_far_apart(smallest.mean, largest.mean, smallest.deviation):
-        return columns
     # The site with the median mean has the usual unit. An even number of sites has two in the middle, of which the one
     # with more filled cells counts.
     middle = len(ranked) // 2
     middle_sites = ranked[-1 - middle], ranked[middle]
     usual = max(middle_sites, key=lambda site: columns[site].count)
     odd = [site for site, scale in scales.items() if _is_multiple(scale, scales[usual])]
+    # Among hundreds of small sites, two means are always far apart.
+    ranked = [site for site in ranked if site in (usual, *odd) or columns[site].count >= _FEWEST_FOR_MEAN]
+    smallest = scales[ranked[0]]
+    largest = scales[ranked[-1]]
+    if not (odd or _are_far_apart(smallest.mean, largest.mean, smallest.deviation)):
+        return columns
     advice = "if so, convert it there and write the schema again"
     if odd:
-        advice = f"the schema has the range of the other sites, so {listed(odd)} must convert it"
+        advice = (
+            'the schema has the range of the other sites; unless you widen its "low" and "high", '
+            f"{listed(odd)} must convert it"
+        )
     conflict(
         f"{name} has the mean {smallest.mean:.4g} at {ranked[0]} and {largest.mean:.4g} at {ranked[-1]}; they may use "
         f"other units; {advice}"
@@ -73,14 +84,19 @@ def in_usual_unit(name: str, columns: BySite, conflict: Note) -> BySite:
 
 def _report_constants(name: str, columns: BySite, conflict: Note) -> None:
     """Report sites that have one value where others have many, such as a cholesterol of 0 for "not measured"."""
+    all_sums = [column.sums[0] for column in columns.values() if _has_single_numbers(column)]
+    varying = [sums for sums in all_sums if moments([sums])[1]]
+    sites = defaultdict[tuple[float, str], list[str]](list)
     for site, column in columns.items():
-        if not _has_single_numbers(column):
+        # At a small site, the sums may leave out a large share of the cells.
+        if not _has_single_numbers(column) or column.sums[0].summed < _NEARLY_ALL * column.count:
             continue
         mean, deviation = moments(column.sums)
-        if not deviation and any(_is_unusual(mean, other) for other in columns.values()):
-            # The sums may cover fewer cells than the column has.
+        if not deviation and _is_unusual(mean, varying):
             rows = "nearly all rows" if column.sums[0].summed < column.count else "all rows"
-            conflict(f"{name} is {mean:g} in {rows} of {site}")
+            sites[mean, rows].append(site)
+    for (mean, rows), names in sites.items():
+        conflict(f"{name} is {mean:g} in {rows} of {listed(names)}")
 
 
 def _scales_by_site(columns: BySite) -> dict[str, _Scale]:
@@ -127,13 +143,13 @@ def _is_multiple(scale: _Scale, usual: _Scale) -> bool:
     return is_proportional and _are_far_apart(low, high, usual.deviation)
 
 
-def _is_unusual(value: float, column: ColumnSummary) -> bool:
-    """Return whether at least a third of a site's rows must differ from `value`.
+def _is_unusual(value: float, others: Sequence[Sums]) -> bool:
+    """Return whether at least a third of the other sites' rows must differ from `value`.
 
     By Cantelli's inequality, the share of rows at a distance d from the mean is at most variance / (variance + d²).
     That is at most two thirds if 2 d² is at least the variance.
     """
-    mean, deviation = moments(column.sums)
-    if not any(part.summed for part in column.sums) or math.isclose(mean, value):
+    mean, deviation = moments(others)
+    if not others or math.isclose(mean, value):
         return False
     return 2 * (mean - value) ** 2 >= deviation**2

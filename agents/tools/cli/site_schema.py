@@ -1,8 +1,5 @@
 """``fedbus site schema``: merge the sites' summaries into the schema of a run.
 
-Sites are institutions that keep their data. Each sends only a *summary* with counts and sums. The *schema* says how all
-sites encode their columns and classes for one model, and a *conflict* is a way in which their data disagree.
-
 A site *withholds* its newest summary if its operator has declined it or not yet approved it, or if its data have
 changed.
 """
@@ -10,8 +7,9 @@ changed.
 from __future__ import annotations
 
 import json
+from collections.abc import Sequence
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated
+from typing import TYPE_CHECKING, Annotated, Any, Literal, NamedTuple
 
 import typer
 
@@ -24,18 +22,36 @@ from fedbus.agents.tools.cli.token_options import for_researchers
 from fedbus.artifacts.options import FEW_PHOTOS_MODEL, TEXT_MODEL
 from fedbus.bus.process.files import write_atomically
 from fedbus.bus.process.outputs import check_output
-from fedbus.data.wording import listed, one_line, some_of
+from fedbus.bus.process.systems import shell_line
+from fedbus.data.wording import count_of, listed, one_line, quoted, some_of
 
 if TYPE_CHECKING:
+    from fedbus.agents.runtime.run_control.site_budgets import SiteBudgets
     from fedbus.data.dataset import DatasetManifest
 
-_SHOWN_CONFLICTS = 50
+_SHOWN_REMARKS = 50
 _SHOWN_NAMES = 20
+
+
+class _Offers(NamedTuple):
+    """The summaries by site, the sites that have sent none, and the privacy budgets if any site has one."""
+
+    summaries: dict[str, bytes]
+    silent: Sequence[str] = ()
+    budgets: SiteBudgets | None = None
 
 
 @for_researchers
 @asynchronous
 async def schema(
+    files: Annotated[
+        list[Path] | None,
+        typer.Argument(
+            metavar="[FILES]...",
+            exists=True,
+            help="For a rehearsal without a server: the data of each site. Default: the sites that have joined.",
+        ),
+    ] = None,
     label: Annotated[
         str | None,
         typer.Option("--label", metavar="COLUMN", help="Column to predict. Default: label, class, target or y."),
@@ -51,8 +67,16 @@ async def schema(
     ] = None,
     classes: Annotated[
         str,
-        typer.Option("--classes", metavar="NAMES", help="The label's classes, if noise hides them in the summaries."),
+        typer.Option(
+            "--classes",
+            metavar="NAMES",
+            help="The label's classes, with commas between them and the reference first. Default: the frequent ones.",
+        ),
     ] = "",
+    predict: Annotated[
+        Literal["classes", "quantity"] | None,
+        typer.Option("--predict", help="Whether the label's numbers are classes or a quantity, such as a count."),
+    ] = None,
     sites: Annotated[
         list[str] | None,
         typer.Option("--sites", metavar="NAMES", help="Only these sites, with commas between them. Default: all."),
@@ -61,55 +85,78 @@ async def schema(
 ) -> None:
     """Agree on how the sites encode their data, from their counts and sums, and name conflicts."""
     # Imported here, because ``--help`` needs no reader of files.
-    from fedbus.agents.runtime.run_control.site_budgets import SiteBudgets
     from fedbus.agents.tools.sites.common_schema import merged_schema
     from fedbus.data.sites.merged_label import REPAIR
     from fedbus.data.sites.schema_files import read_schema
 
-    if classes and event:
+    if event and (classes or predict == "classes"):
         raise typer.BadParameter("with --event, the label is a time and has no --classes")
+    if classes and predict == "quantity":
+        raise typer.BadParameter("with --predict quantity, the label has no --classes")
+    if files and sites:
+        raise typer.BadParameter("name either files or --sites")
     # Refuse to overwrite a file that does not look like a schema.
     check_output(out, r'\{.*"(columns|classes)":')
+    offers = _offers_in(files) if files else await _offers_of_sites(sites)
+    class_names = [name.strip() for name in classes.split(",")] if classes else []
+    checks: list[str] = []
+    content, conflicts = merged_schema(offers.summaries, label, event, class_names, predict, check=checks.append)
+    if offers.silent:
+        silent = listed(offers.silent, _SHOWN_NAMES)
+        conflicts.insert(0, f"no summary has come from {silent}, so the schema may not fit there")
+    out.parent.mkdir(parents=True, exist_ok=True)
+    write_atomically(out, content)
+
+    written = json.loads(content)
+    remarks = [*_left_out_lines(written), *_remark_lines("conflict", conflicts), *_remark_lines("check", checks)]
+    if conflicts:
+        remarks.append(f"to settle a conflict: {REPAIR}")
+    heading = f"wrote {out} for {listed(offers.summaries, _SHOWN_NAMES)}"
+    if written.get("columns") == []:
+        _print([f"{heading}, without any input", *remarks, f"next: add the columns to {out}"])
+        return
+    dataset, _ = read_schema(out)
+    lines = [f"{heading}: {dataset.form}", _label_in_words(dataset), *remarks]
+    if dataset.table and not event:
+        lines.append("--model additive predicts; --model linear gives coefficients with intervals and p-values")
+    if offers.budgets:
+        # Sites with a privacy budget add noise to all that they send, so the output ends with advice on that.
+        lines += offers.budgets.advice(dataset)
+    if files:
+        start = f'fedbus.simulate(sites={{"NAME": "FILE", ...}}, like="{out.as_posix()}") in Python'
+    else:
+        names = ",".join(sites) if sites else "all"
+        start = f"fedbus run start --name NAME --sites {names} --like {out}{_model_options(dataset)} --start-round"
+    _print([*lines, f"next, if the conflicts are harmless: {start}" if conflicts else f"next: {start}"])
+
+
+async def _offers_of_sites(sites: list[str] | None) -> _Offers:
+    """Fetch the summaries of these sites, or of all. Print which of them withhold their newest one."""
+    from fedbus.agents.runtime.run_control.site_budgets import SiteBudgets
+
     async with reached("cli") as bus:
         states = [state for state in await site_states(bus) if state.state != "revoked"]
         if sites:
-            sites = list(await invited_names(bus, sites))
-            states = [state for state in states if state.site in sites]
+            invited = await invited_names(bus, sites)
+            states = [state for state in states if state.site in invited]
         # An earlier summary still counts while a newer one is withheld, unless the site has declined.
         offering = [state for state in states if state.withheld != "declined"]
         summaries = {state.site: await bus.objects.get(state.summary) for state in offering if state.summary}
-        # Sites with a privacy budget add noise to all that they send, so the output ends with advice on that.
         budgets = await SiteBudgets.of(states, bus.objects) if any(state.budget for state in states) else None
     _print_withheld(states)
-    class_names = [name.strip() for name in classes.split(",")] if classes else []
-    content, conflicts = merged_schema(summaries, label, event, class_names)
-    silent = [state.site for state in states if state.site not in summaries]
-    if silent:
-        conflicts.insert(0, f"no summary has come from {listed(silent, _SHOWN_NAMES)}, so the schema may not fit there")
-    out.parent.mkdir(parents=True, exist_ok=True)
-    write_atomically(out, content)
-    dataset, _ = read_schema(out)
-    lines = [
-        f"wrote {out} for {listed(summaries, _SHOWN_NAMES)}: {dataset.form}",
-        _label_in_words(dataset),
-    ]
-    left_out = [f"{column['name']} ({column['reason']})" for column in json.loads(content).get("left_out", ())]
-    if left_out:
-        lines.append(f"left out: {some_of(left_out, _SHOWN_NAMES)}")
-    lines += [f"conflict: {conflict}" for conflict in conflicts[:_SHOWN_CONFLICTS]]
-    if len(conflicts) > _SHOWN_CONFLICTS:
-        lines.append(f"and {len(conflicts) - _SHOWN_CONFLICTS:,} more conflicts")
-    model = _model_options(dataset)
-    names = ",".join(sites) if sites else "all"
-    start = f"fedbus run start --name NAME --sites {names} --like {out}{model} --start-round"
-    if dataset.table and not event:
-        lines.append("--model additive predicts; --model linear gives coefficients with intervals and p-values")
-    if budgets:
-        lines += budgets.advice(dataset)
-    if conflicts:
-        lines += [f"to settle a conflict: {REPAIR}", f"next, if the conflicts are harmless: {start}"]
-    else:
-        lines.append(f"next: {start}")
+    return _Offers(summaries, [state.site for state in states if state.site not in summaries], budgets)
+
+
+def _offers_in(files: Sequence[Path]) -> _Offers:
+    """Summarise each file as a site with the default options would. The site gets the file's name."""
+    from fedbus.agents.tools.sites.learner import SiteSetup
+    from fedbus.agents.tools.sites.summaries import summary_of
+
+    are_distinct = len({file.stem for file in files}) == len(files)
+    return _Offers({file.stem if are_distinct else str(file): summary_of(SiteSetup(file)) for file in files})
+
+
+def _print(lines: Sequence[str]) -> None:
     typer.echo("\n".join(map(one_line, lines)))
 
 
@@ -117,6 +164,18 @@ def _print_withheld(states: list[SiteState]) -> None:
     for state in states:
         if state.withheld:
             typer.echo(f"the newest summary of {state.site} {WITHHELD[state.withheld]}")
+
+
+def _left_out_lines(written: dict[str, Any]) -> list[str]:
+    left_out = [f"{column['name']} ({column['reason']})" for column in written.get("left_out", ())]
+    return [f"left out: {some_of(left_out, _SHOWN_NAMES)}"] if left_out else []
+
+
+def _remark_lines(kind: str, remarks: Sequence[str]) -> list[str]:
+    lines = [f"{kind}: {remark}" for remark in remarks[:_SHOWN_REMARKS]]
+    if len(remarks) > _SHOWN_REMARKS:
+        lines.append(f"and {count_of(len(remarks) - _SHOWN_REMARKS, f'more {kind}')}")
+    return lines
 
 
 def _model_options(dataset: DatasetManifest) -> str:
@@ -133,6 +192,19 @@ def _model_options(dataset: DatasetManifest) -> str:
 
 
 def _label_in_words(dataset: DatasetManifest) -> str:
+    """Say what a model of this schema predicts, and for two classes or an event, which value."""
     if dataset.table and dataset.table.event:
-        return f"the label is the time until the event {dataset.table.event}"
-    return "the label is a quantity" if dataset.quantity else f"the classes are {listed(dataset.classes, _SHOWN_NAMES)}"
+        return f"the label is the time until the event {dataset.table.event}, which has happened where that is 1 or yes"
+    if dataset.quantity:
+        return "the label is a quantity"
+    words = f"the classes are {listed(dataset.classes, _SHOWN_NAMES)}"
+    if dataset.table is None:
+        return words
+    reference, *others = dataset.classes
+    if len(others) == 1:
+        reverse = shell_line(["--classes", f"{others[0]},{reference}"])
+        return f"{words}; a fit models {quoted(others[0])} against {quoted(reference)}, and {reverse} reverses that"
+    words += f"; a fit compares each with {quoted(reference)}"
+    if all(name.lstrip("-").isdigit() for name in dataset.classes):
+        words += ". If they are counts or amounts, add --predict quantity"
+    return words

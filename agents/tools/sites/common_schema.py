@@ -1,8 +1,4 @@
-"""Turn the summaries that sites have sent into the schema.json of a run, for ``fedbus site schema``.
-
-A site is an institution that keeps its rows. Its summary is JSON with the names, types, counts and sums of its columns.
-The schema says how all sites encode these columns for the model.
-"""
+"""Turn the summaries that sites have sent into the schema.json of a run, for ``fedbus site schema``."""
 
 from __future__ import annotations
 
@@ -12,20 +8,28 @@ from pydantic import ValidationError
 
 from fedbus.agents.core.schemas.real_users import MAX_SITE_BYTES
 from fedbus.data import errors
-from fedbus.data.sites.merging import merge
+from fedbus.data.sites.merging import LabelChoice, Predicted, merge
+from fedbus.data.sites.remarks import Remarks
+from fedbus.data.sites.schema_files import editable_json
 from fedbus.data.sites.summary import Summary
-from fedbus.data.wording import one_line
+from fedbus.data.wording import Note, one_line
 
 
 def merged_schema(
-    summaries: Mapping[str, bytes], label: str | None, event: str | None = None, classes: Sequence[str] = ()
+    summaries: Mapping[str, bytes],
+    label: str | None,
+    event: str | None = None,
+    classes: Sequence[str] = (),
+    predict: Predicted | None = None,
+    *,
+    check: Note = lambda sentence: None,
 ) -> tuple[bytes, list[str]]:
     """Return the content of ``schema.json``, and a sentence on each conflict between the sites.
 
     Args:
         summaries: the JSON from each site, by the site's name.
-        label: the column to predict.
-        event: in a survival analysis, the column that says whether the event occurred.
+        label, event, classes, predict: see ``LabelChoice``.
+        check: receives a sentence on each thing that the summaries leave to the analyst.
 
     Raises:
         PreparationError: no schema can be made from these summaries.
@@ -47,7 +51,7 @@ def merged_schema(
         message = "; ".join(["no site has sent a usable summary of its data", *conflicts[:3]])
         raise errors.PreparationError(message, hint="each site sends one with fedbus site join --data FILE")
     try:
-        schema = merge(valid, label, conflicts.append, event, classes)
+        schema = merge(valid, LabelChoice(label, event, classes, predict), Remarks(conflicts.append, check))
     except errors.PreparationError as error:
-        raise errors.PreparationError(one_line(error.message), hint=error.hint) from None
-    return schema.model_dump_json(indent=1).encode() + b"\n", [*map(one_line, conflicts)]
+        raise errors.PreparationError(one_line(error.message), hint=one_line(error.hint)) from None
+    return editable_json(schema), [*map(one_line, conflicts)]

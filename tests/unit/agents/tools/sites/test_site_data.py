@@ -230,7 +230,7 @@ def test_a_site_with_another_unit_stays_out_of_the_scaling_and_must_convert(fact
     usual, rows = [site(f"site{at}", patients(at % 2)) for at in range(others)], patients(0, count)
     bern = site("bern", rows.assign(chol=rows.chol * factor))
     (conflict,) = agree(bern, *usual, label=label)
-    assert conflict.endswith("so bern must convert it")
+    assert conflict.endswith(", bern must convert it")
     table = code_run().dataset.table
     (chol,) = (it for it in (*table.columns, table.label) if it.name == "chol")
     assert (chol.low, chol.high) == pytest.approx((140, 300), abs=20)

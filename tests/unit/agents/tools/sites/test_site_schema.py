@@ -77,10 +77,11 @@ def test_three_spellings_of_the_same_categories_are_conflicts() -> None:
     assert len(agree(*sites_with("sex", ["m", "w"], ["male", "female"], ["homme", "femme"]))) == 3
 
 
-def test_a_column_whose_scale_no_site_tells_is_left_out_as_a_conflict() -> None:
-    (conflict,) = agree(*sites_with("gain", [0] * 39 + [50_000], [0] * 49 + [70_000]))
-    assert conflict.startswith("gain differs from its usual value in too few rows of site0, site1")
-    assert "gain" not in code_run().dataset.table.value_names
+def test_a_column_whose_scale_no_site_tells_gives_a_network_no_large_numbers() -> None:
+    sites = sites_with("gain", [0] * 39 + [50_000], [0] * 49 + [70_000])
+    assert agree(*sites) == []
+    assert code_run().dataset.table.value_names[-1] == "gain"
+    assert not any(part.examples[:, -1].any() for part in read_examples(sites[0], code_run()))
 
 
 def test_running_numbers_are_ids_but_counts_and_amounts_are_not() -> None:

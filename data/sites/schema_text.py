@@ -1,0 +1,94 @@
+"""Parse the text of a `schema.json` that was edited by hand, and name the line or the column of a mistake."""
+
+from __future__ import annotations
+
+import json
+from collections import Counter
+from difflib import get_close_matches
+from typing import Any
+
+from pydantic import BaseModel, ValidationError
+from pydantic_core import from_json
+
+from fedbus.bus.schemas.problems import describe_error
+from fedbus.data.example_schema import ExampleSchema
+from fedbus.data.tables.schema import (
+    CategoryColumn,
+    ClassLabel,
+    DateColumn,
+    NumberColumn,
+    QuantityLabel,
+    SchemaFile,
+    YesNoColumn,
+)
+from fedbus.data.wording import quoted
+
+Entries = dict[str, type[BaseModel]]
+_COLUMNS: Entries = {"number": NumberColumn, "yes-no": YesNoColumn, "date": DateColumn, "category": CategoryColumn}
+_LABELS: Entries = {"classes": ClassLabel, "quantity": QuantityLabel}
+_LISTS_OF_NAMES = ("categories", "classes")
+
+
+def parse_schema(text: str) -> SchemaFile | ExampleSchema:
+    """Return the schema in a text. Raise ValueError if it has a mistake."""
+    try:
+        # This parser words its errors better than Python's, and limits the depth.
+        from_json(text)
+    except ValueError as error:
+        raise ValueError(f"it is not JSON: {error}") from None
+    fields = json.loads(text, object_pairs_hook=_without_repeated_keys)
+    if not isinstance(fields, dict):
+        return SchemaFile.model_validate(fields)
+    if "kind" in fields:
+        return ExampleSchema.model_validate_json(text)
+    _check_keys(fields, SchemaFile)
+    if isinstance(fields.get("columns"), list):
+        fields["columns"] = [_entry(entry, _COLUMNS, "column") for entry in fields["columns"]]
+    if "label" in fields:
+        fields["label"] = _entry(fields["label"], _LABELS, "label")
+    return SchemaFile.model_validate(fields)
+
+
+def _without_repeated_keys(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
+    """Return a JSON object. Parsers would silently take the last of two equal keys."""
+    fields = dict(pairs)
+    if len(fields) < len(pairs):
+        ((key, _),) = Counter(key for key, _ in pairs).most_common(1)
+        owner = f"the entry of {quoted(fields['name'])}" if "name" in fields else "it"
+        raise ValueError(f"{owner} has the field {quoted(key)} twice")
+    return fields
+
+
+def _entry(fields: object, entries: Entries, role: str) -> BaseModel:
+    """Return a column or the label. Raise ValueError with its name."""
+    if not isinstance(fields, dict):
+        raise ValueError(f'the {role} {quoted(fields)} must be an object such as {{"type": ..., "name": ...}}')
+    place = f"the {role} {quoted(fields['name'])}" if "name" in fields else f"a {role}"
+    model = entries.get(str(fields.get("type")))
+    if model is None:
+        raise ValueError(f'{place} needs a "type", which is one of {", ".join(entries)}')
+    try:
+        _check_keys(fields, model)
+        names = {key: _names(fields[key], key) for key in _LISTS_OF_NAMES if isinstance(fields.get(key), list)}
+        return model.model_validate(fields | names)
+    except ValueError as error:
+        reason = describe_error(error) if isinstance(error, ValidationError) else error
+        raise ValueError(f"{place}: {reason}") from None
+
+
+def _check_keys(fields: dict[str, Any], model: type[BaseModel]) -> None:
+    """Raise ValueError for an unknown field, with the one that was probably meant."""
+    for key in fields:
+        if key not in model.model_fields:
+            close = get_close_matches(key.lower(), model.model_fields, n=1)
+            advice = f'did you mean "{close[0]}"?' if close else f"there are {', '.join(model.model_fields)}"
+            raise ValueError(f"there is no field {quoted(key)}; {advice}")
+
+
+def _names(items: list[Any], key: str) -> list[Any]:
+    """Return categories or classes, of which numbers need no quotes. Raise ValueError if one is there twice."""
+    names = [str(item) if type(item) in (int, float) else item for item in items]
+    for name, count in Counter(map(str, names)).items():
+        if count > 1:
+            raise ValueError(f"it has {quoted(name)} twice in {key}")
+    return names
