@@ -36,7 +36,7 @@ from fedbus.agents.core.rounds.progress import PROGRESS_EVENTS, RoundProgress
 from fedbus.agents.core.rounds.removal_round import allows_removals
 from fedbus.agents.core.rounds.run_protection import protection_of
 from fedbus.agents.core.rounds.run_sentences import finished_run_sentence
-from fedbus.agents.core.rounds.settings import check_settings
+from fedbus.agents.core.rounds.settings import check_workable
 from fedbus.agents.core.rounds.stopping import StopRule
 from fedbus.agents.core.rounds.task_labels import with_task_labels
 from fedbus.agents.core.rounds.task_specs import learning_rate_of
@@ -139,7 +139,7 @@ class RunState:
     def open(self, dataset: bytes | RunDataset) -> None:
         """Read the users from the run's dataset object, and validate the run's settings. Errors go to ``problem``."""
         try:
-            check_settings(self.started.config)
+            check_workable(self.started.config)
             self.read_users(RunDataset.model_validate_json(dataset) if isinstance(dataset, bytes) else dataset)
         except ValidationError as error:
             self.problem = f"dataset: {describe_error(error)}"

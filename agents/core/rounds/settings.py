@@ -35,6 +35,7 @@ from fedbus.agents.core.schemas.run_config import (
     TrainingSpec,
 )
 from fedbus.agents.core.strategies.registry import create_strategy
+from fedbus.agents.core.strategies.strategy import attributed_to_strategy, needs_work
 from fedbus.artifacts.task_type_names import DEFAULT_TASK_TYPE, OWN_CODE, SURVIVAL
 from fedbus.bus.errors import FedbusError
 
@@ -50,7 +51,32 @@ class SettingsConflictError(FedbusError):
 
 
 def check_settings(config: RunConfig) -> None:
+    """Check the settings of a new run. Raise as ``check_workable`` does."""
+    check_workable(config)
+    _check_reported_steps(config)
+
+
+def _check_reported_steps(config: RunConfig) -> None:
+    """Refuse a strategy that uses each user's number of steps, if fedbus cannot know that number."""
+    if not (config.visitors or config.code_digest):
+        return
+    strategy = create_strategy(config.strategy, config.strategy_settings)
+    with attributed_to_strategy(config.strategy, "new_accumulator"):
+        if not needs_work(strategy.new_accumulator(1)):
+            return
+    option = f"`strategy={config.strategy}`"
+    if config.visitors:
+        reason = f"a run with visitors cannot have {option}: a visitor could report any number of steps"
+        raise SettingsConflictError(reason, hint="use another one")
+    if not strategy.ACCEPTS_ESTIMATED_STEPS:
+        reason = f"{option} has to know how users train, and own code hides it"
+        raise SettingsConflictError(reason, hint="use another one")
+
+
+def check_workable(config: RunConfig) -> None:
     """Check that the task type, the strategy with its settings and the encoding exist, and that they fit together.
+
+    This also applies to runs that earlier versions have started or recorded, so it must not become stricter for them.
 
     Raises:
         SettingsConflictError, ProtectionConflictError: two settings contradict each other.

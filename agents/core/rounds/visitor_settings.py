@@ -14,7 +14,7 @@ from fedbus.agents.core.rounds.protected_settings import Conflict
 from fedbus.agents.core.schemas import fields
 from fedbus.agents.core.schemas.criterion import DEFAULT_CRITERION
 from fedbus.agents.core.schemas.draft import Draft
-from fedbus.agents.core.schemas.run_config import FEDNOVA, QuorumSpec, RunConfig
+from fedbus.agents.core.schemas.run_config import QuorumSpec, RunConfig
 
 PERIOD_QUORUM = 2
 """Fewest visitors with whom a period closes a round by default. With only one, anybody could compute that visitor's
@@ -70,7 +70,6 @@ def visitor_conflicts(config: RunConfig) -> Iterator[Conflict]:
         ("`labelling.provider`", config.labelling.provider != "truth", labels),
         ("`labelling.error_rate`", config.labelling.error_rate, labels),
         ("personal models or `strategy=scaffold`", config.keeps_user_state, "the server keeps nothing for a visitor"),
-        ("`strategy=fednova`", config.strategy == FEDNOVA, "a visitor could report any number of steps"),
     ):
         if is_set:
             yield f"a run with visitors cannot have {key}: {why}", "leave it out"

@@ -71,6 +71,8 @@ class Scaffold(Strategy[UpdatesAndGradients]):
 
     NAME = SCAFFOLD
     VECTORS = ("control",)
+    # The steps only scale the server's control variate, and own code decides how to use that.
+    ACCEPTS_ESTIMATED_STEPS = True
 
     server_learning_rate: float = Field(default=1.0, gt=0, le=1_000)
     weighted: bool = Field(default=True, description="weight both means by the clients' numbers of examples")

@@ -149,7 +149,8 @@ ONE_STEP = LocalWork(steps=1, learning_rate=1.0, momentum=0.0)
 class WorkAccumulator(Accumulator, Protocol):
     """An accumulator for strategies that need to know how each update was trained, such as FedNova.
 
-    The aggregator calls ``add_trained`` instead of ``add``.
+    The aggregator calls ``add_trained`` instead of ``add``. The steps follow from what the user reports, so runs with
+    visitors refuse a strategy with such an accumulator. For own code, see ``Strategy.ACCEPTS_ESTIMATED_STEPS``.
     """
 
     def add_trained(self, user: str, parts: Parts, weight: int, work: LocalWork) -> None:
@@ -236,6 +237,11 @@ class Strategy(Frozen, Generic[G]):
 
     Otherwise, they become the weighted mean of all updates, which a hostile client can move. A robust strategy sets
     this if each value of its result lies between those of the clients' models and of the round's base model.
+    """
+    ACCEPTS_ESTIMATED_STEPS: ClassVar[bool] = False
+    """Whether a strategy with a ``WorkAccumulator`` can be used with own code, which reports no steps.
+
+    It then gets the number of steps that one pass over the user's examples would take with the default batch size.
     """
 
     def __init_subclass__(cls, **kwargs: Any) -> None:

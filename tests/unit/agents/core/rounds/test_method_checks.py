@@ -8,8 +8,11 @@ import pytest
 
 from fedbus.agents.core.learning.augment import default_augmentation
 from fedbus.agents.core.rounds.model_requirements import check_methods
-from fedbus.agents.core.rounds.settings import SettingsConflictError, check_settings
+from fedbus.agents.core.rounds.settings import SettingsConflictError, check_settings, check_workable
 from fedbus.agents.core.schemas.run_config import AsynchronousSpec, RunConfig, TrainingSpec
+from fedbus.agents.core.strategies.fednova import NormalisedMean
+from fedbus.agents.core.strategies.registry import name_of
+from fedbus.agents.core.strategies.strategy import Step, Strategy
 from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS
 from fedbus.artifacts.manifest import load_manifest
 
@@ -66,3 +69,39 @@ def test_personal_parameters_are_some_of_the_trained_ones(names: tuple[str, ...]
     with pytest.raises(SettingsConflictError, match=words) as refused:
         check_methods(new_config({"personal": names}), MANIFEST)
     assert "classifier.weight, classifier.bias and others" in refused.value.hint
+
+
+class StepWeighted(Strategy[NormalisedMean]):
+    """Uses the users' steps under another name than FedNova, and is no subclass of it."""
+
+    def new_accumulator(self, parameters: int) -> NormalisedMean:
+        return NormalisedMean(parameters)
+
+    def step(self, mean: NormalisedMean, step: Step, /) -> None:
+        mean.write(step.model)
+        step.model[:] += step.parent
+
+
+@pytest.mark.parametrize(
+    ("users", "words"),
+    [
+        (
+            {"visitors": {"places": 3}, "users": 3, "labelling": {"error_rate": 0}},
+            "a visitor could report any number of steps",
+        ),
+        ({"code_digest": "0" * 64}, "own code hides it"),
+    ],
+)
+def test_visitors_and_own_code_refuse_each_strategy_that_trusts_reported_steps(users: dict, words: str) -> None:
+    check_settings(new_config({"select": "all", "augmentations": 0}, strategy="median", **users))
+    for strategy in ("fednova", name_of(StepWeighted)):
+        check_settings(new_config({"select": "all", "augmentations": 0}, strategy=strategy))
+        config = new_config({"select": "all", "augmentations": 0}, strategy=strategy, **users)
+        with pytest.raises(SettingsConflictError, match=words):
+            check_settings(config)
+        # A run that an earlier version has started goes on, and replays.
+        check_workable(config)
+
+
+def test_own_code_takes_a_strategy_that_accepts_estimated_steps() -> None:
+    check_settings(new_config({"select": "all", "augmentations": 0}, strategy="scaffold", code_digest="0" * 64))
