@@ -27,7 +27,7 @@ _TABLES = ("flatbuffers", "onnx", "onnxruntime", "pandas", "protobuf", "python-c
 SITE_EXTRAS = {
     "tables": _TABLES,
     # Photos and texts need the same engine, and their labels can be in a table.
-    "photos": ("pi-heif", "pillow", *_TABLES),
+    "photos": ("pillow", "pillow-heif", *_TABLES),
     "texts": ("tokenizers", *_TABLES),
     "parquet": ("polars", *_TABLES),
     "arrow": ("nanoarrow", *_TABLES),

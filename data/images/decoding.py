@@ -36,6 +36,9 @@ _DEEP_MODES = {"I", "I;16", "I;16L", "I;16B", "I;16N", "F"}
 """Pillow's modes for grey images with more than 8 bits per pixel."""
 _GREY_MODES = {"1", "L", "LA", "La", *_DEEP_MODES}
 """Pillow's modes without colours."""
+_USUAL_FORMATS = ("JPEG", "PNG", "WEBP", "GIF", "BMP", "TIFF", "PPM", "AVIF", "HEIF")
+"""Formats that are recognised by their content, because photos often have another one's ending. Pillow has dozens of
+further decoders, which are less tested against crafted files. Each of those gets only files with its own ending."""
 _EXTERNAL_FORMATS = {"EPS"}
 """Formats for which Pillow starts an external program."""
 _BLOCK_ROWS = 256
@@ -136,9 +139,9 @@ def readable_suffixes() -> frozenset[str]:
 def _register_heif() -> None:
     """Let Pillow read HEIC and HEIF photos."""
     # The import takes 0.1 s, and only preparing images needs it.
-    import pi_heif
+    import pillow_heif
 
-    pi_heif.register_heif_opener()
+    pillow_heif.register_heif_opener()
 
 
 @contextmanager
@@ -165,7 +168,7 @@ def _opened(source: Path | IO[bytes]) -> Iterator[Image.Image]:
 
 def _open(source: Path | IO[bytes]) -> Image.Image:
     try:
-        return Image.open(source)
+        return Image.open(source, formats=_formats_for(source))
     except Image.DecompressionBombError:
         # Pillow rejects all images of this size. Open JPEG files without its check.
         if not isinstance(source, Path):
@@ -178,8 +181,16 @@ def _open(source: Path | IO[bytes]) -> Image.Image:
         raise
 
 
+def _formats_for(source: Path | IO[bytes]) -> tuple[str, ...]:
+    """Return the formats whose decoders may see a file. Raise ImageFileError if its own needs an external program."""
+    named = Image.registered_extensions().get(source.suffix.lower()) if isinstance(source, Path) else None
+    if named in _EXTERNAL_FORMATS:
+        raise ImageFileError(f"{named} files need an external program; convert them first")
+    return (*_USUAL_FORMATS, named) if named in Image.OPEN else _USUAL_FORMATS
+
+
 def _check_size(image: Image.Image) -> None:
-    """Raise ImageFileError if an image is too large or empty, or needs an external program, before it is decoded."""
+    """Raise ImageFileError if an image is too large or empty, before it is decoded."""
     width, height = image.size
     # A progressive JPEG file can only be decoded in full.
     jpeg = image.format in ("JPEG", "MPO") and not image.info.get("progressive")
@@ -188,8 +199,6 @@ def _check_size(image: Image.Image) -> None:
         raise ImageFileError(f"{width}x{height} pixels are {limit}")
     if not width or not height:
         raise ImageFileError("no pixels")
-    if image.format in _EXTERNAL_FORMATS:
-        raise ImageFileError(f"{image.format} files need an external program; convert them first")
 
 
 def _decode_upright(image: Image.Image) -> Image.Image:

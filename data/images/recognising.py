@@ -41,4 +41,4 @@ def is_image(file: Path) -> bool:
 
 
 def _can_decode() -> bool:
-    return all(find_spec(module) for module in ("PIL", "pi_heif"))
+    return all(find_spec(module) for module in ("PIL", "pillow_heif"))

@@ -8,6 +8,7 @@ from pathlib import Path
 from typing import Any
 
 import numpy as np
+import pillow_heif
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
@@ -25,7 +26,6 @@ RGB = ImageFormat(size=16, channels=3)
 GREY = ImageFormat(size=16, channels=1)
 PLAIN = Resizing()
 HEIC = Path(__file__).with_name("photo.heic")
-"""Written by pillow-heif, which the tests do not need."""
 
 
 def mean_of(path: Path, target: ImageFormat = RGB) -> list[int]:
@@ -144,6 +144,23 @@ def test_photos_of_phones_are_read(tmp_path: Path) -> None:
         assert np.abs(found[9:] - [0, 0, 255]).max() < 30
     assert {".heic", ".heif", ".avif", ".jpg", ".tif"} <= image_suffixes()
     assert not {".pdf", ".csv"} & image_suffixes()
+
+
+def test_heic_is_read_by_a_libheif_with_its_security_fixes_whatever_the_ending(tmp_path: Path) -> None:
+    renamed = tmp_path / "photo.jpg"
+    renamed.write_bytes(HEIC.read_bytes())
+    np.testing.assert_array_equal(read_image(renamed, RGB, PLAIN), read_image(HEIC, RGB, PLAIN))
+    assert Image.OPEN["HEIF"][0] is pillow_heif.HeifImageFile
+    assert tuple(map(int, pillow_heif.libheif_version().split("."))) >= (1, 23, 7)
+
+
+@pytest.mark.parametrize("ending", [".jp2", ".pcx", ".sgi", ".tga"])
+def test_a_rare_decoder_gets_only_files_with_its_own_ending(tmp_path: Path, ending: str) -> None:
+    path = save(picture(3, (20, 20)), tmp_path / f"a{ending}")
+    assert read_image(path, RGB, PLAIN).shape == (16, 16, 3)
+    for disguised in (io.BytesIO(path.read_bytes()), path.rename(tmp_path / "a.jpg")):
+        with pytest.raises(ImageFileError, match="not an image"):
+            read_image(disguised, RGB, PLAIN)
 
 
 def test_a_decompression_bomb_is_rejected_by_its_header(tmp_path: Path) -> None:
