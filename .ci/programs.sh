@@ -3,7 +3,7 @@
 set -eu
 cd "$(dirname "$0")/.."
 
-PACKAGES="binutils caddy chromium chromium-headless-shell firefox-esr haproxy nginx systemd"
+PACKAGES="binutils caddy chromium chromium-headless-shell firefox-esr haproxy nginx strace systemd"
 PACKAGES="$PACKAGES tuxpaint-stamps-default wine wine64 zsh"
 if [ "$(id -u)" -eq 0 ] && command -v apt-get >/dev/null; then
     apt-get update -q >/dev/null

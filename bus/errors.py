@@ -5,6 +5,7 @@ from __future__ import annotations
 import errno
 import socket
 
+from fedbus.bus.escapes import escaped_lines
 from fedbus.bus.manual import with_local_pages
 
 
@@ -23,7 +24,11 @@ class FedbusError(Exception):
         self.hint = hint
         if hint:
             # Tracebacks show notes, so the hint is visible even if the program does not catch the error.
-            self.add_note(with_local_pages(hint))
+            self.add_note(escaped_lines(with_local_pages(hint)))
+
+    def __str__(self) -> str:
+        """Return the text for a traceback. It can quote the names and cells of a table."""
+        return escaped_lines(super().__str__())
 
     @property
     def message(self) -> str:

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from pydantic import Field
 
+from fedbus.bus.escapes import escaped
 from fedbus.bus.schemas.values import Frozen, optional
 
 MAX_FINDINGS = 5
@@ -29,4 +30,4 @@ class Finding(Frozen):
     column: str = optional("", "at a site, the input or label of the schema that it concerns, if there is one")
 
     def __str__(self) -> str:
-        return f"{self.evidence}; {self.advice}"
+        return escaped(f"{self.evidence}; {self.advice}")

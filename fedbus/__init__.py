@@ -43,7 +43,9 @@ from importlib import import_module
 from typing import TYPE_CHECKING
 
 from fedbus import old_names
+from fedbus.bus.process.usage_reports import turn_off_usage_reports
 
+turn_off_usage_reports()
 # Let programs import modules by the names that they had in earlier versions.
 old_names.install()
 

@@ -94,7 +94,7 @@ class Dataset:
         return SuggestedModel(ensure_artifacts(self.folder / USERS, report=lambda line: None))
 
     def __repr__(self) -> str:
-        return "\n".join(_lines(self.summary))
+        return "\n".join(map(escaped, _lines(self.summary)))
 
     def _repr_html_(self) -> str:
         """Return the printed lines as a table. Jupyter calls this to display a dataset."""

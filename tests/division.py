@@ -52,6 +52,7 @@ NOT_QUICK = (
     "tests/unit/agents/tools/exports",
     "tests/unit/agents/tools/sites/test_code_learner.py",
     "tests/unit/agents/tools/sites/test_flower_apps.py",
+    "tests/unit/bus/process/test_usage_reports.py",
     "tests/unit/benchmarks",
     # Each of these files takes ten seconds or more.
     "tests/unit/agents/core/rounds/test_outliers.py",

@@ -23,7 +23,7 @@ from typing import Any
 import numpy as np
 import openai
 from numpy.typing import NDArray
-from openai import AsyncOpenAI
+from openai import AsyncOpenAI, Omit
 from tenacity import AsyncRetrying, RetryCallState, retry_if_exception
 
 from fedbus.agents.core.labels.errors import ApiRefusedError
@@ -404,6 +404,7 @@ async def label_api(
         base_url=base_url,
         timeout=settings.request_timeout_s,
         max_retries=0,
+        default_headers=_no_machine_headers(),
         http_client=size_limited_client(settings.request_timeout_s, base_url),
     ) as client:
         api = LabelApi(client, settings, model=model, prompt=prompt, concurrency=concurrency, command=command)
@@ -412,3 +413,8 @@ async def label_api(
                 yield api
             finally:
                 command.on_silence("")
+
+
+def _no_machine_headers() -> Any:
+    """Return headers that remove the client library's report on this machine. Its annotations do not allow ``Omit``."""
+    return {f"X-Stainless-{name}": Omit() for name in ("OS", "Arch", "Runtime", "Runtime-Version")}

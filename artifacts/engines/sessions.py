@@ -33,6 +33,8 @@ except ImportError as error:
 finally:
     if _torch_is_absent:
         del sys.modules["torch"]
+# A program that has imported onnxruntime before fedbus has missed the switch in ``usage_reports.py``.
+ort.disable_telemetry_events()
 
 OPEN_ERRORS = (RuntimeError, ort.Fail, ort.InvalidGraph, ort.InvalidProtobuf, ort.NoSuchFile, ort.NotImplemented)
 """Exceptions that onnxruntime raises for files it cannot open. Training sessions raise RuntimeError. Inference sessions

@@ -17,6 +17,8 @@ import re
 
 import numpy as np
 
+from fedbus.bus.escapes import escaped_lines
+from fedbus.bus.process.usage_reports import ONNXRUNTIME, code_without_reports
 from fedbus.data.dataset import SCHEMA_NAME
 from fedbus.data.tables.marks import GAPS, NO_CELLS, YES_CELLS
 from fedbus.data.tables.schema import CategoryColumn, Column, DateColumn, NumberColumn, TableSchema, YesNoColumn
@@ -59,12 +61,14 @@ def table_usage(schema: TableSchema, output: str, *, keeps_gaps: bool = False) -
     if _has(schema, DateColumn):
         packages.append("pandas")
     program = _reading_code(schema, packages, keeps_gaps=keeps_gaps) + output
+    if output:
+        program = f"{code_without_reports(ONNXRUNTIME)}\n{program}"
     result = "prints the predictions" if output else "makes the array `examples`, which is not standardised yet"
     return f"""## Use it
 
 Go to this folder, and save new rows as `{ROWS}`, with the columns of the original table in any order:
 
-{_fenced("csv", _example_csv(schema))}
+{_fenced("csv", _example_csv(schema))}{_escapes_note(schema)}
 
 This program reads them as `{SCHEMA_NAME}` describes, and {result}. It needs {" and ".join(packages)}:
 
@@ -83,6 +87,9 @@ import {", ".join(packages)}
 
 GAPS = {sorted(GAPS)}
 
+def shown(name):
+    return name if name.isprintable() else repr(name)
+
 def warn(problem):
     print(f"row {{number}}: {{problem}}", file=sys.stderr)
 
@@ -92,7 +99,7 @@ def read(column, cell):
     try:
         return encode(column, cell.strip())
     except ValueError:
-        warn(f"{{column['name']}} has the unreadable cell {{cell!r}}, which counts as empty")
+        warn(f"{{shown(column['name'])}} has the unreadable cell {{cell!r}}, which counts as empty")
         return [column["gap"]]
 
 with open("{SCHEMA_NAME}", encoding="utf-8") as file:
@@ -116,7 +123,7 @@ for number, row in enumerate(rows, 2):
     values = {{column["name"]: read(column, row[column["name"]]) for column in columns}}
     missing = [name for name, encoded in values.items() if None in encoded]
     if missing:
-        print(f"row {{number}} is left out: no value in the column {{missing[0]}}")
+        print(f"row {{number}} is left out: no value in the column {{shown(missing[0])}}")
     else:
         row_numbers.append(number)
         examples.append([value for encoded in values.values() for value in encoded])
@@ -137,7 +144,7 @@ def _encoding_code(schema: TableSchema) -> str:
             cell = next((name for name in names if name.casefold().rstrip(".") == key), cell)
         is_other = cell.lower() not in GAPS and cell not in names
         if is_other:
-            warn(f"{column['name']} has the unknown word {cell!r}, which counts as other")
+            warn(f"{shown(column['name'])} has the unknown word {cell!r}, which counts as other")
         return [cell == name for name in names] + [is_other]"""
     if _has(schema, NumberColumn, DateColumn, YesNoColumn):
         encode += """
@@ -181,7 +188,7 @@ def _number_code(schema: TableSchema) -> str:
     cell = re.sub(re.escape(thousands) + r"(?={_GROUPS})", "", cell)
     value, low, high = float(cell.replace(decimal, ".").strip("%€$£ ")), column["low"], column["high"]{codes}
     if max(low - value, value - high) > {_FAR} * (high - low) or 0 < {_FAR} * value < low:
-        print(f"row {{number}}: {{column['name']}} is read as {{value:g}}, far outside {{low:g}} to {{high:g}};",
+        print(f"row {{number}}: {{shown(column['name'])}} is read as {{value:g}}, far outside {{low:g}} to {{high:g}};",
               f"check its unit, and write {{decimal!r}} as the decimal sign")
     return [value]"""
 
@@ -206,9 +213,22 @@ def _example_csv(schema: TableSchema) -> str:
     """Return a header and a row with typical cells."""
     stream = io.StringIO()
     writer = csv.writer(stream, delimiter=";" if schema.decimal == "," else ",", lineterminator="\n")
-    writer.writerow([column.name for column in schema.columns])
-    writer.writerow([_typical_cell(column, schema.decimal) for column in schema.columns])
+    # Line breaks stay, because they are usual in the headers of spreadsheets.
+    writer.writerows(map(escaped_lines, row) for row in _example_rows(schema))
     return stream.getvalue()
+
+
+def _example_rows(schema: TableSchema) -> tuple[list[str], list[str]]:
+    names = [column.name for column in schema.columns]
+    return names, [_typical_cell(column, schema.decimal) for column in schema.columns]
+
+
+def _escapes_note(schema: TableSchema) -> str:
+    """Return a sentence on the example if it cannot be copied as it is."""
+    names, cells = _example_rows(schema)
+    if all(escaped_lines(text) == text for text in (*names, *cells)):
+        return ""
+    return "\n\nEscapes such as `\\x1b` stand for control characters, which your file needs as the original has them."
 
 
 def _typical_cell(column: Column, decimal: str) -> str:

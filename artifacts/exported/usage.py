@@ -13,6 +13,7 @@ from fedbus.artifacts.graph_names import INPUTS, LOGITS, PIXELS, QUANTITY
 from fedbus.artifacts.manifest import POOLING_KEY, TOKENIZER, ArtifactManifest
 from fedbus.artifacts.model_input import input_of
 from fedbus.artifacts.model_specs import ImageSpec, ModelFacts, TextClassifierSpec, TextSpec, quantity_in
+from fedbus.bus.process.usage_reports import HUGGING_FACE, ONNXRUNTIME, code_without_reports
 from fedbus.data.image_format import ImageFormat, Resizing, resampling_filters
 from fedbus.data.tables.schema import (
     Scaling,
@@ -73,6 +74,7 @@ def _with_examples(model: ModelFacts, file: str, table: TableSchema | None) -> s
 With onnxruntime, for examples float32 [n, {shape}] of {content}:
 
 ```python
+{code_without_reports(ONNXRUNTIME)}
 import json, numpy, onnxruntime
 
 examples = numpy.zeros((1, {shape}), "float32")
@@ -174,6 +176,7 @@ def _image_with_transformers(manifest: ArtifactManifest) -> str:
     return f"""With transformers{packages}. The image processor resizes the photo:
 
 ```python
+{code_without_reports(HUGGING_FACE)}
 from transformers import AutoImageProcessor, AutoModelForImageClassification
 
 model, processor = AutoModelForImageClassification.from_pretrained("."), AutoImageProcessor.from_pretrained(".")
@@ -188,6 +191,7 @@ def _image_with_onnxruntime(manifest: ArtifactManifest, file: str) -> str:
     return f"""With onnxruntime:
 
 ```python
+{code_without_reports(ONNXRUNTIME)}
 import json, numpy, onnxruntime
 
 session = onnxruntime.InferenceSession("{file}", providers=["CPUExecutionProvider"])
@@ -222,6 +226,7 @@ for row, text in zip(ids, texts):
     return f"""With onnxruntime{" and tokenizers" if has_tokenizer else ""}, in this folder:
 
 ```python
+{code_without_reports(ONNXRUNTIME)}
 import json, numpy, onnxruntime{imports}
 
 texts = {_EXAMPLE_TEXTS}
@@ -240,6 +245,7 @@ def _texts_with_transformers(manifest: ArtifactManifest) -> str:
         return f"""With transformers:
 
 ```python
+{code_without_reports(HUGGING_FACE)}
 from transformers import pipeline
 
 classify = pipeline("text-classification", model=".", truncation=True, max_length={manifest.model.input_shape[0]})
@@ -249,6 +255,7 @@ print(classify({_EXAMPLE_TEXTS}))
     return f"""With transformers, which has no class for this model, because its head takes the mean of all tokens:
 
 ```python
+{code_without_reports(HUGGING_FACE)}
 import torch
 from safetensors.torch import load_file
 from transformers import AutoModel, AutoTokenizer

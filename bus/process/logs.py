@@ -10,19 +10,14 @@ import time
 from datetime import UTC, datetime
 from typing import TextIO
 
+from fedbus.bus.escapes import escaped as escaped
+from fedbus.bus.escapes import escaped_json as escaped_json
 from fedbus.bus.manual import with_local_pages
 
 CONTEXT = ("run", "round", "user", "trace")
 """Attributes of log records that are added to the line if they are set."""
 _LOGIN = re.compile(r"//[^/\s]*@")
 _TOKEN = re.compile(r"(token=)[^&#/\s]+")
-# The control characters of ASCII and Latin-1.
-_ESCAPES = {code: f"\\x{code:02x}" for code in [*range(0x20), *range(0x7F, 0xA0)]}
-_ESCAPES |= {ord("\n"): "\\n", ord("\r"): "\\r", ord("\t"): "\\t"}
-# Line separators, and characters that change the direction of the text after them.
-_ESCAPES |= {code: f"\\u{code:04x}" for code in (0x200E, 0x200F, *range(0x2028, 0x202F), *range(0x2066, 0x206A))}
-# JSON has escaped those below the blank in its strings already. Outside of strings, they are its layout.
-_JSON_ESCAPES = {code: f"\\u{code:04x}" for code in _ESCAPES if code > ord(" ")}
 
 
 def configure(role: str, json: bool = False, level: int = logging.INFO) -> None:
@@ -49,16 +44,6 @@ class _Stderr(logging.StreamHandler[TextIO]):
 def without_login(url: str) -> str:
     """Return an address without the user, password or token in it, so that it can be shown or logged."""
     return _TOKEN.sub(r"\1***", _LOGIN.sub("//***@", url))
-
-
-def escaped(text: str) -> str:
-    """Escape control characters, so that text from clients cannot forge log lines or move the cursor."""
-    return text.translate(_ESCAPES)
-
-
-def escaped_json(text: str) -> str:
-    """Return JSON with the same values, in which no control character is left for a terminal to obey."""
-    return text.translate(_JSON_ESCAPES)
 
 
 class LineFormatter(logging.Formatter):

@@ -5,9 +5,11 @@ from __future__ import annotations
 import asyncio
 import re
 import shlex
+import shutil
 import sys
 import venv
 from pathlib import Path
+from urllib.parse import urlsplit
 
 import polars
 import pytest
@@ -17,11 +19,17 @@ from tests.commands.conftest import Running, Shell
 from tests.commands.conftest import shell as shell
 from tests.commands.federation import Federation, only
 from tests.installed.conftest import site_packages
+from tests.installed.isolation import can_isolate, isolated
 from tests.pypi import installer_variables
 
 pytestmark = [pytest.mark.large, pytest.mark.timeout(600)]
 OWN_CODE_MB = 110
 TABLES_MB = 300
+README_PROGRAM = """
+import pathlib, shutil
+shutil.copy("../../../bern.csv", "rows.csv")
+exec(pathlib.Path("README.md").read_text().split("```python")[1].split("```")[0])
+"""
 
 
 class InvitedSite:
@@ -94,11 +102,12 @@ async def test_an_invited_site_installs_little_and_trains_with_own_code_and_with
 
     await site.install(install)
     assert megabytes_of(site.environment) <= TABLES_MB
+    forget = ("--forget", "code", "--forget", "run")
     polars.read_csv(shell.folder / "bern.csv").write_parquet(shell.folder / "bern.parquet")
     missing = await site.output("fedbus site join --show --data bern.parquet", code=1)
     assert re.search(r"fedbus-site\[parquet\] .*pip install .*polars", missing)
-    bern = await site.start(join)
-    lyon = await federation.join("lyon")
+    bern = await site.start(f"{join} {shlex.join(forget)}")
+    lyon = await federation.join("lyon", *forget)
     await bern.says("is connected")
     await site.output("fedbus site approve @summary -o bern")
     await bern.says("sent the summary")
@@ -111,11 +120,34 @@ async def test_an_invited_site_installs_little_and_trains_with_own_code_and_with
     assert exported(shell.folder / "bern") == exported(shell.folder / "lyon")
     assert "report.html" in exported(shell.folder / "bern")
 
+    await bern.stop()
+
     # Somebody has installed it over another version of the whole fedbus.
     other = site_packages(site.programs) / "fedbus-0.3.0.dist-info"
     other.mkdir()
     (other / "METADATA").write_text("Metadata-Version: 2.4\nName: fedbus\nVersion: 0.3.0\n")
     assert "[mixed_versions]" in await site.output("fedbus site studies -o bern", code=1)
+    shutil.rmtree(other)
+
+    if not can_isolate():
+        pytest.skip("all but the last check have passed, which needs strace and a network namespace")
+    await check_that_it_reaches_only_its_coordinator(federation, site, join)
+
+
+async def check_that_it_reaches_only_its_coordinator(federation: Federation, site: InvitedSite, join: str) -> None:
+    """Train a network with the newest onnxruntime, and predict with the exported program."""
+    shell = federation.shell
+    port = urlsplit(federation.url).port
+    await federation.start("net", "--like", "schema.json", "--rounds", "1")
+    (shell.folder / "predict.py").write_text(README_PROGRAM)
+    join = join.replace("--ask", "--no-ask --run net")
+    script = f"export PATH={site.programs}; {join} && cd bern/net/model && python ../../../predict.py"
+    async with isolated(shell, port, ("/bin/sh", "-c", script)) as bern:
+        assert await bern.running.ended(within_s=120) == 0, bern.running.said
+    assert re.search(r"\['[01]', '[01]'", bern.running.said)
+    assert bern.addresses() == {f"127.0.0.1:{port}"}
+    # onnxruntime would keep its device id and its queue of events here.
+    assert {name for name in bern.files() if not name.startswith(".cache/fedbus/")} == set()
 
 
 def megabytes_of(folder: Path) -> float:

@@ -48,7 +48,7 @@ _CONFIG_HINT = (
     "the ServerApp does not run, so the run needs its config as --param, and a site sets context.node_config with "
     f"--node-config; {GUIDE}"
 )
-_FIXED_VARIABLES = {"PYTHONHASHSEED": "0", "FLWR_TELEMETRY_ENABLED": "0"}
+_FIXED_VARIABLES = {"PYTHONHASHSEED": "0"}
 """These replace inherited values. A worker of a Dask cluster has another hash seed, which would change the order of
 sets and so the code's results."""
 # The child's program. Its argument is the folder ``child``. It drops the current folder from the module path, and

@@ -20,6 +20,7 @@ from fedbus.agents.tools.exports.tracked_values import round_metrics, time_of
 from fedbus.agents.tools.exports.trackers import TrackerRefusedError, connect_directly, errors_of
 from fedbus.bus.process.installation import import_package
 from fedbus.bus.process.logs import without_login
+from fedbus.bus.process.usage_reports import command_without_reports
 
 EXTRA = "fedbus[mlflow]"
 EXPERIMENT = "fedbus"
@@ -44,8 +45,6 @@ class Export:
         # Turn off MLflow's own retries, which take up to four minutes and log nothing. An unreachable server raises
         # ``TrackerUnavailableError`` instead, after which the caller can retry.
         os.environ.setdefault("MLFLOW_HTTP_REQUEST_MAX_RETRIES", "0")
-        # The operator asked for an export and not for MLflow's usage reports.
-        os.environ.setdefault("MLFLOW_DISABLE_TELEMETRY", "true")
         self._entities = import_package("mlflow.entities", EXTRA)
         self._client = import_package("mlflow.tracking", EXTRA).MlflowClient
         self._limits = import_package("mlflow.utils.validation", EXTRA)
@@ -55,7 +54,8 @@ class Export:
         self._uri = os.environ.get("MLFLOW_TRACKING_URI") or f"sqlite:///{self._folder / 'mlflow.db'}"
         self._shown = without_login(self._uri)
         is_server = self._shown.startswith("http")
-        self.hint = self._shown if is_server else f"mlflow ui --backend-store-uri {shlex.quote(self._shown)}"
+        viewer = f"mlflow ui --backend-store-uri {shlex.quote(self._shown)}"
+        self.hint = self._shown if is_server else command_without_reports("MLFLOW_DISABLE_TELEMETRY", viewer)
 
     def begin(self, view: RunView) -> None:
         """Find or create the run in MLflow, and log the config as its parameters.

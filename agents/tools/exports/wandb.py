@@ -21,6 +21,7 @@ from fedbus.agents.tools.exports.tracked_values import round_metrics
 from fedbus.agents.tools.exports.trackers import ExportOccupiedError, causes_of, errors_of
 from fedbus.agents.tools.exports.wandb_offline import EXTRA, IDENTITY_FILE, earlier_folders
 from fedbus.bus.process.installation import import_package
+from fedbus.bus.process.usage_reports import command_without_reports
 
 PROJECT = "fedbus"
 START_TIME_KEY = "fedbus.started"
@@ -69,9 +70,15 @@ class Export:
                 resume="allow" if self._mode == "online" else None,
                 # By default, wandb returns the run that this process has open already. Two exports would then mix.
                 reinit="create_new",
-                # Do not record this process's console, load and source code, which have nothing to do with the run.
+                # Do not record this process's console, machine, packages and code, which say nothing about the run.
                 settings=self._wandb.Settings(
-                    silent=True, console="off", x_disable_stats=True, disable_git=True, save_code=False
+                    silent=True,
+                    console="off",
+                    x_disable_stats=True,
+                    x_disable_meta=True,
+                    x_save_requirements=False,
+                    disable_git=True,
+                    save_code=False,
                 ),
             )
         if self._mode == "offline":
@@ -79,7 +86,8 @@ class Export:
             # Store the start time, by which a later export recognises this folder.
             # wandb's own file has the start time too, but may still be incomplete after wandb has closed the run.
             (folder / IDENTITY_FILE).write_text(json.dumps({START_TIME_KEY: config[START_TIME_KEY]}))
-            self.hint = f"wandb sync {shlex.quote(os.path.relpath(folder))}"
+            upload = f"wandb sync {shlex.quote(os.path.relpath(folder))}"
+            self.hint = command_without_reports("WANDB_ERROR_REPORTING", upload)
 
     def take(self, rounds: Sequence[RoundReport], view: RunView) -> None:
         """Log each round as a step, unless an earlier export did."""

@@ -18,7 +18,7 @@ from pathlib import Path
 from typing import Any, Literal
 
 from fedbus.agents.runtime.errors import WrongUsageError
-from fedbus.bus.process.logs import escaped_json
+from fedbus.bus.escapes import escaped_json
 from fedbus.bus.process.systems import open_to_append
 
 SENT_LOG = "sent.jsonl"

@@ -22,7 +22,6 @@ from pathlib import Path
 from urllib.parse import urlencode, urlsplit
 
 from fedbus.agents.runtime.bundled_files import PAGE, missing_page_hint
-from fedbus.agents.runtime.network import is_this_machine
 from fedbus.agents.tools.system.client_mix import ClientMix
 from fedbus.agents.tools.system.processes import Command, last_line
 from fedbus.agents.tools.system.settings import SystemSettings
@@ -214,12 +213,10 @@ def network_flags(gateway: str) -> tuple[str, ...]:
     """Return flags that block Chromium's connections to all hosts except the gateway.
 
     Otherwise, Chromium contacts Google's servers at every start for updates, time and accounts, in spite of ``FLAGS``.
-    The block does not apply to connections through a proxy, because the proxy resolves the host names. So Chromium
-    ignores the proxy if the gateway is on this machine.
+    A proxy would resolve these names in spite of the block, so Chromium uses none.
     """
     host = urlsplit(gateway).hostname or ""
-    direct = ("--no-proxy-server",) if is_this_machine(gateway) else ()
-    return (f"--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE {host}", *direct)
+    return (f"--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE {host}", "--no-proxy-server")
 
 
 def _sandbox_flags() -> tuple[str, ...]:

@@ -18,6 +18,7 @@ async def test_images_are_sent_in_batches_and_get_the_answered_classes(labelling
     assert [len(request["messages"][1]["content"]) // 2 for request in server.requests] == [2, 2, 1]
     assert (result.prompt_tokens, result.completion_tokens) == (3 * PROMPT_TOKENS, 3 * COMPLETION_TOKENS)
     assert server.headers[0]["authorization"] == "Bearer key-1"
+    assert not {"x-stainless-os", "x-stainless-arch", "x-stainless-runtime-version"} & server.headers[0].keys()
 
 
 async def test_the_request_restricts_the_answer_to_the_classes(labelling: Labelling, server: LabelServer):

@@ -12,7 +12,6 @@ import pytest
 def wandb(monkeypatch: pytest.MonkeyPatch) -> Iterator[Any]:
     """The package wandb, offline. It reads its variables only once per process, unless it is torn down."""
     monkeypatch.setenv("WANDB_MODE", "offline")
-    monkeypatch.setenv("WANDB_ERROR_REPORTING", "false")
     package = pytest.importorskip("wandb")
     package.teardown()
     yield package

@@ -144,6 +144,10 @@ def recording_server(host: str, port: int = 0) -> Iterator[ThreadingHTTPServer]:
         server.server_close()
 
 
+def test_chromium_uses_no_proxy_even_on_the_machine_of_a_remote_gateway() -> None:
+    assert "--no-proxy-server" in network_flags("https://fl.example")
+
+
 def test_chromium_connects_only_to_the_gateway(tmp_path: Path) -> None:
     with recording_server("127.0.0.1") as gateway, recording_server("127.0.0.2", gateway.server_port) as other:
         url = f"http://127.0.0.1:{gateway.server_port}"
