@@ -37,7 +37,7 @@ from fedbus.agents.core.schemas import protection
 from fedbus.agents.core.schemas.corrections import NOT_PREDICTED, SHORTCUTS
 from fedbus.agents.core.schemas.criterion import CLASS_MEASURES, DEFAULT_CRITERION
 from fedbus.agents.core.schemas.events import FROM_IMAGES, HARMLESS_REJECTIONS, Progress
-from fedbus.agents.core.schemas.fits import CONCORDANCE, FitResult
+from fedbus.agents.core.schemas.fits import CONCORDANCE, OBSTACLES, ON_RULES, WARNING, FitResult
 from fedbus.agents.core.schemas.measures import MEASURES, R2
 from fedbus.agents.core.schemas.protection import DEFAULT_CLIP_NORM
 from fedbus.agents.core.schemas.real_users import DOUBTS, EXCUSED, PROBLEMS, WITHHELD, SiteState
@@ -46,6 +46,7 @@ from fedbus.agents.core.schemas.results import LARGEST_LOSS, MAX_LOSSES
 from fedbus.agents.core.schemas.run_dataset import RunDataset
 from fedbus.agents.core.schemas.setting_list import all_settings
 from fedbus.agents.core.schemas.shared_model import SharedModel
+from fedbus.agents.core.schemas.site_limits import MIN_COUNT
 from fedbus.agents.core.schemas.task_spec import TaskSpec
 from fedbus.agents.core.schemas.visitors import NO_LAST_ROUND, SURVIVED_FAILURES, VISITOR_ROUNDS
 from fedbus.agents.core.views.classes import FEW_CLASS_EXAMPLES, RARE_SHARE, SHOWN_RARE_CLASSES
@@ -184,6 +185,8 @@ MODULES = {
             "LARGEST_LOSS": ("Replaces a loss that is not finite.", LARGEST_LOSS),
             "WITHHELD": ("Why a site does not send its summary.", WITHHELD),
             "PROBLEMS": ("Why a real user does not train, or sends no scores.", PROBLEMS),
+            "OBSTACLES": ("The remarks of a site that stop a linear fit.", OBSTACLES),
+            "MIN_COUNT": ("The default minimum of rows at a site.", MIN_COUNT),
             "DOUBTS": ("Why a real user's scores may mean little.", DOUBTS),
             "NO_LAST_ROUND": ("The `rounds` of a run that goes on until it is cancelled.", NO_LAST_ROUND),
             "SURVIVED_FAILURES": ("Failures of a round that do not end a run with visitors.", SURVIVED_FAILURES),
@@ -237,6 +240,8 @@ MODULES = {
             "BETTER_RECALL": ("A model beats a guess with more than this multiple of its mean recall.", BETTER_RECALL),
             "USEFUL_AUC": ("From this mean AUC on, probabilities tell classes apart.", USEFUL_AUC),
             "GUESSED_AUC": ("Up to this mean AUC, probabilities are hardly better than a guess.", GUESSED_AUC),
+            "WARNING": ("Begins a note that readers must see before the estimates.", WARNING),
+            "ON_RULES": ("Begins the warning about the sites' rules.", ON_RULES),
             "CONCORDANCE": ("Name of the score of a survival model.", CONCORDANCE),
             "MISSING": ("The level that stands for a gap in the result of a fit.", MISSING),
             "OF_AVERAGING": ("The settings and groups of settings that a fit does not have.", OF_AVERAGING),

@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Any, Literal
 from fedbus.agents.core.learning.evaluation import EvaluationDetails
 from fedbus.agents.core.schemas.attacks import AttackSpec
 from fedbus.agents.core.schemas.events import ModelEvaluated
+from fedbus.agents.core.schemas.fits import FitResult
 from fedbus.agents.core.strategies.registry import name_of
 from fedbus.agents.core.strategies.strategy import Strategy
 from fedbus.agents.core.views.doubts import earlier_result
@@ -48,7 +49,10 @@ class Recording:
     @cached_property
     def view(self) -> RunView:
         """The run's final state: status, rounds, tasks and clients."""
-        return RunView.of(self._recorded.events)
+        view = RunView.of(self._recorded.events)
+        content = self._recorded.objects.get(view.fit_result_ref.sha256) if view.fit_result_ref else None
+        view.fit_result = FitResult.model_validate_json(content) if content else None
+        return view
 
     def report(self) -> Report:
         """Return the run's report."""
@@ -61,7 +65,8 @@ class Recording:
 
         Args:
             name: ``rounds``, ``users`` (one row per task), ``clients``, ``classes`` (precision, recall, F1 and
-                AUC for each round and class), or ``user_results`` (the accuracy for each user before and after).
+                AUC for each round and class), ``user_results`` (the accuracy for each user before and after), or
+                ``coefficients`` (the estimates of a linear or additive model, with its notes in ``attrs["notes"]``).
 
         Raises:
             NoUserResultsError: The accuracy for each user cannot be computed. The message has the reason.

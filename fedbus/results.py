@@ -12,6 +12,7 @@ from fedbus.agents.core.learning.evaluation import EvaluationDetails
 from fedbus.agents.core.views.run import RunView
 from fedbus.agents.core.views.user_results import NoUserResultsError, user_results
 from fedbus.agents.tools.analysis import report
+from fedbus.agents.tools.analysis.fit_tables import effects_table, result_in_words
 from fedbus.agents.tools.analysis.report.real_text import pooled_table, real_users_table
 from fedbus.agents.tools.analysis.report.rounds_text import model_headings, model_rows
 from fedbus.agents.tools.analysis.report.text import best_in_words
@@ -89,6 +90,8 @@ class Report(report.RunReport):
         runs show these scores pooled. Other runs show the scores on the server's held-out examples.
         """
         caption = self._caption()
+        if self.fit and (estimates := effects_table(self.fit)).rows:
+            return as_html(estimates._replace(caption=" ".join(result_in_words(self.fit))))
         about_visitors = [f"{label}: {line}" for label, line in visitor_lines(self.visitors).items()]
         if about_visitors:
             return as_html(pooled_table(self)._replace(caption="; ".join([caption, *about_visitors])))

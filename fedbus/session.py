@@ -14,7 +14,8 @@ from collections.abc import AsyncIterator, Callable, Mapping
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Literal, Unpack
 
-from fedbus.agents.core.schemas.events import RoundStarted, RunFinished
+from fedbus.agents.core.schemas.events import RoundStarted, RunFinished, UserJoined
+from fedbus.agents.core.views.refusals import refusal_of
 from fedbus.agents.core.views.run import RunView
 from fedbus.agents.runtime.connection import BrokerDiscovery, dashboard_url
 from fedbus.agents.runtime.retention import expired_in
@@ -22,9 +23,10 @@ from fedbus.agents.runtime.run_control.from_run import successor_of
 from fedbus.agents.runtime.run_control.resolving import PreparedRun
 from fedbus.agents.runtime.run_control.run_commands import begin_round, begin_run, cancel_run, new_run_name
 from fedbus.agents.runtime.run_control.run_lookup import CONNECT_S, events_so_far, find_run
-from fedbus.agents.runtime.run_control.site_noise import with_needed_noise
+from fedbus.agents.runtime.run_control.site_start import adapted_to_sites
 from fedbus.agents.runtime.run_control.start_notices import start_notices
 from fedbus.agents.tools.analysis.report import read_details
+from fedbus.agents.tools.analysis.report.details import note_fit_result
 from fedbus.agents.tools.analysis.result_table import as_frame
 from fedbus.agents.tools.analysis.tables import TableName, TableUnknownError, table_of
 from fedbus.agents.tools.starting.request import RunRequest
@@ -34,7 +36,7 @@ from fedbus.agents.tools.system.local_system import GatewayNotReadyError, runnin
 from fedbus.agents.tools.system.processes import ProcessFailedError
 from fedbus.bus.broker.settings import BusSettings
 from fedbus.bus.client import Bus
-from fedbus.bus.errors import FedbusError
+from fedbus.bus.errors import FedbusError, ObjectMissingError
 from fedbus.bus.process.tasks import raise_first
 from fedbus.bus.process.temporary_folders import temporary_folder
 from fedbus.bus.recording.files import record
@@ -146,8 +148,8 @@ class Fedbus:
                 preparing = prepared_run(chosen, {}, data, model, find_sites)
                 prepared = await asyncio.to_thread(lambda: files.enter_context(preparing))
             # Sites with a privacy budget accept a run only if it adds enough noise.
-            prepared, noise_notices = await with_needed_noise(self._bus, prepared)
-            warn_of(noise_notices + await start_notices(prepared, self._bus.objects))
+            prepared, site_notices = await adapted_to_sites(self._bus, prepared)
+            warn_of(site_notices + await start_notices(prepared, self._bus.objects))
             await begin_run(self._bus, run, prepared.config, prepared.sources, first_round=go)
         return await self.get_run(run)
 
@@ -264,6 +266,8 @@ class Run:
     def table(self, name: TableName) -> DataFrame:
         """Return a table as a data frame of pandas: ``rounds``, ``users`` (one row per task) or ``clients``.
 
+        A finished linear or additive model also has ``coefficients``, with its notes in ``attrs["notes"]``.
+
         Raises:
             TableUnknownError: There is no table with this name.
         """
@@ -290,6 +294,7 @@ class Run:
                     async with self._changed:
                         if isinstance(item, Stored):
                             self.view.fold(item)
+                            await self._note_fit(item)
                             self._last_read = item.sequence
                         else:
                             # This item follows the last event that existed at the start.
@@ -303,6 +308,16 @@ class Run:
             self._is_disconnected = True
             async with self._changed:
                 self._changed.notify_all()
+
+    async def _note_fit(self, stored: Stored) -> None:
+        """Fetch a fit's result for ``table``. Log why a linear fit has stopped, because ``wait`` would stay silent."""
+        with contextlib.suppress(ObjectMissingError):
+            await note_fit_result(self._bus, self.view)
+        have_all_answered = isinstance(stored.event.data, UserJoined) and all(
+            site.joined for site in self.view.real_users.values()
+        )
+        if self._is_current and have_all_answered and (lines := refusal_of(self.view)):
+            logging.getLogger(__name__).warning("%s", "\n".join(lines))
 
     async def _until_read(self, sequence: int) -> None:
         await self._until(lambda: self._last_read >= sequence)

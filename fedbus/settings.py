@@ -111,6 +111,9 @@ class RunSettings(TypedDict, total=False):
     share_noise: int | None
     """In a masked run, up to so many sites add that noise together. Default: as many as all sites with a budget have
     agreed to."""
+    share_min_count: int | None
+    """In a masked linear or additive model, this minimum of rows applies to the total. It replaces the own minimum of
+    each site that has agreed to that."""
     sources: SourcesSettings
     """Files with the data and the model. Default: artifacts=None data=None model=None held_out=None
     partition='in-order' sites=() like=None code=None initial=None python=None classes=() trusted=None."""

@@ -93,7 +93,8 @@ class Simulation:
 
         Args:
             name: ``rounds``, ``users`` (one row per task), ``clients``, ``classes`` (precision, recall, F1 and
-                AUC for each round and class), or ``user_results`` (the accuracy for each user before and after).
+                AUC for each round and class), ``user_results`` (the accuracy for each user before and after), or
+                ``coefficients`` (the estimates of a linear or additive model, with its notes in ``attrs["notes"]``).
 
         Raises:
             NoUserResultsError: The accuracy for each user cannot be computed. The message has the reason.
@@ -134,6 +135,7 @@ def simulate(
     data: Dataset | str | os.PathLike[str] | None = None,
     model: SuggestedModel | str | os.PathLike[str] | None = None,
     sites: Mapping[str, str | os.PathLike[str]] | None = None,
+    approve_small_cells: bool = False,
     workers: int | None = None,
     cluster: object = None,
     devices: str | Fleet | None = None,
@@ -166,6 +168,8 @@ def simulate(
         model: The model to train, as for ``Fedbus.start``.
         sites: The data of each site by its name, to rehearse a run at sites. Add ``like``, ``code`` or both, as for
             ``Fedbus.start``. The sites take turns, and ``python`` is their interpreter too.
+        approve_small_cells: In a linear or additive model, each of these sites acts as after ``fedbus site approve
+            --small-cells``. For the other way to the exact model, pass ``masked=True, share_min_count=10``.
         workers: Largest number of worker processes. By default, there is one for each core.
         cluster: A Dask cluster whose workers train the users: the address of its scheduler, a cluster or a client.
         devices: The users' devices, which decide in virtual time which updates are late or lost: a name such as
@@ -217,6 +221,8 @@ def simulate(
         keeps_updates=updates,
         watch=None if watch is None else show,
     )
+    if approve_small_cells and sites is None:
+        raise WrongArgumentError("approve_small_cells is for a rehearsal at sites", hint="add sites, or leave it out")
     run = valid_token(name or new_run_name("simulation"))
     with prepared_run(config, settings, data, model, add_sites) as prepared:
         # These are the warnings that precede a live run too. The coroutine needs no event loop in a simulation.
@@ -227,7 +233,9 @@ def simulate(
         warn_of(notices)
         if sites and isinstance(prepared.sources, SiteSources):
             paths = {site: Path(path) for site, path in sites.items()}
-            simulated = rehearse(run, prepared.config, prepared.sources, paths, options)
+            simulated = rehearse(
+                run, prepared.config, prepared.sources, paths, options, approves_small_cells=approve_small_cells
+            )
         else:
             simulated = simulate_run(run, prepared.config, prepared.sources, options)
     simulation = Simulation(simulated, has_updates=updates)
@@ -240,5 +248,7 @@ def simulate(
         # The view takes time to build, and only a run with a labeller needs it here.
         earlier = earlier_result(simulation.view) if contents_of(simulated.started).labeller else None
         judged_round = earlier.round if earlier else simulated.finished.rounds
+        fitted = simulation.recording.view.fit_result if prepared.config.fit else None
+        log_doubts(fitted.warnings if fitted else ())
         log_doubts(run_to_end(find_doubts(simulated.bus, simulated.started, judged_round)))
     return simulation

@@ -63,3 +63,21 @@ def assert_as_pooled(ours: pd.DataFrame, tables: list[pd.DataFrame], label: str)
     for name in ("estimate", "standard_error", "ci_low", "ci_high"):
         assert ((ours[name] - expected[name]).abs() < 1e-3 * expected.standard_error).all(), name
     np.testing.assert_allclose(ours.p_value, expected.p_value, atol=1e-4)
+
+
+def exposed_rows(counts: tuple[int, int, int, int], seed: int) -> pd.DataFrame:
+    """Return rows of random ages that are: exposed and ill, exposed and well, unexposed and ill, unexposed and well."""
+    ages = np.random.default_rng(seed).normal(60, 10, sum(counts)).round(1)
+    return pd.DataFrame(
+        {"exposed": np.repeat([1, 1, 0, 0], counts), "age": ages, "ill": np.repeat([1, 0, 1, 0], counts)}
+    )
+
+
+def odds_ratio(tables: list[pd.DataFrame]) -> float:
+    """Return that of the exposure in the pooled ``exposed_rows``, by statsmodels."""
+    with warnings.catch_warnings():
+        warnings.simplefilter("ignore")
+        import statsmodels.api as sm
+
+        rows = pd.concat(tables)
+        return np.exp(sm.Logit(rows.ill, sm.add_constant(rows[["exposed", "age"]])).fit(disp=False).params["exposed"])

@@ -125,13 +125,15 @@ class SitePaths:
     async def joined(self, request: Request) -> Response:
         """Publish a site's answer to a run: its consent, or the ``problem`` that keeps it from taking part.
 
-        Sites with the protocol's first revision cannot send the sums for a fit, nor class sums. If the run needs them,
-        the gateway publishes the problem "outdated" in place of the site's answer.
+        Sites with the protocol's first revision cannot send the sums for a fit, nor class sums. Those of 9026a199
+        cannot send the counts for a shared minimum. If the run needs them, the gateway publishes the problem "outdated"
+        in place of the site's answer.
         """
         joined = await read_body(request, UserJoined)
         started = await self._open_run(request, joined)
-        is_outdated = started.config.sends_sums and has_first_revision(request.scope)
-        if not is_outdated:
+        lacks_sums = started.config.sends_sums and has_first_revision(request.scope)
+        lacks_counts = started.config.share_min_count and not (joined.fit or joined.problem)
+        if not (lacks_sums or lacks_counts):
             return await self._publish_answer(joined)
         response = await self._publish_answer(UserJoined(run=joined.run, user=joined.user, problem="outdated"))
         if joined.problem is None:

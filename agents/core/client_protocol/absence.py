@@ -133,6 +133,9 @@ class Attendance:
             # Nobody is excused before the quorum is reached, however long that takes.
             return
         for site in sorted(awaited.sites):
+            if self.problems.get(site) == "inexact":
+                # Going on without the sites that have few cases would select the rows by their outcome.
+                continue
             problem = self._reported_problem(site, deadline_s, now) or why_absent(site, deadline_s)
             if problem:
                 yield site, problem

@@ -90,13 +90,16 @@ class AdditiveFit(TableFit):
         )
 
     def _terms(self, description: Description) -> list[Term]:
-        """Return the terms before the first step, with as many knots as ``_USUAL_COEFFICIENTS`` allows."""
+        """Return the terms before the first step, with as many knots as ``_most_coefficients`` allows."""
         for knots in range(MAX_KNOTS, _FEWEST_KNOTS - 1, -1):
             terms = list(_terms_with(knots, description))
             width = 1 + sum(term.width for term in terms)
-            if width * description.study.outputs <= _USUAL_COEFFICIENTS:
+            if width * description.study.outputs <= self._most_coefficients(description):
                 break
         return terms
+
+    def _most_coefficients(self, description: Description) -> int:
+        return _USUAL_COEFFICIENTS
 
     def _smoothed(self, model: TableModel, sums: Derivatives, rows: int) -> TableModel:
         """Return the model with new weights of its roughness penalties, by the Fellner-Schall method.

@@ -71,7 +71,6 @@ class Curve(Frozen):
     Attributes:
         median: the index of the knot nearest to the median. It fills gaps, and is the reference in reports.
         has_flag: whether a last column marks the gaps.
-        skipped: the indices of knots that an owner passes over, because too few of its rows are near them.
     """
 
     kind: Literal["curve"] = "curve"
@@ -79,7 +78,6 @@ class Curve(Frozen):
     knots: tuple[float, ...] = Field(min_length=1, max_length=MAX_KNOTS)
     median: NonNegativeInt
     has_flag: bool
-    skipped: frozenset[int] = Field(default=frozenset(), exclude=True)
 
     @model_validator(mode="after")
     def _has_ordered_knots(self) -> Self:
@@ -92,19 +90,13 @@ class Curve(Frozen):
         """The number of its columns."""
         return len(self.knots) + (1 if self.has_flag else 0)
 
-    @property
-    def used(self) -> list[int]:
-        """The indices of the knots that are not skipped."""
-        return [index for index in range(len(self.knots)) if index not in self.skipped]
-
     def neighbours(self, numbers: Floats) -> tuple[NDArray[np.int64], NDArray[np.int64], Floats]:
         """Return the indices of the knots below and above each number, and the weight of the one above."""
-        used = np.array(self.used)
-        # A position of 2.25 lies a quarter of the way from the used knot 2 to the used knot 3.
-        positions = np.interp(numbers, np.array(self.knots)[used], np.arange(len(used)))
+        # A position of 2.25 lies a quarter of the way from knot 2 to knot 3.
+        positions = np.interp(numbers, self.knots, np.arange(len(self.knots)))
         below = positions.astype(np.int64)
-        above = np.minimum(below + 1, len(used) - 1)
-        return used[below], used[above], positions - below
+        above = np.minimum(below + 1, len(self.knots) - 1)
+        return below, above, positions - below
 
     def fill(self, design: Floats, values: Floats, variable: Variable) -> None:
         """Write into ``design`` [width, n] the weights that interpolate each value linearly between two knots."""

@@ -41,7 +41,7 @@ class Totals(NamedTuple):
     Attributes:
         refusing: owners whose rules forbid this step. The round's other sums are useless then.
         abstaining: owners whose rules allow no sums, because they have too few rows.
-        coarsening: owners whose rules may have skipped a knot of a curve in this step.
+        coarsening: owners whose rules have simplified a curve or left out an input in this step.
         incomplete: rows that are left out because of a gap.
     """
 

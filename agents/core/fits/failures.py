@@ -19,7 +19,7 @@ from fedbus.agents.core.fits.interface import FitFailedError, Floats
 from fedbus.agents.core.fits.model import TableModel
 from fedbus.agents.core.fits.notes import gaps_in_words
 from fedbus.agents.core.fits.study import Study
-from fedbus.agents.core.schemas.fits import MAX_ATTEMPTS, MAX_COEFFICIENTS, MAX_FIT_CLASSES
+from fedbus.agents.core.schemas.fits import MAX_ATTEMPTS, MAX_COEFFICIENTS, MAX_FIT_CLASSES, WARNING
 from fedbus.data.wording import count_of, quoted, some_of
 
 _NOTABLE_SHARE = 1e-3
@@ -131,14 +131,12 @@ def diverging(model: TableModel, column: str) -> FitFailedError:
 def refused(model: TableModel, sites: int) -> FitFailedError:
     """Return the error for a step that ``sites`` sites have refused, because it would rest on too few of their rows."""
     rule = f"the fit does not converge within the rules of {count_of(sites, 'site')}: a step would rest on too few rows"
-    small = "Leave a small site out, or ask it for a lower --min-count"
+    small = "Ask a small site to approve its small cells (fedbus site approve --small-cells), or leave it out"
     if model.origin is None:
         # ``origin`` is where the last step began. The fit has taken none yet, so no coefficient can be the cause.
         return FitFailedError(f"{rule}. {small}")
     column = strongest_column(model, model.vector)
-    return FitFailedError(
-        f"{rule}. The strongest column is {column}. {_on_separation(model)}. Otherwise, {small.lower()}"
-    )
+    return FitFailedError(f"{rule}. The strongest column is {column}. {_on_separation(model)}. If not: {small}")
 
 
 def early_end(model: TableModel) -> str:
@@ -148,7 +146,7 @@ def early_end(model: TableModel) -> str:
         # Sites have refused at least one step.
         cause = "The sites' rules have changed the result: the fit has stopped before a step that rests on a few rows."
     return (
-        f"{cause} The model predicts most rows with near certainty, above all from "
+        f"{WARNING}{cause} The model predicts most rows with near certainty, above all from "
         f"{strongest_column(model, model.vector)}. Its effects are too small, and their intervals are rough."
     )
 

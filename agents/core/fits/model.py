@@ -56,6 +56,7 @@ class TableModel(Frozen):
         smoothing: the weight of each penalty.
         refusals: the steps of this attempt that a site has refused.
         has_converged: whether the model is the result.
+        is_counted: whether the total of a fit with a shared minimum was counted, and has enough rows in each cell.
         noisy: the state of a fit with noise. Only its last model has a basis.
     """
 
@@ -75,6 +76,7 @@ class TableModel(Frozen):
     # A site refuses a step whose sums would rest on too few of its rows.
     refusals: int = 0
     has_converged: bool = False
+    is_counted: bool = Field(default=False, exclude_if=lambda is_counted: not is_counted)
     # Set only if the sites add noise for differential privacy. The intermediate coefficients are then kept in here.
     noisy: NoisyState | None = Field(default=None, exclude_if=lambda state: state is None)
 

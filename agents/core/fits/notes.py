@@ -1,40 +1,38 @@
-"""Write the notes of a report on how a *fit*, a regression from the sums of sites, differs from one on pooled rows.
-
-The causes are missing values (*gaps*), absent sites, and the sites' privacy *rules*, which merge or withhold values
-that fewer than ``--min-count`` rows have. The facts come from the ``Description``, in which the counts of all sites are
-added up: the ``totals`` of rows and sites, and a *tally* for each column.
-"""
+"""Write the notes on a fit's result that follow from the pooled description of its rows."""
 
 from __future__ import annotations
 
 from collections.abc import Iterator
 
-from fedbus.agents.core.fits.description import Description
+from fedbus.agents.core.fits.description import Description, Tally
 from fedbus.agents.core.fits.model import TableModel
 from fedbus.agents.core.fits.study import Study
 from fedbus.agents.core.fits.survival import horizon_of
+from fedbus.agents.core.schemas.fits import WARNING
 from fedbus.data.wording import count_of, quoted, some_of
 
 _SHOWN_NAMES = 20
 """Most columns or sites that a sentence names. It counts the others."""
-_FOR_EXACT_ESTIMATES = (
-    ' For exact estimates, merge rare categories into "other" by deleting them from the schema, remove these columns, '
-    "or ask the sites for a lower --min-count."
-)
 
 
 def notes_on(model: TableModel, description: Description) -> Iterator[str]:
-    """Yield a note for each way in which the result differs from a fit of all pooled rows."""
+    """Yield a note for each way in which the result differs from a fit of all pooled rows. Warnings come first."""
     assert model.basis is not None
     totals = description.totals
-    if totals.incomplete:
-        yield f"The fit leaves out {gaps_in_words(description)}."
+    if changes := list(_changes_by_rules(description)):
+        yield f"{WARNING}The sites' rules may have changed the result: {'; '.join(changes)}."
     if model.absent:
-        yield f"The fit went on without {some_of(model.absent, _SHOWN_NAMES)}."
+        yield f"{WARNING}The fit went on without {some_of(model.absent, _SHOWN_NAMES)}."
+    if totals.incomplete:
+        all_rows = count_of(totals.rows + totals.incomplete, "row")
+        yield f"Of {all_rows}, the fit uses {totals.rows:,}, and leaves out {gaps_in_words(description)}."
     if empty := list(_empty_categories(description)):
         yield f"No row of the fit has {some_of(empty, _SHOWN_NAMES)}. That is too rare, or the schema misspells it."
-    yield from _rules_in_words(model, description)
-    # Each term of the model makes the design matrix's columns for one input, and ``term.input`` is that input's index.
+    if unlisted := [tally.variable.name for tally in description.inputs if _has_unlisted_values(tally)]:
+        yield (
+            f"In {some_of(unlisted, _SHOWN_NAMES)}, the values that the schema does not list share the category "
+            '"other". To give one an estimate of its own, list it.'
+        )
     used = {term.input for term in model.basis.terms}
     unused = [variable.name for index, variable in enumerate(model.study.inputs) if index not in used]
     if unused:
@@ -49,35 +47,35 @@ def _empty_categories(description: Description) -> Iterator[str]:
                 yield f"{tally.variable.name} = {quoted(level)}"
 
 
-def _rules_in_words(model: TableModel, description: Description) -> Iterator[str]:
-    """Yield a note for each privacy rule that a site has applied to protect groups of fewer than ``--min-count`` rows.
+def _has_unlisted_values(tally: Tally) -> bool:
+    """Return whether "other" has rows that no rule has put there."""
+    return bool(tally.variable.levels and tally.counts[-1] and not tally.merging)
 
-    Each figure counts sites. ``abstaining`` ones sent no sums at all. ``coarsening`` ones skipped knots, the points
-    through which a column's piecewise linear curve runs. ``merging`` ones replaced an input's rare values by a frequent
-    one, or dropped the rows of the label's rare classes.
-    """
+
+def _changes_by_rules(description: Description) -> Iterator[str]:
+    """Yield a clause for each rule that sites have applied. In a linear fit, only those of 9026a199 apply any."""
     totals = description.totals
-    changed = "The sites' rules have changed the result:"
     if totals.abstaining:
-        yield (
-            f"{changed} {count_of(totals.abstaining, 'site')} sent no sums, for lack of rows, of events or of rows in "
-            "a class. Fewer columns or a lower --min-count can let such a site in."
-        )
-    if totals.coarsening:
-        yield (
-            f"The sites' rules may have changed the curves: {count_of(totals.coarsening, 'site')} passed over knots "
-            "with too few rows, which then count for the neighbouring knots."
-        )
+        yield f"{count_of(totals.abstaining, 'site')} sent no sums, for lack of rows, of events or of rows in a class"
     if sites := round(description.label.merging):
-        yield f"{changed} {count_of(sites, 'site')} left out the rows of a class with fewer than --min-count rows."
-    merged = [tally.variable.name for tally in description.inputs if tally.merging]
-    # A model with ``smoothing`` has a penalty, which shrinks the effects of rare values anyway. So it needs no remedy.
-    remedy = "" if model.smoothing else _FOR_EXACT_ESTIMATES
-    if merged:
-        yield (
-            f"The sites' rules may have changed the result: in {some_of(merged, _SHOWN_NAMES)}, values with fewer "
-            "than --min-count rows at a site have joined a frequent one there." + remedy
-        )
+        yield f"{count_of(sites, 'site')} left out the rows of a class with fewer than --min-count rows"
+    if merged := [tally.variable.name for tally in description.inputs if tally.merging]:
+        yield f"in {some_of(merged, _SHOWN_NAMES)}, values with fewer than --min-count rows have joined others"
+    if totals.coarsening:
+        yield f"{count_of(totals.coarsening, 'site')} sent sums for simpler curves, for lack of rows"
+
+
+def outcome_in_words(description: Description) -> str:
+    """Name the label for a title, with the value that the model is about and how often that occurs."""
+    study = description.study
+    name = study.label.name
+    rows = count_of(description.totals.rows, "row")
+    if study.event:
+        return f"{name} until {study.event.name} = yes ({count_of(description.events, 'event')} in {rows})"
+    if len(study.label.levels) == 2:
+        reference, modelled = map(quoted, study.label.levels)
+        return f"{name} = {modelled} against {reference} ({description.label.counts[1]:,.0f} of {rows})"
+    return name
 
 
 def gaps_in_words(description: Description) -> str:

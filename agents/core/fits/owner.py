@@ -31,10 +31,14 @@ class Owner:
         incomplete: the rows that the fit leaves out because of a missing value (a *gap*).
         has_grids: whether to count each numeric input on a fixed grid, as a histogram. An additive model needs that.
         merged: the indices of the variables in which a site's rules may have replaced rare values.
+        unlisted: the rows whose class the schema lacks. Only the counts for a shared minimum contain them.
     """
 
-    def __init__(self, rows: Rows, incomplete: Rows, *, has_grids: bool, merged: Collection[int] = ()) -> None:
+    def __init__(
+        self, rows: Rows, incomplete: Rows, *, has_grids: bool, merged: Collection[int] = (), unlisted: int = 0
+    ) -> None:
         self.rows = rows
+        self.unlisted = unlisted
         self._incomplete = len(incomplete)
         self._gaps_left_out = np.isnan(incomplete.columns).sum(axis=1)
         self._has_grids = has_grids

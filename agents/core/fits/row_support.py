@@ -13,6 +13,8 @@ from fedbus.agents.core.fits.interface import Floats
 
 EXTREME_PREDICTOR = 30.0
 """Limit of a row's linear predictor (log-odds or log-hazard). Beyond it, the row gets no weight, or all of it."""
+ROWS_PER_PARAMETER = 3
+"""With fewer rows for each independent column of the design matrix, the sums come close to determining the rows."""
 
 
 class Support:
@@ -47,3 +49,8 @@ class Support:
 def effective_count(weights: Floats, squares: Floats) -> Floats:
     """Return Kish's effective sample size from the sums of weights and of their squares; 0 if all weights are 0."""
     return np.asarray(np.divide(weights**2, squares, out=np.zeros_like(weights), where=squares > 0))
+
+
+def fewest_rows(parameters: int, min_count: int) -> int:
+    """Return how many rows the sums for so many independent columns need."""
+    return max(2 * min_count, ROWS_PER_PARAMETER * parameters)

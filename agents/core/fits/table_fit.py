@@ -29,7 +29,7 @@ from fedbus.agents.core.fits.families import family_of
 from fedbus.agents.core.fits.interface import Fit, FitFailedError, Floats, Solved
 from fedbus.agents.core.fits.model import Origin, TableModel, read_model
 from fedbus.agents.core.fits.newton import Step, newton_step
-from fedbus.agents.core.fits.notes import notes_on, predicted_in_words
+from fedbus.agents.core.fits.notes import notes_on, outcome_in_words, predicted_in_words
 from fedbus.agents.core.fits.owner import Owner
 from fedbus.agents.core.fits.study import Rows, Study
 from fedbus.agents.core.learning.threads import one_thread
@@ -117,7 +117,7 @@ class TableFit(Fit[Owner]):
     def start(self, study: Study) -> Solved:
         """Return the base model for a study, which lists inputs and label. Raise FitFailedError if it is too large."""
         failures.check_size(study, self.fewest_coefficients(study))
-        return self._solved(TableModel(fit=self.name, study=study))
+        return self.asking_for(TableModel(fit=self.name, study=study))
 
     @one_thread()
     def solve(self, total: Floats, model: bytes, absent: Sequence[str]) -> Solved:
@@ -133,7 +133,7 @@ class TableFit(Fit[Owner]):
         if description.digest != parent.rows_digest:
             # Either the rows have changed and the fit begins again, or this is round 1, whose model has no digest.
             first_model = self._begun(parent, description)
-            return self._solved(first_model)._replace(begins_again=parent.attempt > 0)
+            return self.asking_for(first_model)._replace(begins_again=parent.attempt > 0)
         # The deviance, the gradient and the Hessian follow the description, at the end of the total.
         size = len(parent.coefficients)
         sums = Derivatives.unpacked(total[-packed_length(size) :], size)
@@ -142,7 +142,7 @@ class TableFit(Fit[Owner]):
         except SingularError as error:
             raise failures.singular(parent, sums, error.index) from None
 
-    def _solved(self, model: TableModel) -> Solved:
+    def asking_for(self, model: TableModel) -> Solved:
         """Return an unfinished model together with the number of values that each owner must send for it."""
         length = description_length(model.study, has_grids=self.has_curves)
         if model.basis is not None:
@@ -169,6 +169,7 @@ class TableFit(Fit[Owner]):
             fit=self.name,
             study=study,
             attempt=parent.attempt + 1,
+            is_counted=parent.is_counted,
             rows_digest=description.digest,
             absent=parent.absent,
             basis=basis,
@@ -187,7 +188,7 @@ class TableFit(Fit[Owner]):
             model = model.model_copy(update={"refusals": model.refusals + 1})
             if model.origin is None or model.refusals > _MOST_REFUSALS or model.steps >= MAX_STEPS:
                 raise failures.refused(model, description.totals.refusing)
-            return self._solved(self._stepped_back(model, model.origin))
+            return self.asking_for(self._stepped_back(model, model.origin))
         if model.origin and self._has_overshot(model, model.origin, sums):
             return self._continued(model, self._stepped_back(model, model.origin))
 
@@ -212,7 +213,7 @@ class TableFit(Fit[Owner]):
         if model.steps >= MAX_STEPS:
             # The error names the column whose coefficients still move most.
             raise failures.diverging(model, failures.strongest_column(model, moved.vector - model.vector))
-        return self._solved(moved)
+        return self.asking_for(moved)
 
     def _has_overshot(self, model: TableModel, origin: Origin, sums: Derivatives) -> bool:
         """Return whether the last step has raised the penalised deviance."""
@@ -225,7 +226,7 @@ class TableFit(Fit[Owner]):
         """Return the final model with its report: the effects of the inputs, and these notes before the usual ones."""
         study = model.study
         result = FitResult(
-            title=f"{self.title(study)} of {study.label.name}",
+            title=f"{self.title(study)} of {outcome_in_words(description)}",
             method=self._method(description),
             family=study.family,
             classes=study.label.levels,

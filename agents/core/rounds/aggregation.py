@@ -35,8 +35,15 @@ from fedbus.agents.core.rounds.submissions import PendingUpdate, Rejection, code
 from fedbus.agents.core.rounds.unmasking import UnusableSumError
 from fedbus.agents.core.rounds.user_selection import round_since_origin
 from fedbus.agents.core.schemas.class_sums import HeadCounts
-from fedbus.agents.core.schemas.events import ModelPublished, RoundFailed, RoundPlanned, RunStarted, UpdateRejected
-from fedbus.agents.core.schemas.fits import FitProgress
+from fedbus.agents.core.schemas.events import (
+    ModelPublished,
+    RoundFailed,
+    RoundPlanned,
+    RunStarted,
+    UpdateRejected,
+    UserJoined,
+)
+from fedbus.agents.core.schemas.fits import FitAnswer, FitProgress
 from fedbus.agents.core.strategies.registry import AnyStrategy, create_strategy
 from fedbus.agents.core.strategies.strategy import (
     StrategyBrokenError,
@@ -392,11 +399,13 @@ class RunAggregation:
         self.rounds: dict[int, RoundAggregation] = {}
         self._router = RoundRouter(started.config)
         self._dropped: set[int] = set()
+        self._answers: dict[str, FitAnswer | None] = {}
 
     def round(self, number: int) -> RoundAggregation:
         """Return a round. Before its first event, it is empty."""
         if number not in self.rounds:
             self.rounds[number] = RoundAggregation(self.started, number)
+            self.rounds[number].state.fit_answers = self._answers
         return self.rounds[number]
 
     def deliveries(self, stored: Stored) -> Iterator[tuple[RoundAggregation, Stored]]:
@@ -404,6 +413,9 @@ class RunAggregation:
 
         Usually that is only ``stored``. A round's plan is followed by the earlier events that had to wait for it.
         """
+        data = stored.event.data
+        if isinstance(data, UserJoined) and data.problem is None:
+            self._answers[data.user] = data.fit
         for number, event in self._router.deliveries(stored):
             if number not in self._dropped:
                 yield self.round(number), event

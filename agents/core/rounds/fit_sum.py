@@ -31,12 +31,10 @@ class FitSum(IntegerSum):
             helper_sums: the sums of the masks to subtract, if the sites have masked their updates.
         """
         # Imported here, because every agent imports this module, and only the aggregator of a fit solves.
-        from fedbus.agents.core.fits.noisy.fit import noisy_fit_of
-        from fedbus.agents.core.fits.registry import fit_named
+        from fedbus.agents.core.fits.run_fit import fit_of
+        from fedbus.agents.core.fits.site_notes import with_site_notes
 
-        assert self._config.fit is not None
-        # ``config.fit`` names the model. If the sites add noise for differential privacy, it needs another solver.
-        fit = noisy_fit_of(self._config) or fit_named(self._config.fit)
+        fit = fit_of(self._config)
         # The sums are in fixed point, in which ``UNIT`` stands for 1.
         total = self._integers(helper_sums) / UNIT
         absent = sorted(set(self._config.sites) - self._state.counted.keys())
@@ -49,6 +47,9 @@ class FitSum(IntegerSum):
             # Impossible sums, such as a negative count, must fail the fit. As an unexpected error, they would stop the
             # aggregator at every retry.
             raise FitFailedError(f"{_NOT_FROM_ROWS} ({type(error).__name__})") from error
+        if solved.result and not self._config.row_epsilon:
+            answers = {site: self._state.fit_answers.get(site) for site in self._config.sites if site not in absent}
+            solved = solved._replace(result=with_site_notes(solved.result, answers))
         # The aggregator stores every model as a float32 array, so the serialised model's bytes are viewed as one.
         return AggregatedModel(np.frombuffer(solved.model, "<f4"), None, solved=solved)
 

@@ -44,6 +44,7 @@ from fedbus.agents.core.schemas.events import (
     UpdateRejected,
     UpdateSubmitted,
 )
+from fedbus.agents.core.schemas.fits import FitAnswer
 from fedbus.agents.core.schemas.run_config import QuorumSpec
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.payload import Payload
@@ -94,6 +95,7 @@ class RoundState:
         has_progress: whether a client made progress since the last deadline. The caller sets it, because messages about
             progress are not in the stream. The next extension resets it.
         quorum_at: when the quorum was reached.
+        fit_answers: what each site has said on joining the run. All rounds of a run share the dictionary.
         last_sequence, last_time: stream sequence and time of the last event while the round was open.
     """
 
@@ -124,6 +126,7 @@ class RoundState:
     waits_for_all: bool = False
     while_labelling: bool = False
     dropped: set[str] = field(default_factory=set)
+    fit_answers: dict[str, FitAnswer | None] = field(default_factory=dict)
 
     @property
     def open(self) -> bool:

@@ -28,7 +28,7 @@ from fedbus.agents.core.schemas.attacks import MAX_ATTACKERS
 from fedbus.agents.core.schemas.class_sums import FirstHead, HeadCounts, Removal
 from fedbus.agents.core.schemas.criterion import DEFAULT_CRITERION
 from fedbus.agents.core.schemas.engine_kinds import EngineKind, kind_of
-from fedbus.agents.core.schemas.fits import MAX_SUMS, Calibration, FitProgress, RowsDescription
+from fedbus.agents.core.schemas.fits import MAX_SUMS, Calibration, FitAnswer, FitProgress, RowsDescription
 from fedbus.agents.core.schemas.manifest_files import ManifestFiles
 from fedbus.agents.core.schemas.protection import MAX_BAD_SEALS, RoundPrivacy, RoundProtection, Seals, SignedStatement
 from fedbus.agents.core.schemas.real_users import DOUBTS, PROBLEMS, ColumnName, Doubt, Problem, SiteState, UserSums
@@ -198,7 +198,7 @@ MAX_JOINS = 1_000
 class UserJoined(Payload):
     """A real user, which keeps its examples, takes part in the run, or says why it cannot. Its latest event counts.
 
-    The run fails if all its users have a problem, unless one only lacks its operator's approval or holds back its data.
+    The run fails if all its users have a problem, unless one only waits for its operator.
     """
 
     TYPE = "user.joined"
@@ -214,6 +214,7 @@ class UserJoined(Payload):
     doubts: Annotated[tuple[Doubt, ...], Field(max_length=len(DOUBTS))] = optional(
         (), "why its scores may mean little, as codes that tell nothing of its data's content"
     )
+    fit: FitAnswer | None = optional(None, "only in a fit without noise: its minimum, and remarks on its rows")
 
     @property
     def reason(self) -> str:

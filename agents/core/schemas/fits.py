@@ -43,6 +43,25 @@ CALIBRATION_GROUPS = 10
 CONCORDANCE = "concordance"
 """Name of the score of a survival model, Harrell's C."""
 
+MAX_REMARKS = 60
+"""Most remarks of one site, so that its answer stays within the gateway's limit. Its own screen lists all."""
+WARNING = "Warning: "
+"""Begins a note that readers must see before the estimates. Released sites would reject a field for such notes."""
+ON_RULES = "The sites' rules"
+"""Begins the warning about the sites' rules. In results of the commit 9026a199, it follows no ``WARNING``."""
+
+RemarkKind = Literal[
+    "rare_values", "rare_class", "few_events", "few_rows", "misfits", "missing_misfits", "codes", "repeated"
+]
+OBSTACLES: dict[RemarkKind, str] = {
+    "rare_values": "{column} has a value with fewer than {minimum} complete rows",
+    "rare_class": "{column} has a class with fewer than {minimum} complete rows",
+    "few_events": "{column} has fewer than {minimum} events among the complete rows",
+    "few_rows": "the complete rows are too few for a minimum of {minimum}, or for so many coefficients",
+    "misfits": "{column} has cells that do not fit the schema",
+}
+"""The remarks that stop a linear fit, in words. All but ``misfits`` are small cells."""
+
 FamilyName = Literal["classes", "quantity", "survival"]
 """What a fit predicts: a class, a number, or the time until an event."""
 
@@ -79,6 +98,25 @@ class RowsDescription(Frozen):
     lines: tuple[Characteristic, ...] = Field(max_length=3 * MAX_COEFFICIENTS, description="the label, then the inputs")
 
 
+class Remark(Frozen):
+    """What a site tells the analyst about its rows. It quotes no cell."""
+
+    kind: RemarkKind = Field(
+        description="rare_values, rare_class, few_events, few_rows: small cells; misfits: cells that do not fit; "
+        "missing_misfits: such cells that count as missing; codes: a number that seems to mean missing; repeated: "
+        "persons with several rows"
+    )
+    column: str = optional("", "the column of the schema that it concerns", max_length=200)
+    rows: Count | None = optional(None, "the rows with cells that do not fit, unless they are below the minimum")
+
+
+class FitAnswer(Frozen):
+    """What a site says when it answers a fit without noise. Sites of the commit 9026a199 do not send it."""
+
+    min_count: Count = Field(description="the site's --min-count")
+    remarks: tuple[Remark, ...] = Field(default=(), max_length=MAX_REMARKS, description="those that stop it come first")
+
+
 class Effect(Frozen):
     """An estimate in the units of its column: a change of the log-odds, the quantity or the log-hazard."""
 
@@ -110,6 +148,16 @@ class FitResult(Frozen):
     description: RowsDescription
     effects: tuple[Effect, ...]
     notes: tuple[str, ...] = Field(description="sentences on why the result differs from that of all pooled rows")
+
+    @property
+    def warnings(self) -> list[str]:
+        """The notes that every output shows before the estimates."""
+        return [note.removeprefix(WARNING) for note in self.notes if note.startswith((WARNING, ON_RULES))]
+
+    @property
+    def other_notes(self) -> list[str]:
+        """The notes that are no warnings."""
+        return [note for note in self.notes if not note.startswith((WARNING, ON_RULES))]
 
     def numbers(self) -> tuple[RowsDescription, list[tuple[float, float]]]:
         """Return what a replay compares. Words vary between versions, and the last digits of p between machines."""

@@ -40,7 +40,8 @@ TRAINING_PREFIX = "train_"
 
 # A site holds back data that have changed in so few rows that a comparison with its earlier results would reveal them.
 Waiting = Literal["undecided", "declined", "held_back"]
-WAITING: tuple[Waiting, ...] = get_args(Waiting)
+RunWaiting = Literal[Waiting, "inexact"]
+WAITING: tuple[RunWaiting, ...] = get_args(RunWaiting)
 """The problems that a site's operator can end at any moment. They never make a run fail."""
 Problem = Literal[
     "missing_column",
@@ -72,11 +73,12 @@ Problem = Literal[
     "needs_noise",
     "no_budget",
     "own_noise",
+    "small_cells",
     "last_only",
     "too_noisy",
     "unapproved",
     "outdated",
-    Waiting,
+    RunWaiting,
 ]
 PROBLEMS: dict[Problem, str] = {
     "missing_column": "it lacks or withholds a column",
@@ -103,6 +105,8 @@ PROBLEMS: dict[Problem, str] = {
     # These concern a fit: a regression that the server solves from the sites' sums, with one step in each round. An
     # event is the observed outcome in a survival model. A site's rules are its limits on what the sums may reveal,
     # such as --min-count, the fewest rows that a figure may describe.
+    "inexact": "its small cells, or cells that do not fit, rule out the exact model",
+    # Only sites of the commit 9026a199 send the next three.
     "one_class": "all its rows have the same class",
     "no_events": "none of its rows has an event",
     "negative_time": "it has a negative time",
@@ -115,6 +119,7 @@ PROBLEMS: dict[Problem, str] = {
     "needs_noise": "it has a privacy budget, and the run is not one that its noise can protect",
     "no_budget": "the run needs more of its privacy budget than is left",
     "own_noise": "it has not agreed to share its noise in this way",
+    "small_cells": "it has small cells and no privacy budget; it can take part if it joins with --epsilon",
     "last_only": "it scores only the last model, to save its privacy budget",
     "too_noisy": "its scores would be mostly noise; its own log has the exact ones",
     "unapproved": "it was asked for something else than it has approved",

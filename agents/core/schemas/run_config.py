@@ -35,7 +35,7 @@ from fedbus.agents.core.schemas.criterion import DEFAULT_CRITERION, MAX_CRITERIO
 from fedbus.agents.core.schemas.fits import MAX_ROW_EPSILON, MIN_ROW_EPSILON, SUMS, FitName
 from fedbus.agents.core.schemas.protection import DEFAULT_CLIP_NORM, MASKED, ProtectionSpec, switched
 from fedbus.agents.core.schemas.setting import setting
-from fedbus.agents.core.schemas.site_limits import MAX_SITES
+from fedbus.agents.core.schemas.site_limits import MAX_SHARED_MIN_COUNT, MAX_SITES
 from fedbus.agents.core.schemas.visitors import NO_LAST_ROUND, VisitorSpec
 from fedbus.artifacts.task_type_names import DEFAULT_TASK_TYPE, OWN_CODE
 from fedbus.bus.schemas.values import MAX_IMAGES_PER_USER, MAX_SIMULATED_USERS, Frozen, Name, Sha256, SiteName, optional
@@ -612,6 +612,15 @@ class RunConfig(Frozen):
         group="Sites",
         why_no_form=_NEEDS_FILES,
     )
+    share_min_count: int | None = setting(
+        None,
+        "In a masked linear or additive model, this minimum of rows applies to the total. It replaces the own minimum "
+        "of each site that has agreed to that.",
+        ge=2,
+        le=MAX_SHARED_MIN_COUNT,
+        group="Sites",
+        why_no_form=_NEEDS_FILES,
+    )
 
     # ``switched`` accepts true or false in place of the table, and turns disabled protection into None.
     _switch_protection = field_validator("protection", mode="before")(switched)
@@ -757,6 +766,11 @@ class RunConfig(Frozen):
         """
         quorum = max(1, round(self.quorum.fraction * self.users))
         return min(self.share_noise or 1, quorum) if self.protection else 1
+
+    @property
+    def uses_all_rows(self) -> bool:
+        """Whether the run is a linear fit without noise, whose estimates also use the rows that sites hold out."""
+        return self.fit == "linear" and self.row_epsilon is None
 
     @property
     def has_graph(self) -> bool:

@@ -44,7 +44,8 @@ def run_doubts(view: RunView, details: EvaluationDetails | None) -> tuple[str, .
     if earlier := earlier_result(view):
         judged = earlier
         details = view.result_details
-    return model_doubts(view.started, judged, details) + doubts_of_users(view.real_users.values())
+    of_fit = view.fit_result.warnings if view.fit_result else []
+    return *of_fit, *model_doubts(view.started, judged, details), *doubts_of_users(view.real_users.values())
 
 
 def earlier_result(view: RunView) -> ModelEvaluated | None:

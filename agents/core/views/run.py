@@ -42,6 +42,7 @@ from fedbus.agents.core.schemas.events import (
     UserEvaluated,
     UserJoined,
 )
+from fedbus.agents.core.schemas.fits import FitResult
 from fedbus.agents.core.schemas.real_users import EXCUSED
 from fedbus.agents.core.schemas.results import Halves, Score
 from fedbus.agents.core.views.best import ScoredRound, best_round, comparable_rounds, name_of, rounds_in
@@ -53,6 +54,7 @@ from fedbus.agents.core.views.status import RunPhase
 from fedbus.agents.core.views.visitors import VisitorsView
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.payload import Payload
+from fedbus.bus.schemas.values import Ref
 
 LATEST_UPDATES = 6
 """Number of latest updates that a view keeps for display."""
@@ -118,6 +120,7 @@ class RunView(RunPhase):
         cost: the bytes and seconds of the rounds.
         by_class: the results by class of the rounds whose details were given to ``note_details``.
         result_details: the details of the ``earlier_result`` of ``doubts.py``, once a report has fetched them.
+        fit_result: the object to which ``fit_result_ref`` refers, once a report has fetched it.
     """
 
     run: str
@@ -136,6 +139,8 @@ class RunView(RunPhase):
     cost: RunCost = field(default_factory=RunCost)
     by_class: dict[int, ClassResults] = field(default_factory=dict)
     result_details: EvaluationDetails | None = None
+    fit_result_ref: Ref | None = None
+    fit_result: FitResult | None = None
     real_users: dict[str, RealUserView] = field(default_factory=dict)
     visitors: VisitorsView | None = None
     _router: RoundRouter | None = field(default=None, repr=False)
@@ -408,6 +413,8 @@ class RunView(RunPhase):
                 # In an asynchronous run, the updates that the closed round has not used move on to the next round.
                 self._forget_postponed_updates()
             case ModelPublished() | RoundFailed():
+                if isinstance(data, ModelPublished) and data.fit:
+                    self.fit_result_ref = data.fit.result
                 next_round = self.rounds.get(data.round + 1)
                 if next_round is not None and next_round.started_at is not None and next_round.planned_at is None:
                     # The next round was requested while this one was running, and begins now.

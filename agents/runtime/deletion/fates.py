@@ -47,7 +47,7 @@ def described_site(data: Payload) -> str | None:
     """
     match data:
         # These are the numbers of its training and test examples, and codes that warn of flaws in its data.
-        case UserJoined() if data.examples or data.held_out or data.doubts:
+        case UserJoined() if data.examples or data.held_out or data.doubts or data.fit:
             return data.user
         # ``alone`` is the score of a model that the site has trained by itself. ``description`` summarises its rows.
         case UserEvaluated() if data.score or data.alone or data.description:

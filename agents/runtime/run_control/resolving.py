@@ -18,6 +18,7 @@ from pydantic import ValidationError
 
 from fedbus.agents.core.learning.augment import default_augmentation
 from fedbus.agents.core.rounds.class_sum_settings import with_one_pass
+from fedbus.agents.core.rounds.fit_settings import with_all_sites_in_each_total
 from fedbus.agents.core.rounds.settings import SettingsConflictError, check_settings
 from fedbus.agents.core.schemas import fields
 from fedbus.agents.core.schemas.draft import Draft, SettingField
@@ -102,6 +103,7 @@ def resolve_and_check(
     run = resolve(draft, folder, origin)
     strategy = create_strategy(run.config.strategy, run.config.strategy_settings)
     config = run.config.model_copy(update={"strategy_settings": strategy.model_dump()})
+    config = with_all_sites_in_each_total(config)
     check_settings(config)
     return replace(run, config=config, earlier=earlier)
 

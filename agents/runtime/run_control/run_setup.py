@@ -148,16 +148,14 @@ async def _first_sums(bus: EventBus, config: RunConfig, sources: StoredSources) 
     """
     # Imported here, because other runs need no solver.
     from fedbus.agents.core.fits.model import read_model
-    from fedbus.agents.core.fits.noisy.fit import noisy_fit_of
+    from fedbus.agents.core.fits.run_fit import fit_of
 
     with suppress(ValidationError):
         manifest = FitManifest.model_validate_json(await bus.objects.get(sources.artifacts))
         if sources.base_model.sha256 == manifest.files[TRAINABLE].sha256:
-            # A fit with differential privacy uses another algorithm, which asks for other sums.
-            if noisy := noisy_fit_of(config):
-                study = read_model(await bus.objects.get(sources.base_model)).study
-                return FitProgress(sums=noisy.start(study).sums)
-            return FitProgress(sums=manifest.sums)
+            # The settings can add noise or a round of counts, which ask for other sums than the manifest names.
+            study = read_model(await bus.objects.get(sources.base_model)).study
+            return FitProgress(sums=fit_of(config).start(study).sums)
     raise SettingsConflictError(
         "a fit cannot start from a trained model, because its result depends only on the rows",
         hint="start another run with `sources.model`",

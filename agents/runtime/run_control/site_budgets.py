@@ -165,13 +165,13 @@ async def within_budgets(
     fit = noisy_fit_of(run.config)
     if fit is None:
         return run, []
-    base_model = await _base_model(run, objects)
+    base_model = await base_model_of(run, objects)
     if not base_model:
         return run, []
     return run, [*budgets.notices(fit, read_model(base_model).study)]
 
 
-async def _base_model(run: PreparedRun, objects: Objects) -> bytes | None:
+async def base_model_of(run: PreparedRun, objects: Objects) -> bytes | None:
     """Read the fit's initial model, which contains its study, from a file or the store, if it exists."""
     sources = run.sources
     # ``SiteSources`` has the model in a local folder, and ``RunObjects`` names one in the object store.

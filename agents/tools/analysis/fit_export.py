@@ -51,7 +51,7 @@ def write_graph(model: TableModel, manifest: FitManifest, path: Path, properties
 
 def readme_of(result: FitResult, table: TableSchema, about: str, graph: str) -> str:
     """Return the README.md. ``about`` is Markdown on the run, and ``graph`` the name of the ONNX file."""
-    sections = [f"# {markdown_text(result.title)}", about, *map(markdown_text, result_in_words(result))]
+    sections = [f"# {markdown_text(result.title)}", *map(markdown_text, result_in_words(result)), about]
     sections.append(f"`{COEFFICIENTS}` has the estimates in the units of the columns.")
     # The example program reads a CSV file, which cannot hold a table with several numbers in one cell.
     if has_plain_cells(table):

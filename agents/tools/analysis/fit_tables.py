@@ -12,7 +12,7 @@ import math
 from collections.abc import Iterator
 from pathlib import Path
 
-from fedbus.agents.core.schemas.fits import Effect, FitResult
+from fedbus.agents.core.schemas.fits import WARNING, Effect, FitResult
 from fedbus.agents.tools.analysis.result_table import ResultTable, as_csv
 from fedbus.agents.tools.analysis.text_tables import TextTable
 from fedbus.bus.process.files import write_atomically
@@ -20,6 +20,8 @@ from fedbus.bus.process.outputs import check_output
 from fedbus.data.wording import count_of, one_line
 
 COEFFICIENTS = "coefficients.csv"
+NOTES = "coefficients-notes.txt"
+_NOTES_HEADING = f"Notes on {COEFFICIENTS}"
 _INTERCEPT = "(intercept)"
 _SHOWN_EFFECTS = 60
 """Most effects in the terminal. The files have all."""
@@ -31,27 +33,34 @@ _SMALLEST_P = 0.001
 
 
 def coefficients_table(result: FitResult) -> ResultTable:
-    """Return a row for each effect, with its odds ratio or hazard ratio if the model has such ratios."""
+    """Return a row for each effect, with its odds ratio or hazard ratio if the model has such ratios.
+
+    Any warnings follow in a last column, so that they stay with each estimate that is copied elsewhere.
+    """
     texts = ("outcome", "column", "level", "reference", "unit")
     numbers = ["estimate", "standard_error", "ci_low", "ci_high", "p_value"]
     if ratio := result.ratio.replace(" ", "_"):
         numbers += [ratio, f"{ratio}_low", f"{ratio}_high"]
+    warnings = {"warning": " ".join(result.warnings)} if result.warnings else {}
     rows = []
     for effect in result.effects:
         names = effect.outcome, effect.column or _INTERCEPT, effect.level, effect.reference, effect.unit
         estimates = effect.estimate, effect.standard_error, effect.low, effect.high, effect.p_value
         ratios = _ratios(effect) if ratio else []
-        rows.append((*names, *estimates, *ratios))
+        rows.append((*names, *estimates, *ratios, *warnings.values()))
     columns: dict[str, type] = {**dict.fromkeys(texts, str), **dict.fromkeys(numbers, float)}
-    return ResultTable(columns, rows)
+    return ResultTable(columns | dict.fromkeys(warnings, str), rows, notes=tuple(result_in_words(result)))
 
 
-def write_coefficients(result: FitResult, folder: Path) -> Path:
-    """Write ``coefficients.csv``. Raise OutputTakenError if the folder has such a file that fedbus did not write."""
-    path = folder / COEFFICIENTS
-    check_output(path, "outcome,column,level,")
-    write_atomically(path, as_csv(coefficients_table(result)).encode())
-    return path
+def write_coefficients(result: FitResult, folder: Path) -> list[Path]:
+    """Write ``coefficients.csv`` and its notes. Raise OutputTakenError if fedbus did not write such a file there."""
+    table = folder / COEFFICIENTS
+    notes = folder / NOTES
+    check_output(table, "outcome,column,level,")
+    check_output(notes, _NOTES_HEADING)
+    write_atomically(notes, ("\n\n".join([_NOTES_HEADING, *result_in_words(result)]) + "\n").encode())
+    write_atomically(table, as_csv(coefficients_table(result)).encode())
+    return [table, notes]
 
 
 def _ratios(effect: Effect, step: float = 1.0) -> list[float]:
@@ -87,6 +96,14 @@ def _three_digits(value: float) -> str:
 
 
 def result_in_words(result: FitResult) -> Iterator[str]:
-    """Yield a line with the model and its rows, and then its notes."""
-    yield one_line(f"{result.title}, from {count_of(result.description.rows, 'row')}. {result.method}")
-    yield from map(one_line, result.notes)
+    """Yield the warnings, the model with its rows, the other notes, and the method."""
+    for warning in result.warnings:
+        yield one_line(f"{WARNING}{warning}")
+    yield title_with_rows(result)
+    yield from map(one_line, (*result.other_notes, result.method))
+
+
+def title_with_rows(result: FitResult) -> str:
+    """Return the title, with the number of rows unless it has that already."""
+    rows = count_of(result.description.rows, "row")
+    return one_line(result.title if rows in result.title else f"{result.title}, from {rows}")

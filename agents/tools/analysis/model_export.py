@@ -213,7 +213,7 @@ def _write_fit(
     # In place of parameters, the bytes of ``trained`` hold the model as JSON.
     write_graph(read_model(model.trained.tobytes()), manifest, out / INFERENCE, properties)
     write_atomically(out / CARD, readme_of(model.fitted, model.table, about, INFERENCE).encode())
-    return [out / INFERENCE, coefficients, *_write_raw_and_schema(model, out, forms), out / CARD]
+    return [out / INFERENCE, *coefficients, *_write_raw_and_schema(model, out, forms), out / CARD]
 
 
 def _write_raw_and_schema(model: RunModel, out: Path, forms: Collection[ExportFormat]) -> list[Path]:

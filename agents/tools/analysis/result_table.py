@@ -20,10 +20,11 @@ _FORMULA_STARTS = ("=", "+", "-", "@")
 
 
 class ResultTable(NamedTuple):
-    """Rows, and the Python type of each column. Any value may be ``None``."""
+    """Rows, and the Python type of each column. Any value may be ``None``. A data frame has the notes in ``attrs``."""
 
     columns: dict[str, type]
     rows: Sequence[tuple[Any, ...]]
+    notes: tuple[str, ...] = ()
 
 
 def as_frame(table: ResultTable) -> DataFrame:
@@ -44,7 +45,10 @@ def as_pandas(table: ResultTable) -> Any:
         # Only the type with a capital letter can hold missing integers.
         dtype = "Int64" if kind is int and None in values else types.get(kind)
         series[name] = pandas.Series(list(values), dtype=dtype)
-    return pandas.DataFrame(series)
+    frame = pandas.DataFrame(series)
+    if table.notes:
+        frame.attrs["notes"] = list(table.notes)
+    return frame
 
 
 def as_polars(table: ResultTable) -> Any:

@@ -22,12 +22,13 @@ from fedbus.agents.core.views.round import TaskView
 from fedbus.agents.core.views.run import RunView
 from fedbus.agents.core.views.user_results import NoUserResultsError
 from fedbus.agents.core.views.user_statistics import UserResults
+from fedbus.agents.tools.analysis.fit_tables import coefficients_table
 from fedbus.agents.tools.analysis.report import build_report
 from fedbus.agents.tools.analysis.report.content import RoundReport
 from fedbus.agents.tools.analysis.result_table import ResultTable
 from fedbus.bus.errors import FedbusError
 
-TableName = Literal["rounds", "users", "clients", "classes", "user_results"]
+TableName = Literal["rounds", "users", "clients", "classes", "user_results", "coefficients"]
 TABLES: tuple[TableName, ...] = ("rounds", "users", "clients", "classes")
 """The tables that follow from the view of a run. ``classes`` covers the rounds whose results by class are loaded."""
 _BUDGET_COLUMNS = {
@@ -91,7 +92,8 @@ _ROUND_COLUMNS: dict[str, type] = {
 class TableUnknownError(FedbusError):
     """A run has the tables `rounds`, `users` and `clients`.
 
-    Recordings and simulations also have `classes` and `user_results`.
+    Recordings and simulations also have `classes` and `user_results`. A finished linear or additive model has
+    `coefficients`.
     """
 
     code = "table_unknown"
@@ -279,7 +281,7 @@ def _site_results(view: RunView) -> ResultTable:
 
 
 def table_of(view: RunView, name: str, results: Callable[[], UserResults] | None = None) -> ResultTable:
-    """Return the table ``rounds``, ``users``, ``clients``, ``classes`` or ``user_results``.
+    """Return the table ``rounds``, ``users``, ``clients``, ``classes``, ``user_results`` or ``coefficients``.
 
     ``results`` computes the results for each user, which do not follow from the view.
 
@@ -296,6 +298,11 @@ def table_of(view: RunView, name: str, results: Callable[[], UserResults] | None
             return _table(view, ClientRow, client_rows(view))
         case "classes":
             return classes_table(view, sorted(view.by_class))
+        case "coefficients":
+            if view.fit_result is None:
+                message = "only a linear or additive model that has converged has coefficients"
+                raise TableUnknownError(message, hint="wait for the end of such a run")
+            return coefficients_table(view.fit_result)
         case "user_results" if view.has.named_users:
             # The users are sites, whose own scores are in the events.
             return _site_results(view)

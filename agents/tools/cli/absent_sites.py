@@ -11,9 +11,13 @@ from collections.abc import Sequence
 from fedbus.agents.core.rounds.plan import quorum_of
 from fedbus.agents.core.rounds.task_specs import learning_rate_of
 from fedbus.agents.core.schemas.real_users import PROBLEMS
+from fedbus.agents.core.views.refusals import refusal_of
 from fedbus.agents.core.views.run import RunView
 from fedbus.agents.runtime.run_control.site_lookup import SiteDirectory, site_states
 from fedbus.bus.client import Bus
+
+_OF_EARLIER_RULES = ("one_class", "no_events")
+"""Problems of a site of 9026a199, for which later versions have ways on."""
 
 
 async def absent_users(bus: Bus | SiteDirectory, view: RunView) -> list[str]:
@@ -24,15 +28,17 @@ async def absent_users(bus: Bus | SiteDirectory, view: RunView) -> list[str]:
     # A site that is not listed has no valid token.
     reasons = {name: _why_absent(view, name, states.get(name, "revoked")) for name in view.awaited_users}
     absent = [name for name, reason in reasons.items() if reason]
+    lines = [f"waiting for {name}: {reasons[name]}" for name in absent]
+    if refusal := refusal_of(view):
+        return [*lines, *refusal]
     if not absent:
         return []
-    lines = [f"waiting for {name}: {reasons[name]}" for name in absent]
     others = [name for name in view.real_users if name not in absent]
     quorum = view.started.config.quorum
     # If enough sites remain for a round, the run continues by itself. Otherwise, only a new run can do without them.
     if len(others) >= quorum_of(quorum.fraction, view.users):
         lines.append(f"the others go on without a site that has been away for {quorum.deadline_s:g} s")
-    elif others:
+    elif others and not view.started.config.share_min_count:
         again = _command_to_continue(view, others)
         lines.append(f"to go on without {', '.join(absent)}: fedbus run cancel {view.run} && {again}")
     return lines
@@ -47,11 +53,16 @@ def _why_absent(view: RunView, name: str, state: str) -> str:
     joined = view.real_users[name].joined
     if state == "revoked":
         return f"{PROBLEMS['revoked']}; for a new one: fedbus site invite {name}"
+    if joined and joined.problem == "inexact" and state != "away":
+        # The causes of all such sites are listed together.
+        return ""
+    if joined and joined.problem in _OF_EARLIER_RULES and not joined.fit and view.has.coefficients:
+        return f"{joined.reason}; it can take part after an upgrade of fedbus (docs/guides/site_install.md#upgrade)"
     if joined and joined.problem in ("undecided", "declined"):
         # The site's owner has not approved the run. The site may be disconnected as well.
         away = f", and {PROBLEMS['away']}" if state == "away" else ""
         return f"{joined.reason}{away}; it takes part after its own fedbus site approve {view.run}"
-    if joined and joined.problem:
+    if joined and joined.problem and joined.problem != "inexact":
         # The site cannot take part, for example because of its data. The details never leave the site.
         return f"{joined.reason}; its own log says what to correct"
     if state == "away":

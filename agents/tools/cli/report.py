@@ -15,11 +15,13 @@ from typing import Annotated
 import typer
 
 from fedbus.agents.core.schemas.counting import number_of
+from fedbus.agents.core.schemas.fits import FitResult
 from fedbus.agents.core.views.doubts import advice_on_rounds
 from fedbus.agents.core.views.metric import measures_text
+from fedbus.agents.core.views.refusals import refusal_of
 from fedbus.agents.core.views.run import RunView
 from fedbus.agents.core.views.user_statistics import UserResults
-from fedbus.agents.tools.analysis.fit_tables import effects_table, result_in_words
+from fedbus.agents.tools.analysis.fit_tables import effects_table, title_with_rows
 from fedbus.agents.tools.analysis.report import (
     RunReport,
     baseline_in_words,
@@ -109,18 +111,13 @@ async def make_report(
 def _print_fit(saved: SavedReport) -> None:
     """Print the result of a fit. Its rounds are only steps on the way, so their scores are left out."""
     view = saved.view
-    fitted = saved.fitted
     reason = f": {view.finished.reason}" if view.finished and view.finished.reason else ""
     console.print(one_line(f"{view.run} {view.status}{reason}"), soft_wrap=True)
-    # A fit that has not converged has no result, so the lines only name the sites that were absent.
-    lines = result_in_words(fitted) if fitted else absences(saved.report)
-    for line in lines:
-        console.print(line, soft_wrap=True)
-    if fitted is None:
+    if view.fit_result is None:
+        for line in refusal_of(view) or absences(saved.report):
+            console.print(line, soft_wrap=True)
         return
-    table = effects_table(fitted)
-    if table.rows:
-        console.print(ruled_table(table.headings, table.rows, "<<>", caption=table.caption or None))
+    print_estimates(view.fit_result)
     last_round = max(view.rounds)
     if scored := view.evaluations.get(last_round):
         # ``images`` counts examples of any type, and ``updated`` is the score of this round's model.
@@ -128,6 +125,16 @@ def _print_fit(saved: SavedReport) -> None:
     # Real users are sites: institutions that keep their data, and score each model themselves.
     if saved.report.real_users:
         print_sites(saved.report, view)
+
+
+def print_estimates(result: FitResult) -> None:
+    """Print a fit's title, its estimates and its notes. The caller has printed its warnings."""
+    console.print(title_with_rows(result), soft_wrap=True)
+    table = effects_table(result)
+    if table.rows:
+        console.print(ruled_table(table.headings, table.rows, "<<>", caption=table.caption or None))
+    for line in (*result.other_notes, result.method):
+        console.print(one_line(line), soft_wrap=True)
 
 
 def _print_training(saved: SavedReport, note: str) -> None:

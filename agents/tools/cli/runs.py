@@ -26,7 +26,7 @@ from fedbus.agents.runtime.run_control.resolving import PreparedRun
 from fedbus.agents.runtime.run_control.run_commands import begin_round, begin_run, check_free, new_run_name
 from fedbus.agents.runtime.run_control.run_lookup import end_of, find_run, users_at_edges
 from fedbus.agents.runtime.run_control.run_models import RoundChoice
-from fedbus.agents.runtime.run_control.site_noise import with_needed_noise
+from fedbus.agents.runtime.run_control.site_start import adapted_to_sites
 from fedbus.agents.runtime.run_control.start_notices import start_notices
 from fedbus.agents.runtime.run_control.undo import go_back, take_out
 from fedbus.agents.tools.cli.async_commands import asynchronous
@@ -136,9 +136,9 @@ async def _begin(
 ) -> None:
     """Start a prepared run, and print what it is and what to do next. ``successor`` is set for ``--from``."""
     # Sites with a privacy budget take part only in a run with noise.
-    prepared, noise_notices = await with_needed_noise(bus, prepared)
+    prepared, site_notices = await adapted_to_sites(bus, prepared)
     config = prepared.config
-    print_notices(noise_notices + await start_notices(prepared, bus.objects))
+    print_notices(site_notices + await start_notices(prepared, bus.objects))
     started = await begin_run(bus, run, config, prepared.sources, first_round=start_round)
     if successor:
         await _print_origin(bus, run, successor)

@@ -11,7 +11,6 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
-from fedbus.agents.core.schemas.fits import FitResult
 from fedbus.agents.core.views.photos import Photos
 from fedbus.agents.core.views.run import RunView
 from fedbus.agents.core.views.user_results import NoUserResultsError, user_results
@@ -19,7 +18,6 @@ from fedbus.agents.core.views.user_statistics import UserResults
 from fedbus.agents.runtime.bundled_files import missing_page_hint
 from fedbus.agents.runtime.photos import read_photos
 from fedbus.agents.runtime.run_control.run_lookup import events_so_far
-from fedbus.agents.tools.analysis.fit_result import read_result
 from fedbus.agents.tools.analysis.fit_tables import write_coefficients
 from fedbus.agents.tools.analysis.report import (
     RunReport,
@@ -45,7 +43,6 @@ class SavedReport:
         paths: the written files. report.html is the last one, but is missing if the dashboard is not built.
         why_no_users: why the report lacks the accuracy for each user, if the operator can change that.
         photos: the photos of report.html, if they were requested for a run with images.
-        fitted: the result of a fit that has converged.
     """
 
     report: RunReport
@@ -53,7 +50,6 @@ class SavedReport:
     paths: Sequence[Path]
     why_no_users: str
     photos: Photos | None
-    fitted: FitResult | None = None
 
     @property
     def lines(self) -> list[str]:
@@ -108,7 +104,6 @@ async def save_report(
     result = build_report(view, details, clients=counts, users=users)
     paths = []
     shown_photos = None
-    fitted = await read_result(bus.objects, events)
     if out is not None:
         if photos and view.started is not None and view.has.images:
             shown_photos = await read_photos(bus, view.started)
@@ -119,9 +114,9 @@ async def save_report(
         # The page needs the users' accuracies only if the caller has measured them. It derives others from the events.
         measured = result.user_results if is_measured else None
         paths = write_report(result, runs, out, measured, shown_photos, rounds_csv(view))
-        if fitted:
-            paths.insert(0, write_coefficients(fitted, out))
-    return SavedReport(result, view, paths, why_no_users, shown_photos, fitted)
+        if view.fit_result:
+            paths[:0] = write_coefficients(view.fit_result, out)
+    return SavedReport(result, view, paths, why_no_users, shown_photos)
 
 
 def rounds_csv(view: RunView) -> bytes:

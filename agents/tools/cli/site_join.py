@@ -85,6 +85,13 @@ def join(
             f"Default: {MIN_COUNT}.",
         ),
     ] = None,
+    share_min_count: Annotated[
+        bool,
+        typer.Option(
+            "--share-min-count",
+            help="In a linear or additive model, let --min-count apply to all sites' total. Needs --helper.",
+        ),
+    ] = False,
     keep_scores: Annotated[bool, typer.Option("--keep-scores", help="Send no scores, and only print them.")] = False,
     helpers: Annotated[
         list[str] | None,
@@ -133,6 +140,8 @@ def join(
     # With shared noise, this site's part is too small to protect its rows. So masks must hide all but the total.
     if share_noise > 1 and not (budget and protections.policy.pins):
         raise typer.BadParameter("--share-noise needs --epsilon, and --helper NAME:KEY with a helper whom you trust")
+    if share_min_count and (budget or not protections.policy.pins):
+        raise typer.BadParameter("--share-min-count needs --helper NAME:KEY with a trusted helper, and no --epsilon")
     setup = SiteSetup(
         data,
         held_out,
@@ -144,5 +153,6 @@ def join(
         node_config=site_start.read_node_config(node_config or ()),
         allowed=tuple(allow or ()),
         budget=budget,
+        shares_min_count=share_min_count,
     )
     site_start.run_site(setup, address, out, protections, ask)

@@ -23,13 +23,18 @@ from fedbus.agents.tools.analysis.terminal_tables import plain_table
 from fedbus.agents.tools.cli.console import console
 from fedbus.agents.tools.sites.audit import SHOWN_DIGEST, check_site_folder
 from fedbus.agents.tools.sites.budget import Ledger
-from fedbus.agents.tools.sites.study_book import SUMMARY, Decision, Request, StudyBook
+from fedbus.agents.tools.sites.study_book import INEXACT, SUMMARY, Decision, Request, StudyBook
 from fedbus.data.wording import one_line
 
 Folder = Annotated[Path, typer.Option("--out", "-o", file_okay=False, help="The site's folder, as in site join.")]
 Study = Annotated[str, typer.Argument(metavar="NAME", help=f"Name of a run, or {SUMMARY} for the summary of the data.")]
 _NOISY_COUNTS = re.compile(r'(?<="magnitudes":)\[[-\d,]*\]')
 """Finds the long lists in a summary with noise, which would fill the screen."""
+_SMALL_CELLS = (
+    "A linear model waits for these cells, and an additive model merges them. Sums over a small cell show what its "
+    "rows have in every column of the study; those over a single row show that row. With masks, the coordinator sees "
+    "only the total of all sites."
+)
 
 
 def studies(name: Study = "", out: Folder = Path()) -> None:
@@ -42,7 +47,17 @@ def studies(name: Study = "", out: Folder = Path()) -> None:
     _print_held_back(book)
 
 
-def approve(name: Study, out: Folder = Path()) -> None:
+def approve(
+    name: Study,
+    small_cells: Annotated[
+        bool,
+        typer.Option(
+            "--small-cells",
+            help="For a linear or additive model: also send sums that describe fewer rows than --min-count.",
+        ),
+    ] = False,
+    out: Folder = Path(),
+) -> None:
     """At a site: take part in a study with exactly the content that it has now."""
     book = _book_in(out)
     request = book.named(name)
@@ -52,8 +67,14 @@ def approve(name: Study, out: Folder = Path()) -> None:
     if book.may_be_mistaken(request):
         message = f"{name} has changed, and you have not seen it since then, so nothing was approved"
         raise WrongUsageError(message, hint=f"read it first: {book.command('studies', name)}")
-    book.decide(request, approves=True)
-    typer.echo(f"approved {name} (content {request.digest[:SHOWN_DIGEST]}); the site goes on whenever it is running")
+    if small_cells:
+        _check_small_cells(book, request)
+    book.decide(request, approves=True, with_small_cells=small_cells)
+    approved = f"{name} with its small cells" if small_cells else name
+    content = request.digest[:SHOWN_DIGEST]
+    typer.echo(f"approved {approved} (content {content}); the site goes on whenever it is running")
+    if request.small_cells and not small_cells:
+        typer.echo(f"this does not cover its small cells; to read them: {book.command('studies', name)}")
     typer.echo(f"to take that back: {book.command('refuse', name)}")
     _print_held_back(book)
 
@@ -63,6 +84,16 @@ def refuse(name: Study, out: Folder = Path()) -> None:
     book = _book_in(out)
     book.decide(book.named(name), approves=False)
     typer.echo(f"refused {name}; nothing more leaves for it, and the coordinator keeps what it already has")
+
+
+def _check_small_cells(book: StudyBook, request: Request) -> None:
+    name = request.name
+    if request.small_cells is None:
+        message = f"{name} has no small cells to approve: only a linear or additive model without noise can have any"
+        raise WrongUsageError(message, hint="leave --small-cells out, or wait until the site has read its data")
+    if not book.has_shown_small_cells(request):
+        message = f"you have not seen the small cells of {name}, so nothing was approved"
+        raise WrongUsageError(message, hint=f"read them first: {book.command('studies', name)}")
 
 
 def _book_in(folder: Path) -> StudyBook:
@@ -89,6 +120,7 @@ def _print_table(book: StudyBook) -> None:
             _print(line)
     still_open = [request for request in requests if not request.is_over]
     waiting = [request for request in still_open if book.verdict(request) == "undecided"]
+    waiting += [request for request in still_open if request.progress == INEXACT]
     if waiting:
         typer.echo(f"next: {book.command('studies', waiting[0].name)}")
     if not book.asks:
@@ -101,7 +133,10 @@ def _decision(book: StudyBook, request: Request) -> str:
     # A stored decision can be about earlier content, so it is shown only if the verdict rests on it.
     decision = book.load(request.name, Decision)
     if decision and verdict in ("approved", "declined"):
-        return f"{'approved' if decision.approves else 'refused'} by {decision.by}"
+        cells = " with small cells" if decision.with_small_cells else ""
+        return f"{'approved' if decision.approves else 'refused'}{cells} by {decision.by}"
+    if request.progress == INEXACT:
+        return "waits for you"
     if verdict == "unasked":
         return "not needed"
     return "none" if request.is_over else "waits for you"
@@ -126,6 +161,8 @@ def _print_study(book: StudyBook, request: Request) -> None:
     # Misfits are sentences on the cells of the site's table that the study does not expect.
     for misfit in request.misfits:
         _print(f"only you see this: {misfit}")
+    for cell in request.small_cells or ():
+        _print(f"small cell, only you see the count: {cell}")
     if name == SUMMARY:
         for line in book.content_file(request).read_text("utf-8").split("\n"):
             typer.echo(one_line(_NOISY_COUNTS.sub("[counts with noise]", line)))
@@ -133,6 +170,9 @@ def _print_study(book: StudyBook, request: Request) -> None:
     book.note_shown(request)
     if not request.is_over:
         typer.echo(f"to decide: {book.command('approve', name)}, or {book.command('refuse', name)}")
+        if request.small_cells:
+            _print(_SMALL_CELLS)
+            typer.echo(f"to allow that for this study only: {book.command('approve', name)} --small-cells")
 
 
 def _print_held_back(book: StudyBook) -> None:

@@ -32,7 +32,7 @@ from fedbus.agents.tools.cli.bus_commands import reached
 from fedbus.agents.tools.cli.console import console, print_notice, print_warnings
 from fedbus.agents.tools.cli.event_lines import detailed_line, log_line
 from fedbus.agents.tools.cli.redrawing import keep_drawing
-from fedbus.agents.tools.cli.report import print_rare_classes
+from fedbus.agents.tools.cli.report import print_estimates, print_rare_classes
 from fedbus.agents.tools.cli.shared_options import RunArgument
 from fedbus.agents.tools.cli.stall_diagnosis import NO_CLIENT, QUIET_S, stall_diagnosis
 from fedbus.agents.tools.cli.token_options import for_researchers
@@ -88,7 +88,10 @@ async def watch(
             with contextlib.suppress(ObjectMissingError, ObjectCorruptError):
                 details = await read_details(bus, display.view)
             print_warnings(run_doubts(display.view, details))
-            print_rare_classes(display.view)
+            if display.view.fit_result:
+                print_estimates(display.view.fit_result)
+            else:
+                print_rare_classes(display.view)
     raise typer.Exit(0 if status == "completed" else 1)
 
 

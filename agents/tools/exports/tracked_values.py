@@ -39,7 +39,7 @@ def _accepted_name(name: str) -> str:
 
 def _table_metrics(row: RoundReport, view: RunView) -> dict[str, float]:
     """Return the numbers that the exported table of rounds has for this round, by the names of its columns."""
-    columns, (values,) = rounds_table(view, [row])
+    columns, (values,), _ = rounds_table(view, [row])
     if row.round:
         wanted = columns.keys() - {"round"}
     else:

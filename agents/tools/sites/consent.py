@@ -24,6 +24,7 @@ from fedbus.agents.core.schemas.real_users import Waiting
 from fedbus.agents.core.schemas.task_spec import TaskSpec
 from fedbus.agents.core.views.contents import contents_of
 from fedbus.agents.tools.sites.learner import SiteProblemError
+from fedbus.agents.tools.sites.participant import OwnCells
 from fedbus.agents.tools.sites.study_book import Answers, Request, StudyBook
 from fedbus.bus.schemas.values import Ref
 
@@ -61,6 +62,11 @@ class Consent:
             return verdict
         return None
 
+    @property
+    def approves_small_cells(self) -> bool:
+        """Whether the operator's present approval includes the small cells of a fit."""
+        return self._book.approves_small_cells(self._request)
+
     def why_waiting(self, *, has_usable_data: bool) -> Waiting | None:
         """Return why the site must not answer now, or None. "held_back" means that it cannot use its changed data.
 
@@ -84,6 +90,17 @@ class Consent:
             log.info("%s: is refused, so the site sends nothing for it", name)
         else:
             log.info("%s: waits until the site can use its changed data", name)
+
+    def explain_inexact(self, cells: OwnCells) -> None:
+        """Log why a linear fit gets no sums, and what the operator can do."""
+        name = self._request.name
+        for sentence in (*cells.small, *cells.misfits):
+            log.warning("%s: %s", name, sentence)
+        log.warning(
+            "%s: gets no sums, because they would show small cells or would not be exact; to decide: %s",
+            name,
+            self._book.command("studies", name),
+        )
 
     def admit_task(self, started: RunStarted, task: TaskAssigned, spec: TaskSpec, helpers: Sequence[Statement]) -> None:
         """Check and count a task before the site trains it. A run that needs no approval has no such limits.

@@ -39,7 +39,7 @@ from fedbus.agents.core.privacy.client_rules import ProtectionRefusedError, chec
 from fedbus.agents.core.privacy.client_uploads import TaskUpload, uploads_for
 from fedbus.agents.core.privacy.seals import StatementError
 from fedbus.agents.core.schemas.events import RunFinished, TaskAssigned, UserJoined
-from fedbus.agents.core.schemas.real_users import PROBLEMS, Waiting
+from fedbus.agents.core.schemas.real_users import PROBLEMS, RunWaiting
 from fedbus.agents.core.schemas.results import Score
 from fedbus.agents.core.schemas.run_dataset import RunDataset
 from fedbus.agents.core.schemas.task_spec import TaskSpec
@@ -52,14 +52,14 @@ from fedbus.agents.tools.sites.data_watch import DataVersion
 from fedbus.agents.tools.sites.export import export_models
 from fedbus.agents.tools.sites.full_disk import DiskFullError, is_from_full_disk
 from fedbus.agents.tools.sites.learner import SiteProblemError, SiteRun
-from fedbus.agents.tools.sites.opening import check_noise, participant_with
+from fedbus.agents.tools.sites.opening import cells_to_approve, check_noise, participant_with
 from fedbus.agents.tools.sites.outdated import outdated_error, unreadable_error
-from fedbus.agents.tools.sites.participant import Measured, Participant
+from fedbus.agents.tools.sites.participant import Measured, OwnCells, Participant
 from fedbus.agents.tools.sites.run_feed import RunFeed, RunRewoundError
 from fedbus.agents.tools.sites.run_objects import RunObjects
 from fedbus.agents.tools.sites.split_history import choose_split
 from fedbus.agents.tools.sites.study import describe_study
-from fedbus.agents.tools.sites.study_book import OPEN
+from fedbus.agents.tools.sites.study_book import INEXACT, OPEN
 from fedbus.agents.tools.sites.study_request import run_request
 from fedbus.artifacts.code_manifest import parse_manifest
 from fedbus.artifacts.manifest import TRAINABLE
@@ -116,8 +116,8 @@ class FollowedRun:
         """Lets only one thread at a time work for this run."""
         self._decided = asyncio.Event()
         """Is set once ``train`` can accept or refuse a task: the site has joined the run, has left it, or waits."""
-        self._waiting: Waiting | None = None
-        """Why the site waits, as it has last told the coordinator: for an approval, or for usable data."""
+        self._waiting: RunWaiting | None = None
+        """Why the site waits, as it has last told the coordinator: for an approval, or for data that it can use."""
         self._consent: Consent | None = None
         """Checks the operator's approval, which can end at any time. Its ``lacking`` says why there is none now."""
         self._version: DataVersion | None = None
@@ -146,6 +146,10 @@ class FollowedRun:
         """Raise PausedError if nothing that depends on the data may leave for this run now."""
         if self._consent is not None:
             self._consent.check()
+        if self._consent and self._participant:
+            has_read_with_small_cells = self._participant.run.has_approved_small_cells
+            if has_read_with_small_cells != self._consent.approves_small_cells:
+                raise PausedError("the decision on the small cells has changed")
         # fedbus reads the data once, so later changes do no harm. But the site's custom training code can read its
         # file again at any time, and would then use data that were never checked.
         # ``data.usable`` is the files' present version, or None if that may not be used. It stays the same object until
@@ -222,10 +226,13 @@ class FollowedRun:
         if version:
             async with background(self._watch_consent()):
                 participant = await self._read_data(version, run)
-                if self.feed.finished is None:
-                    await self._join(participant)
-                self._decided.set()
-                await self._score_models(participant)
+                if participant.joined.problem:
+                    await self._await_exact_rows(participant, consent)
+                else:
+                    if self.feed.finished is None:
+                        await self._join(participant)
+                    self._decided.set()
+                    await self._score_models(participant)
         if self.feed.finished is not None and self.problem is None:
             await self._finish(run, consent, self.feed.finished)
 
@@ -257,6 +264,12 @@ class FollowedRun:
         site = self._site
         # ``terms`` are the site's side of the request: its setup, its policy and the coordinator's address.
         request = await self._in_thread("reading the study", partial(run_request, site.terms, run, self.feed.start_id))
+        if site.book.asks and self.feed.finished is None:
+            # Without --ask, the site reads its rows at once anyway, and records its cells then.
+            cells = await self._in_thread("reading the data", partial(cells_to_approve, site.setup, run))
+            if cells is not None:
+                request.small_cells = [*cells.small]
+                request.misfits = [*cells.misfits]
         consent = Consent(site.book, site.book.enter(request))
         # A misfit is a sentence on cells of the site's table that do not fit the run's schema.
         for misfit in request.misfits:
@@ -307,6 +320,8 @@ class FollowedRun:
         # Store the hashes of the rows before any answer leaves, so that later versions can be compared with them.
         version.remember()
         self._version = version
+        if (cells := self._participant.own_cells) is not None:
+            self._site.book.note_cells(self._run, cells.small, cells.misfits)
         return self._participant
 
     async def _check_unchanged(self, version: DataVersion) -> None:
@@ -323,6 +338,7 @@ class FollowedRun:
         # so that it is not scored on rows that it has trained on. ``untrained`` is the digest of the fresh weights.
         untrained = run.manifest.files[TRAINABLE].sha256
         run = replace(run, split_file=choose_split(site.folder / SENT_LOG, folder, run.started, untrained))
+        run = replace(run, has_approved_small_cells=bool(self._consent and self._consent.approves_small_cells))
         is_new = not folder.exists()
         create_private_folder(folder)
         try:
@@ -332,6 +348,24 @@ class FollowedRun:
             if is_new:
                 shutil.rmtree(folder)
             raise
+
+    async def _await_exact_rows(self, participant: Participant, consent: Consent) -> None:
+        """Tell the coordinator why a linear fit gets no sums, and return when the run ends.
+
+        Raises:
+            PausedError: the operator has approved the small cells, or has changed the data.
+        """
+        site = self._site
+        self._waiting = "inexact"
+        self._decided.set()
+        if self.feed.finished is None:
+            site.book.note_progress(self._run, INEXACT)
+            consent.explain_inexact(participant.own_cells or OwnCells())
+            await site.gateway.send(participant.joined, self.check_consent)
+        while self.feed.finished is None:
+            if site.data.usable is not self._version:
+                raise PausedError("the data have changed")
+            await asyncio.sleep(DECISION_EVERY_S)
 
     async def _join(self, participant: Participant) -> None:
         """Log what the study does, and tell the coordinator that the site takes part."""

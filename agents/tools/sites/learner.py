@@ -18,6 +18,7 @@ from numpy.typing import NDArray
 
 from fedbus.agents.core.schemas.events import RunStarted
 from fedbus.agents.core.schemas.real_users import Problem, ScoreSums, UserSums
+from fedbus.agents.core.schemas.run_config import RunConfig
 from fedbus.agents.core.schemas.run_dataset import RunDataset
 from fedbus.agents.core.schemas.site_limits import MIN_COUNT
 from fedbus.agents.core.schemas.task_spec import TaskSpec
@@ -57,6 +58,7 @@ class SiteSetup:
         python: the interpreter of that code. By default, that of fedbus.
         min_count: fewest examples behind a number that it sends, or a value that it trains on. Scores need twice as
             many, because they are sent for each half of the held-out examples.
+        shares_min_count: whether that minimum may apply to the total of a masked fit instead.
         keeps_scores: whether it sends no scores at all.
         node_config: values for ``context.node_config`` of a Flower app. An empty text removes a default.
         secret: goes into every seed of its own code, so that the coordinator cannot compute the code's random numbers.
@@ -79,6 +81,11 @@ class SiteSetup:
     allowed: tuple[str, ...] = ()
     mapping: tuple[str, ...] = ()
     budget: Budget | None = None
+    shares_min_count: bool = False
+
+    def shares_min_count_in(self, config: RunConfig) -> bool:
+        """Return whether the site has agreed that this run's minimum for the total replaces its own."""
+        return self.shares_min_count and (config.share_min_count or 0) >= self.min_count
 
 
 @dataclass(frozen=True)
@@ -90,6 +97,7 @@ class SiteRun:
         file_of: returns a local file with an object of the run. It can wait for a download.
         check: raises an error if the site stops. Slow work calls it at least every second.
         split_file: records how the site divides its examples, also for later runs. A simulated site has none.
+        has_approved_small_cells: whether the operator has waived ``--min-count`` for the sums of this fit.
     """
 
     site: str
@@ -100,6 +108,7 @@ class SiteRun:
     file_of: Callable[[Ref], Path]
     check: Callable[[], None] = lambda: None
     split_file: Path | None = None
+    has_approved_small_cells: bool = False
 
     @property
     def own_schema(self) -> Path:

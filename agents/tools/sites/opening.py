@@ -14,6 +14,7 @@ imports no reader of files and no engine.
 from __future__ import annotations
 
 import contextlib
+from dataclasses import replace
 
 from fedbus.agents.runtime.own_code.app_check import check_app
 from fedbus.agents.runtime.own_code.process import CodeProcess
@@ -21,11 +22,13 @@ from fedbus.agents.runtime.own_code.source import Source, read_source
 from fedbus.agents.tools.sites.audit import SHOWN_DIGEST
 from fedbus.agents.tools.sites.code_learner import SiteCodeLearner, as_site_problem, check_options
 from fedbus.agents.tools.sites.learner import SiteLearner, SiteProblemError, SiteRun, SiteSetup
-from fedbus.agents.tools.sites.participant import Participant
+from fedbus.agents.tools.sites.participant import OwnCells, Participant
 from fedbus.artifacts.code_manifest import CodeManifest
 from fedbus.artifacts.manifest import ArtifactManifest
 from fedbus.artifacts.model_specs import ImageSpec
+from fedbus.bus.errors import FedbusError
 from fedbus.bus.process.installation import require_extra
+from fedbus.bus.process.temporary_folders import temporary_folder
 
 
 def first_summary(setup: SiteSetup) -> bytes | None:
@@ -95,6 +98,19 @@ def open_learner(setup: SiteSetup, run: SiteRun) -> SiteLearner:
         return SiteCodeLearner(setup, run, source, read_examples(setup, run))
     graph = GraphLearner(setup, run)
     return SiteCodeLearner(setup, run, source, graph.examples, graph)
+
+
+def cells_to_approve(setup: SiteSetup, run: SiteRun) -> OwnCells | None:
+    """Read the data for the approval screen of a fit without noise, and record nothing. Return None for other runs."""
+    if not run.started.config.fit or adds_noise(setup, run):
+        return None
+    with temporary_folder("approval") as folder:
+        preview = replace(run, folder=folder, has_approved_small_cells=True)
+        try:
+            return participant_with(setup, preview, open_learner(setup, preview)).own_cells
+        except FedbusError as error:
+            # Raising it would tell the coordinator about the data before any approval.
+            return OwnCells(misfits=[error.message])
 
 
 def _agreed_code(setup: SiteSetup, run: SiteRun) -> Source | None:

@@ -12,7 +12,7 @@ from __future__ import annotations
 
 import logging
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from dataclasses import replace
 from pathlib import Path
 from typing import NamedTuple
@@ -50,6 +50,13 @@ class Measured(NamedTuple):
     alone: Score | None = None
 
 
+class OwnCells(NamedTuple):
+    """Sentences with exact counts, which only the site's operator sees."""
+
+    small: Sequence[str] = ()
+    misfits: Sequence[str] = ()
+
+
 class Participant:
     """A site in a run. It keeps its state in the run's folder, so a restarted site continues with the same results."""
 
@@ -74,6 +81,11 @@ class Participant:
         # Doubts are codes that warn the server about this site's results, such as that its data have changed.
         doubts = doubts_of(self._setup, run)
         return UserJoined(run=run.started.run, user=run.site, examples=examples, held_out=held_out, doubts=doubts)
+
+    @property
+    def own_cells(self) -> OwnCells | None:
+        """The cells about which the operator may have to decide. Only a fit without noise has any."""
+        return None
 
     def parameters(self, model: Ref) -> Vector:
         """Return the values of a model, without reading them into memory."""

@@ -12,6 +12,7 @@ import time
 from collections import deque
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import ExitStack, closing, contextmanager
+from dataclasses import replace
 from pathlib import Path
 
 from fedbus.agents.core.privacy.masks import key_stream
@@ -19,6 +20,7 @@ from fedbus.agents.core.schemas.events import EvaluationFailed, ModelEvaluated, 
 from fedbus.agents.core.schemas.results import Simulated
 from fedbus.agents.core.schemas.run_config import RunConfig
 from fedbus.agents.core.schemas.run_dataset import RunDataset
+from fedbus.agents.core.views.refusals import IN_REHEARSAL, refusal_lines
 from fedbus.agents.runtime.driver import without_waiting
 from fedbus.agents.runtime.pooling import pooled_evaluation
 from fedbus.agents.runtime.run_control.run_commands import begin_run
@@ -31,7 +33,7 @@ from fedbus.agents.tools.simulation.run import SimulatedRun
 from fedbus.agents.tools.simulation.simulate import SimulatedBus, SimulationOptions, SimulationRefusedError
 from fedbus.agents.tools.simulation.time_shares import CpuSeconds, TimeShares
 from fedbus.agents.tools.sites.budget import Budget
-from fedbus.agents.tools.sites.learner import SiteRun, SiteSetup
+from fedbus.agents.tools.sites.learner import SiteProblemError, SiteRun, SiteSetup
 from fedbus.agents.tools.sites.opening import open_learner, participant_with
 from fedbus.agents.tools.sites.participant import Participant
 from fedbus.bus.errors import FedbusError
@@ -45,13 +47,19 @@ from fedbus.bus.schemas.values import Ref
 
 
 def rehearse(
-    run: str, config: RunConfig, sources: SiteSources, data: Mapping[str, Path], options: SimulationOptions
+    run: str,
+    config: RunConfig,
+    sources: SiteSources,
+    data: Mapping[str, Path],
+    options: SimulationOptions,
+    *,
+    approves_small_cells: bool = False,
 ) -> SimulatedBus:
-    """Simulate a run whose sites have these data, by name.
+    """Simulate a run whose sites have these data, by name. They agree to any noise or minimum that the run shares.
 
     Raises:
         SimulationRefusedError: an option is only for simulated users.
-        SiteProblemError: a site cannot read its data, or its code fails.
+        SiteProblemError: a site cannot read its data, or its code fails. Or a linear fit would not be exact.
     """
     _check_options(options)
     # Updates arrive in the order of their tasks, and none is late.
@@ -67,12 +75,18 @@ def rehearse(
             (folder / name).mkdir()
             budget = _budget_of(name, config, folder / name)
             setup = SiteSetup(data[name], code=sources.code, python=sources.python, budget=budget)
+            if config.share_min_count:
+                setup = replace(setup, shares_min_count=True, min_count=min(setup.min_count, config.share_min_count))
             site_run = SiteRun(name, started, dataset, sources.manifest, folder / name, sites.file_of)
+            site_run = replace(site_run, has_approved_small_cells=approves_small_cells)
             with _naming(name):
                 learner = learners.enter_context(closing(open_learner(setup, site_run)))
                 sites.members[name] = participant_with(setup, site_run, learner)
-            # Publish the event with which a live site would join the run.
-            bus.log.append(sites.members[name].joined)
+        answers = [member.joined for member in sites.members.values()]
+        if lines := refusal_lines(answers, config, IN_REHEARSAL):
+            raise SiteProblemError("inexact", "\n".join(lines))
+        for answer in answers:
+            bus.log.append(answer)
         began = time.monotonic()
         cpu_before = time.process_time()
         crew = evaluations = sites

@@ -24,7 +24,7 @@ _DESCRIBED_ELSEWHERE = frozenset({"code_digest", "images_per_user", "kind", "lab
 """Settings that the line about the model covers, or that have no effect at sites."""
 _UNUSED_OR_LONG = ("training.augmentation.", "quorum.grace_s", "quorum.extensions")
 """Prefixes of settings to leave out: the long tables for augmented photos, and deadlines that sites do not have."""
-_OF_FITS = ("sites", "quorum.", "protection.", "skip_alone", "row_epsilon", "share_noise")
+_OF_FITS = ("sites", "quorum.", "protection.", "skip_alone", "row_epsilon", "share_")
 """Prefixes of the only settings that apply if sites send sums over their examples, instead of trained weights."""
 
 
@@ -78,10 +78,9 @@ def model_line(run: SiteRun) -> str:
     sends the summed features of each class. Otherwise, it runs the coordinator's ONNX graph of a training step.
     """
     started = run.started
-    if started.config.fit:
-        return (
-            f"model: {started.config.fit}, solved from sums over the rows; the site runs nothing from the coordinator"
-        )
+    if fit := started.config.fit:
+        rows = "all complete rows, also the held-out ones" if started.config.uses_all_rows else "the training rows"
+        return f"model: {fit}, solved from sums over {rows}; the site runs nothing from the coordinator"
     size = count_of(run.manifest.trainable_count, "trained parameter")
     model = f"{quoted(run.manifest.name)} with {size} (digest {started.artifacts.sha256[:SHOWN_DIGEST]})"
     if code_digest := started.config.code_digest:

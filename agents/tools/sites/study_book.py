@@ -19,6 +19,7 @@ from __future__ import annotations
 
 import getpass
 import os
+from collections.abc import Sequence
 from datetime import UTC, datetime
 from pathlib import Path
 from typing import Literal, TypeVar
@@ -37,6 +38,8 @@ SUMMARY = "@summary"
 """The name of the request for the summary. No run can have it."""
 OPEN = "open"
 """The ``Request.progress`` of a run that has not ended, while the site waits or has refused it."""
+INEXACT = "waits: small cells, or cells that do not fit"
+"""That of a linear fit to which the site cannot send exact sums."""
 M = TypeVar("M", bound=BaseModel)
 Verdict = Literal["approved", "unasked", "undecided", "declined"]
 """``unasked`` means that the site needs no approval and takes part, and ``undecided`` that it waits for one."""
@@ -59,6 +62,7 @@ class Request(BaseModel):
         digest: stands for ``content``, the coordinator, and the site's own choices.
         lines: the request in plain words.
         misfits: sentences on cells that do not fit. They have exact counts, so the log does not get them.
+        small_cells: such sentences on the small cells of a fit. None if the study has no such cells to approve.
         content: the whole request, or the summary, as JSON. It has a file of its own.
         replaces: whether the site has had other content under this name.
         renewals: how often the run has asked for more answers than were approved. Each needs a new approval.
@@ -71,6 +75,7 @@ class Request(BaseModel):
     lines: list[str]
     # Sentences on the cells of the site's table that do not match what the run expects.
     misfits: list[str] = []
+    small_cells: list[str] | None = None
     content: str = Field(default="", exclude=True)
     time: datetime = Field(default_factory=_now)
     replaces: bool = False
@@ -90,6 +95,7 @@ class Decision(BaseModel):
     identity: str
     approves: bool
     by: str
+    with_small_cells: bool = False
     time: datetime = Field(default_factory=_now)
 
 
@@ -105,6 +111,7 @@ class _Shown(BaseModel):
     """The request that the operator has last read under a name."""
 
     identity: str
+    small_cells: list[str] | None = None
 
 
 class StudyBook:
@@ -185,7 +192,8 @@ class StudyBook:
             raise WrongUsageError(message, hint="ask the coordinator for a run with another name")
         if earlier and earlier.digest == request.digest:
             # The request is known, as after a restart. It keeps its renewals, so that its decision still applies.
-            request = earlier.model_copy(update={"is_over": False, "lines": request.lines, "misfits": request.misfits})
+            current = request.model_dump(include={"lines", "misfits", "small_cells"})
+            request = earlier.model_copy(update={"is_over": False, **current})
         else:
             request = request.model_copy(update={"replaces": earlier is not None})
             self._write(self.content_file(request), request.content)
@@ -211,6 +219,16 @@ class StudyBook:
         if is_over:
             write_note(self.folder, "ended", study=name, digest=request.digest, lines=[progress])
 
+    def note_cells(self, name: str, small_cells: Sequence[str], misfits: Sequence[str]) -> None:
+        """Record what the site has found in its rows for a fit."""
+        if request := self.load(name, Request):
+            self.save(name, request.model_copy(update={"small_cells": [*small_cells], "misfits": [*misfits]}))
+
+    def approves_small_cells(self, request: Request) -> bool:
+        """Return whether the operator has approved this very request together with its small cells."""
+        decision = self.load(request.name, Decision)
+        return bool(decision and decision.identity == request.identity and decision.with_small_cells)
+
     def verdict(self, request: Request) -> Verdict:
         """Return the decision that applies to a request now. The site may answer if it is approved or unasked."""
         decision = self.load(request.name, Decision)
@@ -226,20 +244,28 @@ class StudyBook:
 
     def note_shown(self, request: Request) -> None:
         """Record that the operator has seen this content."""
-        self.save(request.name, _Shown(identity=request.identity))
+        self.save(request.name, _Shown(identity=request.identity, small_cells=request.small_cells))
 
     def may_be_mistaken(self, request: Request) -> bool:
         """Return whether a request has changed and was not shown since, so that an approval may mean the old one."""
         has_changed = request.replaces or request.renewals > 0
-        return has_changed and self.load(request.name, _Shown) != _Shown(identity=request.identity)
+        shown = self.load(request.name, _Shown)
+        return has_changed and (shown is None or shown.identity != request.identity)
 
-    def decide(self, request: Request, *, approves: bool) -> None:
+    def has_shown_small_cells(self, request: Request) -> bool:
+        """Return whether the operator has seen the small cells that the request has now."""
+        return self.load(request.name, _Shown) == _Shown(identity=request.identity, small_cells=request.small_cells)
+
+    def decide(self, request: Request, *, approves: bool, with_small_cells: bool = False) -> None:
         """Record the decision of the person who runs this process."""
-        decision = Decision(identity=request.identity, approves=approves, by=operator())
+        decision = Decision(
+            identity=request.identity, approves=approves, by=operator(), with_small_cells=with_small_cells
+        )
         # The site acts on a decision as soon as it is saved. So an approval is logged before that, and a refusal
         # after it. The log then never shows a sent message before its approval, or after a refusal.
         if approves:
-            write_note(self.folder, "approved", study=request.name, by=decision.by, digest=request.digest)
+            lines = ["with its small cells: --min-count does not apply to its sums"] if with_small_cells else []
+            write_note(self.folder, "approved", study=request.name, by=decision.by, digest=request.digest, lines=lines)
         self.save(request.name, decision)
         if not approves:
             write_note(self.folder, "refused", study=request.name, by=decision.by, digest=request.digest)

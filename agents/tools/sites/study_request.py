@@ -19,7 +19,7 @@ from fedbus.agents.core.privacy.accounting import terms_of
 from fedbus.agents.core.privacy.client_rules import ClientPolicy
 from fedbus.agents.core.privacy.row_budget import SUMMARY_SHARE
 from fedbus.agents.core.schemas.events import RunStarted
-from fedbus.agents.core.schemas.run_config import SCAFFOLD
+from fedbus.agents.core.schemas.run_config import SCAFFOLD, RunConfig
 from fedbus.agents.core.schemas.run_dataset import RunDataset
 from fedbus.agents.core.views.contents import contents_of
 from fedbus.agents.tools.sites.learner import SiteRun, SiteSetup
@@ -55,6 +55,7 @@ class SiteTerms:
         setup = self.setup
         choices = {
             "min_count": setup.min_count,
+            "shares_min_count": setup.shares_min_count,
             "keeps_scores": setup.keeps_scores,
             "without": sorted(setup.without),
             "allowed": sorted(setup.allowed),
@@ -196,6 +197,8 @@ def _sent_lines(terms: SiteTerms, run: SiteRun) -> Iterator[str]:
         update = "the change of all trained parameters"
     times = "once" if config.rounds == 1 else f"up to {config.rounds:,} times"
     yield f"sends {times}: {update}"
+    if config.fit:
+        yield from _fit_lines(terms.setup, config)
     if config.has_class_sums:
         yield _revealed_line(run)
     if terms.setup.keeps_scores:
@@ -209,6 +212,15 @@ def _sent_lines(terms: SiteTerms, run: SiteRun) -> Iterator[str]:
     yield f"sends up to {config.rounds + 1:,} times: a model's scores on its held-out examples ({scores}){alone}"
     if config.fit:
         yield "sends with the last scores: predicted and observed means in groups of held-out rows"
+
+
+def _fit_lines(setup: SiteSetup, config: RunConfig) -> Iterator[str]:
+    if setup.shares_min_count_in(config):
+        yield (
+            f"minimum: {config.share_min_count} rows in the total of all {config.users} sites, instead of your own "
+            "(--share-min-count). The coordinator first gets that total's counts, also those below the minimum"
+        )
+    yield "sends on joining: the names of columns with small cells, or with cells that do not fit"
 
 
 def _revealed_line(run: SiteRun) -> str:

@@ -5,7 +5,7 @@
  * A site answers the start of a run with `user.joined`. In each round, it sends an update, and then scores the new
  * model on its held-out examples. It can also score a model that it has trained alone.
  */
-import { PROBLEMS, type UserEvaluated, type UserJoined } from '../schemas/generated/events';
+import { type FitAnswer, OBSTACLES, PROBLEMS, type UserEvaluated, type UserJoined } from '../schemas/generated/events';
 import { isMoreBetter, valueIn } from './criterion';
 import { isCounted } from './round_view';
 import { currentRound, roundsDone, type RunView } from './run_view';
@@ -27,12 +27,26 @@ export interface RealUser {
 }
 
 const problemTexts = new Map<string, string>(Object.entries(PROBLEMS));
+const obstacleTexts = new Map<string, string>(Object.entries(OBSTACLES));
+
+type Answer = Pick<UserJoined, 'column' | 'fit'>;
 
 /** Return an event's problem in words, or an empty text. A code that this version does not know is shown as it is. */
-export function problemOf(data: { problem: string | null; column?: string } | null | undefined): string {
+export function problemOf(data: (Pick<UserEvaluated, 'problem'> & Partial<Answer>) | null | undefined): string {
   if (!data?.problem) return '';
   const text = problemTexts.get(data.problem) ?? data.problem;
+  const causes = data.fit ? obstaclesOf(data.fit) : [];
+  if (causes.length > 0) return `${text}: ${causes.join('; ')}. fedbus watch prints the ways on`;
   return data.column ? `${text} (“${data.column}”)` : text;
+}
+
+/** Return why a site sends no sums for a linear fit. */
+function obstaclesOf({ min_count, remarks }: FitAnswer): string[] {
+  return remarks.flatMap(({ kind, column }) => {
+    const text = obstacleTexts.get(kind)?.replace('{minimum}', String(min_count));
+    // A function as the replacement keeps a `$` in the name as it is.
+    return text === undefined ? [] : [text.replace('{column}', () => `“${column}”`)];
+  });
 }
 
 /** Return what the run awaits from a site: its update for the open round, or else its scores of the newest model. */

@@ -69,7 +69,7 @@ def finished(fit: TableFit, design: Design, state: NoisyState, covariance: Float
     # A flag is a variable whose only values are 0 and 1.
     are_flags = [histogram.knots == (0, 1) for histogram in state.histograms]
     result = FitResult(
-        title=f"{fit.title(study)} of {study.label.name}",
+        title=f"{fit.title(study)} of {_outcome(study)}",
         method=_method(design, state.predictor.reach, privacy),
         family=study.family,
         classes=study.label.levels,
@@ -80,6 +80,14 @@ def finished(fit: TableFit, design: Design, state: NoisyState, covariance: Float
         notes=tuple(_notes(design, state)),
     )
     return Solved(model.to_bytes(), result=result)
+
+
+def _outcome(study: Study) -> str:
+    """Name the label for a title, with the class that a model of two classes is about."""
+    if len(study.label.levels) != 2:
+        return study.label.name
+    reference, modelled = map(quoted, study.label.levels)
+    return f"{study.label.name} = {modelled} against {reference}"
 
 
 def _method(design: Design, reach: float, privacy: str) -> str:

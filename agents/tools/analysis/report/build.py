@@ -122,6 +122,7 @@ def build_report(
         base_scored_by=view.base_evaluation.users if view.base_evaluation else (),
         real_users=tuple(_real_user(user, criterion, view.base) for user in view.real_users.values()),
         visitors=visitors_report(view),
+        fit=view.fit_result,
     )
 
 

@@ -22,6 +22,7 @@ from pydantic import Field
 from fedbus.agents.core.learning.confusion import ConfusionCounts
 from fedbus.agents.core.schemas.class_sums import HeadCounts
 from fedbus.agents.core.schemas.criterion import DEFAULT_CRITERION, Criterion
+from fedbus.agents.core.schemas.fits import FitResult
 from fedbus.agents.core.schemas.measures import ACCURACY, AGREEMENT, Measure, ModelFigures
 from fedbus.agents.core.schemas.protection import RoundPrivacy
 from fedbus.agents.core.schemas.results import Score
@@ -252,6 +253,7 @@ class RunReport(Frozen):
     visitors: VisitorsReport | None = optional(
         None, "only in runs with visitors, whose users are the places of a round"
     )
+    fit: FitResult | None = optional(None, "only for a linear or additive model: its estimates and notes")
 
     @property
     def metric(self) -> Measure:

@@ -10,6 +10,7 @@ import contextlib
 
 from fedbus.agents.core.learning.evaluation import EvaluationDetails
 from fedbus.agents.core.schemas.events import ModelEvaluated
+from fedbus.agents.core.schemas.fits import FitResult
 from fedbus.agents.core.views.doubts import earlier_result
 from fedbus.agents.core.views.run import RunView
 from fedbus.bus.errors import ObjectMissingError
@@ -20,8 +21,9 @@ async def read_details(bus: EventBus, view: RunView) -> EvaluationDetails | None
     """Return the confusion matrices of the run's newest evaluation, or None before the first one.
 
     As a side effect, this stores in ``view`` the results by class of that model, of the best one, and of the one that
-    is the result of a run with a labeller.
+    is the result of a run with a labeller. It also stores the result of a fit.
     """
+    await note_fit_result(bus, view)
     newest = view.newest_evaluation
     best = view.best
     if newest is None:
@@ -49,3 +51,9 @@ async def note_details(bus: EventBus, view: RunView, evaluation: ModelEvaluated)
     details = EvaluationDetails.model_validate_json(await bus.objects.get(evaluation.details))
     view.note_details(evaluation.round, details)
     return details
+
+
+async def note_fit_result(bus: EventBus, view: RunView) -> None:
+    """Give the view the result of its fit, if that has converged."""
+    if view.fit_result_ref and view.fit_result is None:
+        view.fit_result = FitResult.model_validate_json(await bus.objects.get(view.fit_result_ref))

@@ -1,9 +1,4 @@
-"""Do a site's work in a fit: a linear or additive model of a table, which the coordinator solves from sums.
-
-A *site* is an institution that keeps its rows. Each round is a step of Newton's method: the site answers the current
-model with the gradient and the Hessian over its rows, and then scores the next model on its held-out rows. This ends
-with a model that ``has_converged``. ``FitLearner`` computes sums and scores, and ``FitParticipant`` builds messages.
-"""
+"""Do a site's work in a fit without noise: ``FitLearner`` computes sums and scores, ``FitParticipant`` the messages."""
 
 from __future__ import annotations
 
@@ -18,26 +13,31 @@ from fedbus.agents.core.fits.interface import FitFailedError, SumsTooLargeError,
 from fedbus.agents.core.fits.local import fitted_alone, without_held_out
 from fedbus.agents.core.fits.model import TableModel, read_model
 from fedbus.agents.core.fits.registry import fit_named
+from fedbus.agents.core.fits.shared_minimum import shared_minimum_fit_of
 from fedbus.agents.core.fits.study import Rows, Study, study_of
 from fedbus.agents.core.fits.survival import concordance, predicted_risks
 from fedbus.agents.core.learning.task import NO_DELTA
 from fedbus.agents.core.learning.threads import one_thread
+from fedbus.agents.core.privacy.client_rules import statements_in
 from fedbus.agents.core.schemas.events import UserJoined
 from fedbus.agents.core.schemas.fits import CONCORDANCE, MAX_ROWS_DESCRIPTION_BYTES, CalibrationGroup, FitName
-from fedbus.agents.core.schemas.real_users import Problem, ScoreSums, UserSums
+from fedbus.agents.core.schemas.protection import FEWEST_MASKED_SITES
+from fedbus.agents.core.schemas.real_users import PROBLEMS, Problem, ScoreSums, UserSums
 from fedbus.agents.core.schemas.results import Score
+from fedbus.agents.core.schemas.task_spec import TaskSpec
 from fedbus.agents.core.views.contents import contents_of
 from fedbus.agents.runtime.fit_examples import score_sums
-from fedbus.agents.tools.sites.fits.labelled import labelled_rows
+from fedbus.agents.tools.sites.fits.admission import admission_of
 from fedbus.agents.tools.sites.fits.owner import GuardedOwner
-from fedbus.agents.tools.sites.fits.rows import guarded_rows
+from fedbus.agents.tools.sites.fits.reading import read_rows
 from fedbus.agents.tools.sites.learner import LocalTask, SiteProblemError, SiteRun, SiteSetup, Trained, Vector
 from fedbus.agents.tools.sites.outdated import unreadable_error
-from fedbus.agents.tools.sites.participant import Measured, Participant
+from fedbus.agents.tools.sites.participant import Measured, OwnCells, Participant
 from fedbus.artifacts.fit_manifest import FitManifest
 from fedbus.bus.schemas.values import Ref
+from fedbus.data.wording import listed
 
-_REMEDY = "ask the coordinator for a schema with fewer columns, or join with a lower --min-count"
+_REMEDY = "to take part, approve its small cells (fedbus site approve --small-cells)"
 _ROWS_FOR_PROGRESS = 1_000
 """A large site scores a step on about so many rows. All held-out rows would take longer than the step itself."""
 log = logging.getLogger(__name__)
@@ -61,9 +61,7 @@ class FitLearner:
     """A ``SiteLearner`` that sends sums. It runs nothing from the coordinator, whose models are only numbers.
 
     Attributes:
-        rows: the site's rows, divided into ``training`` and ``held_out``. Values and classes with fewer rows than
-            ``--min-count`` are merged or removed. ``rows.used`` go into the sums. For the additive model, these are
-            the training rows. The linear model ``is_for_estimates``, such as odds ratios, and uses all rows.
+        admission: the rows with which the site takes part, and what it says about them.
         owner: computes the sums of each step, unless they would single out a few rows.
         sizes: the numbers of used and of held-out rows, which the site reports when it joins.
     """
@@ -75,14 +73,17 @@ class FitLearner:
         self._manifest = run.manifest
         self._min_count = setup.min_count
         self._fit = fit_named(name)
+        self._solver = shared_minimum_fit_of(run.started.config) or self._fit
+        self._shares_min_count = setup.shares_min_count_in(run.started.config)
         self._study = study_of(run.dataset.table, run.dataset.scaling)
         # This refuses a study beyond the limits before the site reads its table.
         self._fit.start(self._study)
-        all_rows, training_count = labelled_rows(setup, run, self._study)
-        self.rows = guarded_rows(all_rows, training_count, self._fit, setup.min_count)
-        # ``has_grids`` adds a histogram of each numeric input, which the additive model needs for its curves.
-        self.owner = GuardedOwner(self.rows, run, setup.min_count, has_grids=self._fit.has_curves)
+        self.admission = admission_of(read_rows(setup, run, self._study), self._fit, setup, run)
+        self.rows = self.admission.rows
+        self.owner = GuardedOwner(self.admission, run, setup.min_count, has_grids=self._fit.has_curves)
         self.sizes = len(self.rows.used), len(self.rows.held_out)
+        if merged := [self._study.variables[index].name for index in sorted(self.rows.merged)]:
+            log.info("%s: --min-count merges or leaves out rare values of %s", run.started.run, listed(merged, 20))
         if shortage := self.rows.shortage:
             # The rows are too few to send sums. Normally, the site stays in the run with empty updates. With secure
             # aggregation (helpers), the total would then hide each other site among fewer sites than it was promised.
@@ -101,15 +102,28 @@ class FitLearner:
     def train(self, parameters: Vector, task: LocalTask) -> Trained:
         """Return the site's gradient and Hessian at a model, together with the counts and moments of its columns."""
         # This refuses a model of another study.
-        self.model_in(parameters)
+        model = self.model_in(parameters)
+        if self.admission.is_refused:
+            raise SiteProblemError("inexact", PROBLEMS["inexact"])
+        if self._shares_min_count:
+            self._check_total(model, task.spec)
         try:
-            float_sums = self._fit.sums(self.owner, parameters.tobytes())
+            float_sums = self._solver.sums(self.owner, parameters.tobytes())
             # Sums travel in fixed point, and must be small enough that those of all sites can be added.
             sums = as_integers(float_sums, self._run.started.config.users)
         except SumsTooLargeError as error:
             raise SiteProblemError("too_large", error.message, hint=error.hint) from None
         # A fit changes no parameters here, so its delta is empty. The gateway demands at least one example.
         return Trained(NO_DELTA, examples=max(1, len(self.rows.used)), sums=sums)
+
+    def _check_total(self, model: TableModel, spec: TaskSpec) -> None:
+        """Raise SiteProblemError unless the sums can only go into a total of all the run's sites, in one attempt."""
+        helpers = statements_in(spec)
+        fewest_sites = min((helper.min_users for helper in helpers), default=0)
+        mixes_rounds = any(helper.max_staleness for helper in helpers)
+        if fewest_sites < max(FEWEST_MASKED_SITES, self._run.started.config.users) or mixes_rounds or model.attempt > 1:
+            message = "the helpers do not promise that each total has all sites, and at least three"
+            raise SiteProblemError("unprotected", message, hint="ask the coordinator why")
 
     def evaluate(self, parameters: Vector, task: LocalTask) -> UserSums | Problem:
         """Score a model on the held-out rows, or return the code of the reason why there is no score.
@@ -121,7 +135,9 @@ class FitLearner:
             # The site has refused a step that would single out rows. The fit may fail for this reason, and the
             # coordinator then has to know which site it was.
             return "refused_step"
-        rows = self.rows.held_out
+        rows = self.admission.for_scores.held_out
+        if not self._allow_score(rows):
+            return "too_few"
         if not model.has_converged and len(rows) > 2 * _ROWS_FOR_PROGRESS:
             rows = rows[:: len(rows) // _ROWS_FOR_PROGRESS]
         has_seen_held_out = self._fit.is_for_estimates and self.is_included_in(model)
@@ -138,7 +154,7 @@ class FitLearner:
 
     def sums_of(self, model: TableModel, rows: Rows) -> ScoreSums | None:
         """Return the results of a model on held-out rows, or None if these allow no score."""
-        if len(rows) < 2 or not len(self.rows.training):
+        if not self._allow_score(rows):
             return None
         predictors = model.predictors(rows)  # The linear predictors [outputs, rows].
         # Only a study of survival times has an ``event`` column.
@@ -148,16 +164,18 @@ class FitLearner:
         share = concordance(rows, predictors[0])
         return None if share is None else ScoreSums(examples=len(rows), means={CONCORDANCE: share})
 
+    def _allow_score(self, rows: Rows) -> bool:
+        return len(rows) >= 2 and len(self.admission.for_scores.training) > 0
+
     def _calibration(self, model: TableModel) -> tuple[CalibrationGroup, ...]:
         """Return groups of held-out rows with their predicted and observed outcomes."""
-        rows = self.rows
-        predictors = model.predictors(rows.held_out)
+        scored = self.admission.for_scores.held_out
+        predictors = model.predictors(scored)
         if self._study.event is None:
-            return calibration_of(rows.held_out, predictors, self._min_count)
-        log_hazards = predictors[0]
-        training_log_hazards = model.predictors(rows.training)[0]
-        risks = predicted_risks(log_hazards, rows.training, training_log_hazards)
-        return calibration_of_risks(rows.held_out, risks, self._min_count)
+            return calibration_of(scored, predictors, self._min_count)
+        training = self.rows.training
+        risks = predicted_risks(predictors[0], training, model.predictors(training)[0])
+        return calibration_of_risks(scored, risks, self._min_count)
 
     def save(self, parameters: Vector, folder: Path) -> None:
         """Add nothing, because the exported model is complete."""
@@ -173,10 +191,19 @@ class FitParticipant(Participant):
 
     @property
     def joined(self) -> UserJoined:
-        """The event with which the site accepts the run. If it sends no sums, its warnings (``doubts``) say why."""
+        """The event with which the site accepts the run, or says which of its rows rule out the exact model."""
+        admission = self.learner.admission
+        if admission.is_refused:
+            return UserJoined(run=self.run.started.run, user=self.run.site, problem="inexact", fit=admission.answer)
         joined = super().joined
-        shortage = self.learner.rows.shortage
-        return joined.model_copy(update={"doubts": (*joined.doubts, shortage.code)}) if shortage else joined
+        shortage = admission.rows.shortage
+        doubts = (*joined.doubts, shortage.code) if shortage else joined.doubts
+        return joined.model_copy(update={"doubts": doubts, "fit": admission.answer})
+
+    @property
+    def own_cells(self) -> OwnCells:
+        """The site's small cells in this fit, and its cells that do not fit."""
+        return OwnCells(self.learner.admission.small_cells, self.learner.admission.misfits)
 
     @one_thread()
     def evaluate(self, number: int, model: Ref, check: Callable[[], None]) -> Measured:
@@ -208,8 +235,9 @@ class FitParticipant(Participant):
         if not together.has_converged:
             return None
         try:
-            alone = fitted_alone(together, self.learner.rows.training)
-            sums = self.learner.sums_of(alone, self.learner.rows.held_out)
+            rows = self.learner.admission.for_scores
+            alone = fitted_alone(together, rows.training)
+            sums = self.learner.sums_of(alone, rows.held_out)
         except FitFailedError as error:
             log.info("%s: %s has no model alone: %s", self.run.started.run, self.run.site, error.message)
             return None

@@ -1,12 +1,7 @@
 """Compute a site's sums for each Newton step of a fit, as far as ``--min-count`` allows.
 
-A *fit* is a statistical model, such as a logistic regression, that the coordinator solves from sums over the rows of
-several institutions (sites). ``--min-count`` is the fewest rows that may stand behind any number that a site sends.
-
-An *answer* is a description of the rows (counts and moments), followed by the gradient and the Hessian at the
-coordinator's coefficients. The first model has no *basis* (the columns of the design matrix) yet, and gets only the
-description. A hostile coordinator could choose coefficients that give nearly all weight to one row, or a spline with
-knots that only one row is near. So the site skips such knots, refuses such steps, and limits the number of steps.
+A hostile coordinator could choose coefficients that give nearly all weight to one row, or knots that only one row is
+near. So the site refuses such steps, simplifies such curves, and limits the number of steps.
 """
 
 from __future__ import annotations
@@ -20,7 +15,7 @@ from functools import lru_cache
 import numpy as np
 from pydantic import BaseModel
 
-from fedbus.agents.core.fits.basis import Basis, Curve
+from fedbus.agents.core.fits.basis import Basis
 from fedbus.agents.core.fits.derivatives import Derivatives, packed_length
 from fedbus.agents.core.fits.description import Totals
 from fedbus.agents.core.fits.families import family_of
@@ -29,8 +24,8 @@ from fedbus.agents.core.fits.model import TableModel
 from fedbus.agents.core.fits.owner import Owner
 from fedbus.agents.core.fits.row_support import EXTREME_PREDICTOR, Support
 from fedbus.agents.core.schemas.fits import MAX_STEPS
-from fedbus.agents.tools.sites.fits.knots import fewest_parameters, with_full_knots
-from fedbus.agents.tools.sites.fits.rows import ROWS_PER_PARAMETER, SiteRows
+from fedbus.agents.tools.sites.fits.admission import Admission
+from fedbus.agents.tools.sites.fits.projection import Projection, projection_of
 from fedbus.agents.tools.sites.learner import SiteProblemError, SiteRun
 from fedbus.bus.process.files import write_atomically
 from fedbus.data.sites.rare_values import grouped
@@ -49,18 +44,18 @@ class _Answered(BaseModel):
 class GuardedOwner(Owner):
     """Adds a site's privacy checks to ``Owner``, which computes plain sums. The record of steps survives a restart.
 
-    ``Owner`` provides ``rows`` and their ``description``. Its ``_describe`` describes any rows, with the given flags.
-    ``packed`` turns a description or derivatives into a flat array.
-
     Args:
-        rows: the rows after rare values were merged. They have a ``shortage`` if they are too few to send any sums.
-            Of their fields, ``used`` has the rows to sum, and ``incomplete`` counts those dropped for a missing value.
         has_grids: whether the description has histograms of the numeric inputs, which a fit with splines needs.
     """
 
-    def __init__(self, rows: SiteRows, run: SiteRun, min_count: int, *, has_grids: bool) -> None:
-        super().__init__(rows.used, rows.incomplete, has_grids=has_grids, merged=rows.merged)
+    def __init__(self, admission: Admission, run: SiteRun, min_count: int, *, has_grids: bool) -> None:
+        rows = admission.rows
+        super().__init__(
+            rows.used, rows.incomplete, has_grids=has_grids, merged=rows.merged, unlisted=admission.unlisted
+        )
         self.sends_sums = rows.shortage is None
+        self._merges = rows.merges
+        self._guards_steps = admission.guards_steps
         self._started = run.started
         self._min_count = min_count
         self._record = run.folder / "steps.json"
@@ -70,7 +65,7 @@ class GuardedOwner(Owner):
         # Scoring a model needs the derivatives of the step that led to it. Scoring can lag several rounds behind
         # answering, so all steps are cached.
         self.step = lru_cache(maxsize=MAX_STEPS)(self._step)
-        self._own_basis = lru_cache(maxsize=1)(self._with_full_knots)
+        self._projection = lru_cache(maxsize=1)(self._projection_of)
 
     @property
     def has_refused(self) -> bool:
@@ -81,7 +76,7 @@ class GuardedOwner(Owner):
         """Return the description and the derivatives as one array. Raise SiteProblemError after too many steps.
 
         The answers of all sites are added up, so each has the same length. Flags in ``Totals`` thus count the sites
-        that have too few rows (``abstaining``), refuse the step (``refusing``), or may skip knots (``coarsening``).
+        that have too few rows (``abstaining``), refuse the step (``refusing``), or simplify curves (``coarsening``).
         """
         length = packed_length(len(model.coefficients)) if model.basis else 0
         if not self.sends_sums:
@@ -98,37 +93,30 @@ class GuardedOwner(Owner):
             self._save()
             refusal = self._describe(self.rows, Totals(refusing=1))
             return np.append(refusal.packed(), self._spoiled(length))
-        totals = self.description.totals._replace(coarsening=self._may_skip_knots(model.basis, derivatives))
+        projection = self._projection(model.basis)
+        totals = self.description.totals._replace(coarsening=projection is not None and projection.is_coarser)
         return np.append(replace(self.description, totals=totals).packed(), derivatives.packed())
-
-    def _may_skip_knots(self, basis: Basis, derivatives: Derivatives) -> bool:
-        """Return whether any knot has a zero on the Hessian's diagonal, because it was skipped or has no rows near it.
-
-        The flag covers both cases on purpose. Otherwise, it would reveal that a few rows lie near a chosen knot.
-        """
-        weights = derivatives.hessian.diagonal()
-        # A ``Curve`` is the spline of one input. Its ``span`` of design columns begins with one column for each knot.
-        of_knots = [weights[span][: len(term.knots)] for term, span in basis.spans() if isinstance(term, Curve)]
-        return self._min_count > 1 and not all(curve.all() for curve in of_knots)
 
     def _step(self, basis: Basis, coefficients: tuple[float, ...]) -> tuple[Derivatives, Support]:
         """Return the gradient and the Hessian, and a ``Support`` with the number of rows that carry their weight."""
         support = Support()
         derivatives = family_of(self.rows.study).derivatives
-        return derivatives(self.rows, self._own_basis(basis), np.array(coefficients), support), support
+        projection = self._projection(basis)
+        if projection is None:
+            return derivatives(self.rows, basis, np.array(coefficients), support), support
+        of_model = np.array(coefficients)
+        sums = derivatives(self.rows, basis, projection.coefficients(of_model), support)
+        return projection.derivatives(sums, of_model), support
 
-    def _with_full_knots(self, basis: Basis) -> Basis:
-        """Return the basis without the knots that have too few rows, or that would make the parameters too many."""
-        if self._min_count <= 1 or not self._has_grids:
-            return basis
-        # The rows allow only so many parameters. What a model of straight lines leaves of them can go to knots, and
-        # each knot takes one parameter for each output of the model.
-        spare_parameters = len(self.rows) // ROWS_PER_PARAMETER - fewest_parameters(self.rows)
-        return with_full_knots(basis, self.rows, self._min_count, spare_parameters // self.rows.study.outputs)
+    def _projection_of(self, basis: Basis) -> Projection | None:
+        """Return the simpler columns that the rows support, or None if the rules for an additive model do not apply."""
+        if self._merges is None:
+            return None
+        return projection_of(basis, self.rows, self._merges, self._min_count)
 
     def _for_grid(self, numbers: Floats) -> Floats:
         """Move rare numbers to values that enough rows share. ``Owner`` calls this before it counts a histogram."""
-        if not len(numbers):
+        if self._merges is None or not len(numbers):
             return numbers
         return grouped(numbers, np.sort(numbers), self._min_count).astype(np.float64)
 
@@ -136,7 +124,7 @@ class GuardedOwner(Owner):
         """Return why a step would single out a few rows, or an empty text."""
         if self._min_count <= 1:
             return ""
-        if support.effective_rows < self._min_count:
+        if self._guards_steps and support.effective_rows < self._min_count:
             return f"its weights rest on {support.effective_rows:.1f} rows, and --min-count is {self._min_count}"
         # A row with an extreme predictor has almost no weight. To isolate a few rows, a hostile model must make many
         # others extreme. An honest model does that only to a few outliers.

@@ -1,97 +1,93 @@
-"""Merge the values of a site's table that fewer than ``--min-count`` rows share, before a fit sums over the rows.
+"""Merge the rare values of a site's inputs for an additive model. A linear model changes no value.
 
-A *fit* is a linear or additive model, for which a site sends gradients and Hessians to the coordinator. If only one row
-sets a column of the design matrix, that column's line of the Hessian reveals the row. The coordinator writes the
-*schema*, which lists the categories, and so could list a guessed value to single out a person. These rules never refuse
-a run, because a refusal would confirm the guess.
-
-A *gap* is a missing value, and is NaN here. The category "other" takes all words that the schema does not list.
-``knots.py`` protects the curves of an additive model in the same way.
+A column of the design matrix that only one row sets would reveal that row, and the coordinator could list a guessed
+word to get one. These rules never refuse a run, because a refusal would confirm the guess.
 """
 
 from __future__ import annotations
 
+from typing import NamedTuple
+
 import numpy as np
 
 from fedbus.agents.core.fits.interface import Floats
+from fedbus.agents.core.fits.merging_additive import Merge
 from fedbus.agents.core.fits.study import Rows, Variable
-from fedbus.data.sites.rare_values import grouped, merged_categories
+from fedbus.data.sites.rare_values import grouped
 from fedbus.data.sites.summary import FEW_VALUES
 
 
-def merge_rare_values(rows: Rows, deciding: int, min_count: int, *, has_curves: bool) -> set[int]:
-    """Merge rare values of the inputs in place, and return the indices of the inputs that may have changed.
+class Merged(NamedTuple):
+    """Copies of a site's rows without rare values.
 
-    Args:
-        deciding: the number of first rows that decide what is rare. The held-out rows after them are changed alike.
-        has_curves: whether the model gives each number a curve, and not only a slope.
+    Attributes:
+        merges: the merge of each input with rare categories, by its index.
+        changed: the indices of the inputs in which a training row may have changed.
     """
-    merged = set()
-    for index, variable in enumerate(rows.study.inputs):
-        values = rows.columns[index]
-        # Only a categorical input has levels.
+
+    training: Rows
+    held_out: Rows
+    merges: dict[int, Merge]
+    changed: set[int]
+
+
+def merge_rare_values(training: Rows, held_out: Rows, min_count: int) -> Merged:
+    """Merge the values that fewer than ``min_count`` training rows have, in both parts."""
+    study = training.study
+    merged = Merged(Rows(study, training.columns.copy()), Rows(study, held_out.columns.copy()), {}, set())
+    for index, variable in enumerate(study.inputs):
+        values = merged.training.columns[index]
+        scored = merged.held_out.columns[index]
         if variable.levels:
-            has_changed = _merge_levels(values, deciding, variable, min_count)
-        else:
-            before = values[:deciding].copy()
-            if has_curves:
-                _merge_for_curve(values, before, min_count)
-            else:
-                _merge_flag(values, before, min_count)
-            has_changed = not np.array_equal(before, values[:deciding], equal_nan=True)
-        if has_changed:
-            merged.add(index)
+            _merge_levels(merged, index, variable, min_count)
+        elif _merge_gaps(values, scored, min_count):
+            merged.changed.add(index)
     return merged
 
 
-def _merge_levels(values: Floats, deciding: int, variable: Variable, min_count: int) -> bool:
-    """Merge rare categories, and return whether any may have moved.
+def group_few_numbers(training: Rows, held_out: Rows, min_count: int) -> None:
+    """Move the rare numbers of columns with few different ones to their neighbours, in place.
 
-    Rare categories join "other", or the most frequent category if "other" would still be rare. The coordinator learns
-    the returned flag, so the flag must be the same whether or not the schema lists one of the site's rare words.
+    A curve can treat each such number like a category. Only a fit with noise needs this, as it has no ``Projection``.
     """
-    # The codes are those of the named categories, then one for "other", and then one for a gap.
+    for variable, values, scored in zip(training.study.inputs, training.columns, held_out.columns, strict=False):
+        ranked = np.sort(values[~np.isnan(values)])
+        if not variable.levels and 0 < len(np.unique(ranked)) <= FEW_VALUES:
+            for part in (values, scored):
+                is_filled = ~np.isnan(part)
+                part[is_filled] = grouped(part[is_filled], ranked, min_count)
+
+
+def _merge_levels(merged: Merged, index: int, variable: Variable, min_count: int) -> None:
     gap = len(variable.levels)
     other = gap - 1
+    values = merged.training.columns[index]
     codes = variable.codes(values)
-    counts = np.bincount(codes[:deciding], minlength=gap + 1)
-    targets = merged_categories(counts, min_count)
-    values[:] = np.where(targets[codes] == gap, np.nan, targets[codes])
-    is_moved = targets != np.arange(gap + 1)
-    # A right guess moves rows out of the listed category. After a wrong guess, that category is empty, the rare words
-    # are in "other" already, and no row moves. Report a change then too, so that both cases look alike.
-    hides_guess = counts[other] > 0 and is_moved[:other].any()
-    return bool(counts[is_moved].any() or hides_guess)
-
-
-def _merge_flag(values: Floats, training: Floats, min_count: int) -> None:
-    """Make a numeric column constant if fewer than ``min_count`` of its ``training`` values differ from the rest.
-
-    Such a column would act as a flag for those few rows. That is the only way in which a slope can single out rows.
-    """
-    # A value that nearly all rows have is the median of any 2 * min_count + 1 of them.
-    usual = _median(training[: 2 * min_count + 1])
-    if np.count_nonzero(training != usual) < min_count:
-        values[:] = usual
-
-
-def _merge_for_curve(values: Floats, training: Floats, min_count: int) -> None:
-    """Merge rare values of a column that gets a curve. ``training`` has the values that decide what is rare."""
-    ranked = np.sort(training[~np.isnan(training)])
-    if len(ranked) < min_count:
-        # Too few rows have a number at all, so they all become gaps.
-        values[:] = np.nan
+    counts = np.bincount(codes, minlength=gap + 1).astype(np.float64)
+    # "Other" has about the average effect, which predicts a rare word better than any frequent category does.
+    scored = merged.held_out.columns[index]
+    scored[counts[variable.codes(scored)] < min_count] = other
+    merge = Merge.of(counts, min_count)
+    if merge is None:
         return
-    gaps = len(training) - len(ranked)
-    if gaps < min_count:
-        # Gaps have a coefficient of their own, which would single out these few rows.
-        values[np.isnan(values)] = _median(ranked)
-    if len(np.unique(ranked)) <= FEW_VALUES:
-        # With few distinct numbers, a curve can treat each like a category. So rare ones join their neighbours.
-        is_filled = ~np.isnan(values)
-        values[is_filled] = grouped(values[is_filled], ranked, min_count)
+    values[merge.is_rare[codes]] = np.nan if merge.host == gap else merge.host
+    # The summary tells whether a column has gaps, so a site without any need not pretend that it may have some.
+    merge.is_rare[gap] &= counts[gap] > 0
+    merged.merges[index] = merge
+    if merge.may_move_rows(counts):
+        merged.changed.add(index)
 
 
-def _median(numbers: Floats) -> float:
-    """Return the upper median, which is always one of the numbers."""
-    return float(np.sort(numbers)[len(numbers) // 2])
+def _merge_gaps(values: Floats, scored: Floats, min_count: int) -> bool:
+    """Fill rare gaps with the median, or turn rare numbers into gaps. Return whether a training row has changed."""
+    is_gap = np.isnan(values)
+    gaps = int(np.count_nonzero(is_gap))
+    if len(values) - gaps < min_count:
+        values[:] = scored[:] = np.nan
+        return gaps < len(values)
+    if gaps >= min_count:
+        return False
+    if gaps or np.isnan(scored).any():
+        median = np.quantile(values[~is_gap], 0.5, method="higher")
+        values[is_gap] = scored[np.isnan(scored)] = median
+    return gaps > 0

@@ -15,6 +15,8 @@ from collections.abc import Callable
 from dataclasses import replace
 from pathlib import Path
 
+import numpy as np
+
 from fedbus.agents.core.fits.interface import UNIT
 from fedbus.agents.core.fits.local import fitted_alone
 from fedbus.agents.core.fits.model import TableModel
@@ -33,9 +35,11 @@ from fedbus.agents.core.schemas.results import Score
 from fedbus.agents.core.schemas.task_spec import TaskSpec
 from fedbus.agents.runtime.fit_examples import score_sums
 from fedbus.agents.tools.sites.budget import Budget
-from fedbus.agents.tools.sites.fits.labelled import labelled_rows
 from fedbus.agents.tools.sites.fits.learner import checked_model
-from fedbus.agents.tools.sites.fits.rows import guarded_rows
+from fedbus.agents.tools.sites.fits.rare import group_few_numbers
+from fedbus.agents.tools.sites.fits.reading import read_rows
+from fedbus.agents.tools.sites.fits.rows import are_offered, exact_rows, guarded_rows
+from fedbus.agents.tools.sites.fits.small_cells import small_cells
 from fedbus.agents.tools.sites.learner import LocalTask, SiteProblemError, SiteRun, SiteSetup, Trained, Vector
 from fedbus.agents.tools.sites.participant import Measured, Participant
 from fedbus.agents.tools.sites.private.reading import DividedRows, read_divided
@@ -86,11 +90,25 @@ class NoisyLearner:
         return DividedRows(training[are_usable(training)], held_out[are_usable(held_out)], version)
 
     def _guarded_rows(self, run: SiteRun) -> DividedRows:
-        """Return the rows with their rare values merged. Raise SiteProblemError if too few are left for a fit."""
-        all_rows, training_count = labelled_rows(self._setup, run, self._study)
-        rows = guarded_rows(all_rows, training_count, self._fit.exact, self._setup.min_count)
+        """Return the rows of a site without a budget, which any number of studies could read through the noise.
+
+        Raises:
+            SiteProblemError: a linear model has small cells, or too few rows are left for an additive one.
+        """
+        read = read_rows(self._setup, run, self._study)
+        fit = self._fit.exact
+        min_count = self._setup.min_count
+        if fit.is_for_estimates:
+            is_training = np.arange(len(read.rows)) < read.training
+            if cells := small_cells(read, are_offered(read, fit) & is_training, min_count):
+                counts = "; ".join(cell.counts for cell in cells)
+                raise SiteProblemError("small_cells", f"small cells: {counts}", hint="join with --epsilon")
+            rows = exact_rows(read, fit)
+            return DividedRows(rows.training, rows.held_out)
+        rows = guarded_rows(read, fit, min_count)
         if rows.shortage:
             raise SiteProblemError(rows.shortage.code, rows.shortage.message, hint="join with --epsilon")
+        group_few_numbers(rows.training, rows.held_out, min_count)
         return DividedRows(rows.training, rows.held_out)
 
     def model_in(self, parameters: Vector) -> TableModel:

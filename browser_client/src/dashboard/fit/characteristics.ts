@@ -16,16 +16,14 @@ const meanText = (mean: number, deviation: number): string => `${numberText(mean
  * A site may have described the column in the other way. A numeric column is counted like a category if it contains
  * both 0 and 1 and nothing else, which can hold at one site and not in the pooled rows, or the reverse.
  */
-export function characteristicText(pooled: Characteristic, { rows, lines }: RowsDescription): string {
+export function characteristicText(pooled: Characteristic, description: RowsDescription): string {
+  const { rows, lines } = description;
   if (rows === 0) return NONE;
   const ofColumn = lines.filter(({ column }) => column === pooled.column);
   const countOf = (wanted: string): number | undefined => ofColumn.find(({ level }) => level === wanted)?.rows;
   const meanLine = ofColumn.find(({ mean }) => mean !== null);
   if (pooled.mean === null) {
-    // The table shows a count. A site with only zeros or only ones has sent a mean instead, which is its share of ones.
-    // `MISSING` is the level that counts empty cells.
-    const ones = meanLine && pooled.level !== MISSING ? Math.round(Math.abs(meanLine.mean!) * meanLine.rows) : 0;
-    const count = countOf(pooled.level) ?? ones;
+    const count = characteristicCount(pooled, description);
     return `${counted(count)} (${percent(count / rows, 1)})`;
   }
   if (meanLine !== undefined) return meanText(meanLine.mean!, meanLine.deviation ?? 0);
@@ -36,4 +34,15 @@ export function characteristicText(pooled: Characteristic, { rows, lines }: Rows
   const mean = ones / filled;
   // This is the sample standard deviation: the squared deviations of zeros and ones add up to ones * (1 - mean).
   return meanText(mean, Math.sqrt((ones * (1 - mean)) / (filled - 1)));
+}
+
+/** Return the rows that a description has in the table's line `pooled`: those with its level, or with a number. */
+export function characteristicCount(pooled: Characteristic, { rows, lines }: RowsDescription): number {
+  const ofColumn = lines.filter(({ column }) => column === pooled.column);
+  const countOf = (wanted: string): number | undefined => ofColumn.find(({ level }) => level === wanted)?.rows;
+  if (pooled.mean !== null) return rows - (countOf(MISSING) ?? 0);
+  // A site with only zeros or only ones has sent a mean instead, which is its share of ones.
+  const meanLine = ofColumn.find(({ mean }) => mean !== null);
+  const ones = meanLine && pooled.level !== MISSING ? Math.round(Math.abs(meanLine.mean!) * meanLine.rows) : 0;
+  return countOf(pooled.level) ?? ones;
 }

@@ -58,7 +58,7 @@ export function Coefficients({ result }: { result: FitResult }): JSX.Element {
     </button>
   );
   return (
-    <Card title="Table 2. Coefficients" id="coefficients" aside={button}>
+    <Card title="Coefficients" id="coefficients" aside={button}>
       <p class="lead">
         An estimate is the change of {CHANGED[result.family]} if all other columns stay the same.
         {result.ratio !== '' && ` The interval is that of the ${result.ratio}.`}

@@ -3,6 +3,7 @@
  * agents/tools/analysis/fit_tables.py writes, so numbers are formatted as in Python.
  */
 import type { Effect, FitResult } from '../../schemas/generated/results';
+import { warningsOf } from './notes';
 
 export const INTERCEPT = '(intercept)';
 const TEXT_COLUMNS = ['outcome', 'column', 'level', 'reference', 'unit'];
@@ -20,8 +21,10 @@ export function coefficientsCsv(result: FitResult): string {
   // `result.ratio` names the exponential of a coefficient, such as "odds ratio". It is empty for a linear model.
   const ratio = result.ratio.replaceAll(' ', '_');
   const ratioColumns = ratio === '' ? [] : [ratio, `${ratio}_low`, `${ratio}_high`];
-  const head = [...TEXT_COLUMNS, ...NUMBER_COLUMNS, ...ratioColumns].map(textCell);
-  const rows = result.effects.map((effect) => cellsOf(effect, ratio !== ''));
+  const warning = warningsOf(result).join(' ');
+  const head = [...TEXT_COLUMNS, ...NUMBER_COLUMNS, ...ratioColumns, ...(warning ? ['warning'] : [])].map(textCell);
+  const lastCells = warning ? [textCell(warning)] : [];
+  const rows = result.effects.map((effect) => [...cellsOf(effect, ratio !== ''), ...lastCells]);
   return [head, ...rows].map((cells) => `${cells.join(',')}\n`).join('');
 }
 

@@ -6,9 +6,10 @@
 import { estimatesFromAllRows } from '../../runs/contents';
 import type { Playback } from '../../runs/playback';
 import { problemOf, type RealUser } from '../../runs/real_users';
-import type { ModelEvaluated, UserEvaluated } from '../../schemas/generated/events';
+import { MIN_COUNT, type ModelEvaluated, type UserEvaluated } from '../../schemas/generated/events';
 import type { Ref } from '../../schemas/generated/protocol';
-import type { FitResult } from '../../schemas/generated/results';
+import { ON_RULES, type FitResult } from '../../schemas/generated/results';
+import { warningsOf } from './notes';
 
 export interface PaperSite {
   readonly name: string;
@@ -16,6 +17,8 @@ export interface PaperSite {
   readonly evaluation: UserEvaluated | undefined;
   /** Why it has no part in the fit, or no score. Empty for most sites. */
   readonly remark: string;
+  /** Whether its rules may count a rare value as a frequent one. */
+  readonly mergesValues: boolean;
 }
 
 export interface Paper {
@@ -26,6 +29,8 @@ export interface Paper {
   readonly isMasked: boolean;
   /** The sites that the reader may see. A simulation with prepared data has none. */
   readonly sites: readonly PaperSite[];
+  /** The largest minimum of rows among the sites, or 1 without sites. */
+  readonly minimum: number;
   /** The pooled scores of the final model, once they are known. */
   readonly evaluation: ModelEvaluated | undefined;
 }
@@ -44,22 +49,26 @@ export const visibleSites = ({ view }: Playback, only: string | undefined): Real
 /** Collect the report of a converged fit. `result` is the object that `resultRef` refers to. */
 export function paperOf(playback: Playback, result: FitResult, only: string | undefined): Paper {
   const { round } = playback.latestData('fedbus.model.published')!;
+  const usesAllRows = estimatesFromAllRows(playback.latestData('fedbus.run.started')!);
+  const sites = visibleSites(playback, only);
   return {
     result,
-    usesAllRows: estimatesFromAllRows(playback.latestData('fedbus.run.started')!),
+    usesAllRows,
     // Exactly the runs with masked updates have a privacy budget.
     isMasked: playback.view.has.budget,
-    sites: visibleSites(playback, only).map((site) => siteAfter(round, site)),
+    sites: sites.map((site) => siteAfter(round, site, result)),
+    minimum: Math.max(1, ...sites.map(({ joined }) => joined?.fit?.min_count ?? MIN_COUNT)),
     evaluation: playback.latestData('fedbus.model.evaluated', round),
   };
 }
 
 /** Describe a site after the final round. `joined` is the event with which it has replied to the start of the run. */
-function siteAfter(round: number, { user, joined, evaluations }: RealUser): PaperSite {
+function siteAfter(round: number, { user, joined, evaluations }: RealUser, result: FitResult): PaperSite {
   const evaluation = evaluations.get(round);
   // `doubts` are the site's warnings about its data. With too few rows, or too few with the outcome (cases), it sends
   // no sums, and so stays out of the fit.
   const abstains = joined?.doubts.some((doubt) => doubt === 'few_rows' || doubt === 'few_cases');
   const remarks = [abstains && 'it sent no sums', problemOf(joined) || problemOf(evaluation)];
-  return { name: user, evaluation, remark: remarks.filter(Boolean).join('; ') };
+  const mergesValues = warningsOf(result).some((warning) => warning.startsWith(ON_RULES));
+  return { name: user, evaluation, remark: remarks.filter(Boolean).join('; '), mergesValues };
 }

@@ -7,12 +7,13 @@ import { FitResult } from '../../schemas/generated/results';
 import { quantity } from '../format';
 import { useLoaded } from '../loading';
 import type { OpenRun } from '../model';
-import { Banner, Card, ExternalText } from '../parts/elements';
+import { Banner, Card, ExternalText, Warning } from '../parts/elements';
 import { Calibration } from './calibration';
 import { Coefficients } from './coefficients';
 import { EffectCurves } from './curves';
 import { Description } from './description';
 import { Forest } from './forest';
+import { otherNotesOf, warningsOf } from './notes';
 import { type Paper, paperOf, resultRef } from './paper';
 import { Scores } from './scores';
 
@@ -44,9 +45,12 @@ export function FitReport({ run, site, warnings }: ReportProps): JSX.Element {
   if (result !== null) {
     return (
       <article class="paper">
+        {warningsOf(result).map((text) => (
+          <Warning key={text} text={text} />
+        ))}
         <Summary result={result} view={playback.view} />
-        {warnings}
         {sections}
+        {warnings}
       </article>
     );
   }
@@ -59,10 +63,10 @@ function Sections({ paper, view }: { paper: Paper; view: RunView }): JSX.Element
   const { result } = paper;
   return (
     <>
-      <Description paper={paper} />
       <Coefficients result={result} />
       <Forest result={result} />
       <EffectCurves result={result} />
+      <Description paper={paper} />
       <div class={result.classes.length > 2 ? undefined : 'columns'}>
         <Calibration result={result} groups={paper.evaluation?.calibration ?? []} />
         <Scores paper={paper} view={view} />
@@ -90,7 +94,7 @@ function Summary({ result, view }: { result: FitResult; view: RunView }): JSX.El
       <p>
         <ExternalText>{result.method}</ExternalText>
       </p>
-      {result.notes.map((note) => (
+      {otherNotesOf(result).map((note) => (
         <p key={note} class="banner" data-kind="note">
           <b>Note:</b> <ExternalText>{note}</ExternalText>
         </p>

@@ -1,5 +1,5 @@
 /**
- * Shows Table 3 of the report on a regression model (a "fit"). For each site, such as a hospital, it compares the score
+ * Shows the scores in the report on a regression model (a "fit"). For each site, such as a hospital, it compares the score
  * of the joint model with that of a model from the site's rows alone. A simulation has no sites, and gets a single row.
  */
 import type { JSX } from 'preact';
@@ -35,7 +35,7 @@ export function Scores({ paper, view }: { paper: Paper; view: RunView }): JSX.El
   const pooledCells = [pooled ? counted(pooled.images) : NONE, metric.text(valueOf(pooled?.updated))];
   const isPartial = pooled !== undefined && pooled.users.length < view.users;
   return (
-    <Card title="Table 3. Scores" id="scores">
+    <Card title="Scores" id="scores">
       <p class="lead">
         {name} on held-out rows. {sites.length > 0 && explanation(paper)}
         {pooled === undefined && ` The model has no pooled score${view.finished_at === null ? ' yet' : ''}.`}

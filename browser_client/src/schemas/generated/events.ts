@@ -57,6 +57,7 @@ export const PROBLEMS = {
   kept: 'it keeps its scores to itself',
   too_few: 'it has too few held-out examples to share scores, or its own code reports too few',
   no_evaluate: 'its code has no function evaluate',
+  inexact: 'its small cells, or cells that do not fit, rule out the exact model',
   one_class: 'all its rows have the same class',
   no_events: 'none of its rows has an event',
   negative_time: 'it has a negative time',
@@ -67,6 +68,7 @@ export const PROBLEMS = {
   needs_noise: 'it has a privacy budget, and the run is not one that its noise can protect',
   no_budget: 'the run needs more of its privacy budget than is left',
   own_noise: 'it has not agreed to share its noise in this way',
+  small_cells: 'it has small cells and no privacy budget; it can take part if it joins with --epsilon',
   last_only: 'it scores only the last model, to save its privacy budget',
   too_noisy: 'its scores would be mostly noise; its own log has the exact ones',
   unapproved: 'it was asked for something else than it has approved',
@@ -75,6 +77,16 @@ export const PROBLEMS = {
   declined: 'it has refused the study',
   held_back: 'it holds back data that have changed',
 };
+/** The remarks of a site that stop a linear fit. */
+export const OBSTACLES = {
+  rare_values: '{column} has a value with fewer than {minimum} complete rows',
+  rare_class: '{column} has a class with fewer than {minimum} complete rows',
+  few_events: '{column} has fewer than {minimum} events among the complete rows',
+  few_rows: 'the complete rows are too few for a minimum of {minimum}, or for so many coefficients',
+  misfits: '{column} has cells that do not fit the schema',
+};
+/** The default minimum of rows at a site. */
+export const MIN_COUNT = 10;
 /** Why a real user's scores may mean little. */
 export const DOUBTS = {
   changed_data: 'its data have changed during the run, so the scores of its rounds may not be comparable',
@@ -474,6 +486,19 @@ export const UserEvaluated = record({
 });
 export type UserEvaluated = Checked<typeof UserEvaluated>;
 
+/** What a site tells the analyst about its rows. */
+export const Remark = record({
+  kind: literal('rare_values', 'rare_class', 'few_events', 'few_rows', 'misfits', 'missing_misfits', 'codes',
+    'repeated'),
+  column: withDefault(text(), ''),
+  rows: optional(integer(0)),
+});
+export type Remark = Checked<typeof Remark>;
+
+/** What a site says when it answers a fit without noise. */
+export const FitAnswer = record({ min_count: integer(0), remarks: withDefault(list(Remark), []) });
+export type FitAnswer = Checked<typeof FitAnswer>;
+
 /** A real user, which keeps its examples, takes part in the run, or says why it cannot. */
 export const UserJoined = record({
   run: text(),
@@ -484,6 +509,7 @@ export const UserJoined = record({
   column: withDefault(text(), ''),
   doubts: withDefault(list(literal('changed_data', 'no_full_class', 'persons', 'copies', 'time', 'leak',
     'other_finding', 'few_rows', 'few_cases')), []),
+  fit: optional(FitAnswer),
 });
 export type UserJoined = Checked<typeof UserJoined>;
 

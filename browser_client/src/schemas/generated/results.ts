@@ -18,6 +18,10 @@ export const BETTER_RECALL = 1.1;
 export const USEFUL_AUC = 0.7;
 /** Up to this mean AUC, probabilities are hardly better than a guess. */
 export const GUESSED_AUC = 0.55;
+/** Begins a note that readers must see before the estimates. */
+export const WARNING = 'Warning: ';
+/** Begins the warning about the sites' rules. */
+export const ON_RULES = 'The sites\' rules';
 /** Name of the score of a survival model. */
 export const CONCORDANCE = 'concordance';
 /** The level that stands for a gap in the result of a fit. */

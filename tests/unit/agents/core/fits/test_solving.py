@@ -107,7 +107,7 @@ def test_a_fit_begins_again_when_an_owner_leaves_or_returns(name):
     returned = solve(name, parts, lambda number: number == 3)[1]
 
     assert left.effects == solve(name, parts[:2])[1].effects
-    assert left.notes == ("The fit went on without last.",)
+    assert left.warnings == ["The fit went on without last."]
     assert returned == solve(name, parts)[1]
     with pytest.raises(FitFailedError, match="has begun 4 times"):
         solve(name, parts, lambda number: number % 2 == 0)

@@ -14,14 +14,16 @@ from fedbus.agents.core.fits.derivatives import Derivatives, packed_length
 from fedbus.agents.core.fits.interface import FitFailedError
 from fedbus.agents.core.fits.model import TableModel
 from fedbus.agents.core.fits.registry import fit_named
-from fedbus.agents.core.fits.study import Rows, Variable
+from fedbus.agents.core.fits.study import Rows, Study, Variable
 from fedbus.agents.tools.sites.fits.owner import GuardedOwner
-from fedbus.agents.tools.sites.fits.rows import guarded_rows
+from fedbus.agents.tools.sites.fits.reading import ReadRows
+from fedbus.agents.tools.sites.fits.rows import exact_rows, guarded_rows
 from fedbus.agents.tools.sites.learner import SiteProblemError
 from tests.unit.agents.core.fits.test_solving import rows_of, solve
 
-A, B, C = (Slope(input=index, centre=0, spread=1) for index in range(3))
-DIAGNOSIS = Levels(input=2, levels=(1,), reference=0)
+A = Slope(input=0, centre=0, spread=1)
+LINE = Curve(input=0, knots=(-3, 3), median=0, has_flag=False)
+DIAGNOSIS = Levels(input=2, levels=(0, 1, 2), reference=0)
 
 
 @pytest.fixture
@@ -31,15 +33,19 @@ def site(tmp_path: Path):
         (tmp_path / folder).mkdir(exist_ok=True)
         started = SimpleNamespace(run="heart", config=SimpleNamespace(users=3))
         run = SimpleNamespace(folder=tmp_path / folder, started=started)
-        guarded = guarded_rows(Rows(rows.study, rows.columns.copy()), len(rows), fit, min_count)
-        return GuardedOwner(guarded, run, min_count, has_grids=fit.has_curves)
+        words = {index: np.nan_to_num(values, nan=-1).astype(np.int32) for index, values in enumerate(rows.columns)}
+        read = ReadRows(rows, len(rows), words, {}, ())
+        applies_rules = min_count > 1 and name == "additive"
+        admitted = guarded_rows(read, fit, min_count) if applies_rules else exact_rows(read, fit)
+        admission = SimpleNamespace(rows=admitted, guards_steps=min_count > 1, unlisted=0)
+        return GuardedOwner(admission, run, min_count, has_grids=fit.has_curves)
 
     return owner
 
 
 def model_of(owner: GuardedOwner, *terms, coefficients=None) -> TableModel:
     basis = Basis(has_intercept=True, terms=terms)
-    name = "additive" if isinstance(terms[0], Curve) else "linear"
+    name = "linear" if any(isinstance(term, Slope) for term in terms) else "additive"
     return TableModel(fit=name, study=owner.rows.study, basis=basis, coefficients=coefficients or (0,) * basis.width)
 
 
@@ -56,50 +62,82 @@ def with_diagnoses(codes: np.ndarray) -> Rows:
     return Rows(rows.study.model_copy(update={"inputs": inputs}), rows.columns)
 
 
-@pytest.mark.parametrize("term", [DIAGNOSIS, C])
-def test_a_category_or_flag_of_one_row_shows_that_row_only_without_the_rules(site, term):
-    rows = with_diagnoses(np.arange(400) == 7)
-    rows = rows if term is DIAGNOSIS else Rows(rows_of(0).study, rows.columns)
-
-    np.testing.assert_allclose(4 * step(site(rows, min_count=1), A, B, term).hessian[3, 1:3], rows.columns[:2, 7])
-    assert not step(site(rows), A, B, term).hessian[3].any()
-
-
-@pytest.mark.parametrize("other_words", [0, 30])
-def test_the_answer_does_not_tell_whether_a_rare_word_was_guessed(site, other_words):
-    answers = []
-    for code in (1, 2):
-        codes = np.where(np.arange(400) < other_words, 2, 0)
-        codes[100] = code
-        owner = site(with_diagnoses(codes))
-        answers.append(owner.answer(model_of(owner, A, DIAGNOSIS)))
-        assert owner.description.inputs[2].merging
-    np.testing.assert_array_equal(*answers)
+def rows_apart(owner: GuardedOwner, *terms) -> np.ndarray:
+    """Return each row's leverage in the columns that the sums describe. With 1, some combination shows the row alone."""
+    model = model_of(owner, *terms)
+    design = model.basis.design(owner.rows)
+    if projection := owner._projection(model.basis):
+        design = projection.spread.T @ projection.simplified @ design
+    np.testing.assert_allclose(4 * step(owner, *terms).hessian, design @ design.T, atol=1e-9)
+    return (design * (np.linalg.pinv(design @ design.T, rcond=1e-12) @ design)).sum(axis=0)
 
 
-def test_knots_around_one_row_and_a_single_gap_show_nothing(site):
+@pytest.mark.parametrize(
+    ("values", "knots"),
+    [
+        ({7: 0.5}, (-3, 0.5 - 1e-6, 0.5, 0.5 + 1e-6, 3)),
+        ({7: 9}, (-3, 0, 8, 9)),
+        # Each of these knots has many rows, but three values determine three coefficients.
+        ({**dict.fromkeys(range(200), 0), **dict.fromkeys(range(200, 400), 10), 7: 7}, (-10, 5, 20)),
+        ({**dict.fromkeys(range(400), 0), 7: 1}, (0, 1)),
+        ({7: np.nan}, (-3, 3)),
+    ],
+    ids=["narrow", "outlier", "few values", "flag", "gap"],
+)
+def test_no_knots_set_one_row_apart(site, values, knots):
     rows = rows_of(0)
-    rows.columns[0, 8] = np.nan
-    target = rows.columns[0, 7]
-    narrow = Curve(input=0, knots=(-3, target - 1e-6, target, target + 1e-6, 3), median=0, has_flag=True)
-    of_target, of_gap = 3, 6
+    rows.columns[0, [*values]] = [*values.values()]
+    curve = Curve(input=0, knots=knots, median=0, has_flag=True)
 
-    assert step(site(rows, "additive", 1), narrow).hessian[0, [of_target, of_gap]] == pytest.approx([0.25, 0.25])
-    assert not step(site(rows, "additive"), narrow).hessian[[of_target, of_gap]].any()
-    counts = site(rows, "additive").description.inputs[0].counts
-    assert counts[counts > 0].min() >= 10
+    assert rows_apart(site(rows, "additive", 1), curve)[7] == pytest.approx(1)
+    assert rows_apart(site(rows, "additive"), curve).max() < 0.5
+
+
+def test_a_category_of_one_row_sets_that_row_apart_only_without_the_rules(site):
+    rows = with_diagnoses(np.arange(400) == 7)
+
+    assert rows_apart(site(rows, "additive", 1), LINE, DIAGNOSIS)[7] == pytest.approx(1)
+    assert rows_apart(site(rows, "additive"), LINE, DIAGNOSIS).max() < 0.1
+
+
+def test_the_answer_does_not_tell_whether_a_row_lies_at_a_knot(site):
+    answers = []
+    for value in (0.5, 0.5 + 1e-5):
+        rows = rows_of(0)
+        rows.columns[0, 7] = value
+        narrow = Curve(input=0, knots=(-3, 0.5 - 1e-6, 0.5, 0.5 + 1e-6, 3), median=0, has_flag=False)
+        owner = site(rows, "additive")
+        answers.append(step(owner, narrow).hessian.diagonal() > 0)
+        assert owner.description.inputs[0].counts[owner.description.inputs[0].counts > 0].min() >= 10
+
+    np.testing.assert_array_equal(*answers)
     with pytest.raises(ValidationError, match="two terms"):
-        model_of(site(rows, "additive"), narrow, narrow)
+        model_of(owner, narrow, narrow)
 
 
-def test_a_small_site_sets_at_most_a_third_as_many_parameters_as_it_has_rows(site):
+@pytest.mark.parametrize(("count", "min_count"), [(45, 2), (9, 2)])
+def test_a_small_site_sets_at_most_a_third_as_many_parameters_as_it_has_rows(site, count, min_count):
     knots = tuple(np.linspace(-2, 2, 16))
     curves = [Curve(input=index, knots=knots, median=8, has_flag=False) for index in range(3)]
+    owner = site(rows_of(0, "quantity", count), "additive", min_count)
 
-    assert np.linalg.matrix_rank(step(site(rows_of(0, count=45), "additive", 2), *curves).hessian) == 15
-    notes = solve("additive", [rows_of(1), site(rows_of(0, count=45), "additive", 2)])[1].notes
-    assert "1 site passed over knots" in notes[0]
-    assert not site(rows_of(0, "quantity", 11), min_count=2).sends_sums
+    assert 1 < np.linalg.matrix_rank(step(owner, *curves).hessian) <= count // 3
+    assert "1 site sent sums for simpler curves" in solve("additive", [rows_of(1, "quantity"), owner])[1].warnings[0]
+
+
+def test_sites_that_differ_in_their_outcomes_do_not_teach_the_model_to_tell_them_apart(site):
+    def with_noise(seed: int, count: int) -> Rows:
+        random = np.random.default_rng(seed)
+        values = random.normal(size=(count, 20))
+        study = Study(inputs=tuple(Variable(name=f"x{index}") for index in range(20)), label=Variable(name="cost"))
+        return Rows.of_encoded(study, values, values[:, :4].sum(axis=1) / 2 + random.normal(size=count) / 2)
+
+    rows, test = with_noise(0, 800), with_noise(1, 2000)
+    parts = [rows[chosen] for chosen in np.split(np.argsort(rows.labels), [40, 240, 560, 720])]
+    owners = [site(part, "additive", folder=f"site{number}") for number, part in enumerate(parts)]
+    guarded, pooled = (solve("additive", sites)[0].predictors(test)[0] for sites in (owners, parts))
+
+    assert np.mean((guarded - test.labels) ** 2) - np.mean((pooled - test.labels) ** 2) < 0.015 * test.labels.var()
 
 
 @pytest.mark.parametrize(("coefficients", "reason"), [((-25, 8), "weights rest on"), ((0, 20), "beyond ±30")])
@@ -118,21 +156,12 @@ def test_a_site_answers_ten_steps_even_if_it_restarts(site):
         step(site(rows_of(0)), A, coefficients=(0, 1))
 
 
-@pytest.mark.parametrize("family", ["classes", "survival"])
-def test_a_site_with_three_cases_sends_no_sums_and_the_result_says_so(site, family):
-    few = rows_of(1, family)
-    few.columns[-1] = np.arange(400) < 3
-    _, result, _ = solve("linear", [site(rows_of(0, family)), site(few, folder="oslo")])
-
-    assert result.effects == solve("linear", [rows_of(0, family)])[1].effects
-    assert "rules have changed the result: 1 site sent no sums" in result.notes[0]
-
-
 def test_refused_steps_stop_a_linear_fit_and_end_an_additive_one_early(site):
     rows = rows_of(0, count=120, effect=lambda a: 40 * a)
     with pytest.raises(FitFailedError, match=r"rules of 1 site.* strongest column is 'a'"):
         solve("linear", [site(rows, min_count=30)])
-    model, result, rounds = solve("additive", [site(rows, "additive", 40, "oslo")])
+    more_rows = rows_of(0, effect=lambda a: 40 * a)
+    model, result, rounds = solve("additive", [site(more_rows, "additive", 60, "oslo")])
 
     assert "has stopped before a step" in result.notes[0]
     assert rounds <= 10

@@ -92,7 +92,7 @@ def test_a_linear_model_equals_statsmodels_on_the_pooled_rows(label, capsys, mon
     assert [it.description.rows for it in events(plain, UserEvaluated) if it.alone] == [186, 280, 373]
     assert not any(it.description for it in events(masked, UserEvaluated))
     report = command("report run.jsonl.gz -o report")
-    assert "leaves out 61 rows with a gap (age: 61)" in report
+    assert "Of 900 rows, the fit uses 839, and leaves out 61 rows with a gap (age: 61)" in report
     assert "west vs east" in report
     assert not re.search("rules|warning", report)
 
@@ -159,37 +159,27 @@ def test_a_replay_notices_a_changed_result():
     assert "the result of the fit" in str(run.replay().differences)
 
 
-def test_the_result_names_a_column_with_merged_categories_and_keeps_texts_as_texts():
-    def with_rare_ward(rows: pd.DataFrame) -> pd.DataFrame:
-        rows.loc[: 4 if len(rows) == 200 else 40, "ward"] = "=annex()"
-        return rows
-
-    agreed("ill", with_rare_ward)
+def test_a_category_that_looks_like_a_formula_stays_text():
+    agreed("ill", lambda rows: rows.assign(ward=rows.ward.replace("east", "=annex()")))
 
     assert exported(fit()).reference.iloc[-1] == "'=annex()"
-    assert "rules may have changed the result: in ward," in Path("model/README.md").read_text()
 
 
 @pytest.mark.parametrize(
     ("label", "change", "message"),
     [
-        ("ill", lambda rows: rows[:3], "3 examples are too few"),
-        ("ill", lambda rows: rows.assign(ill=1), "the same class in 'ill'"),
-        ("ill", lambda rows: rows[:14], "has 13 complete rows"),
-        (
-            "ill",
-            lambda rows: rows.assign(dose=rows.dose.mask(rows.index == 5, 99999999)),
-            r"dose has the number 1e\+08",
-        ),
-        ("days", lambda rows: rows.assign(days=rows.days.mask(rows.index == 5, -2)), "row 7: days is -2"),
-        ("days", lambda rows: rows.assign(died=0), "has an event in 'died'"),
-        ("days", lambda rows: rows.assign(died=rows.died + 1), "died is '2'"),
-        ("days", lambda rows: rows.drop(columns="died"), "needs the column 'died'"),
+        ("ill", lambda rows: rows.assign(ill=1), "'ill' has a class with fewer than 10 complete rows at bern"),
+        ("ill", lambda rows: rows[:14], "too few for a minimum of 10, or for so many coefficients at bern"),
+        ("ill", lambda rows: rows.assign(dose=rows.dose.mask(rows.index == 5, 99999999)), "'dose' has cells .* bern"),
+        ("days", lambda rows: rows.assign(days=rows.days.mask(rows.index == 5, -2)), "'days' has cells .* at bern"),
+        ("days", lambda rows: rows.assign(died=0), "'died' has fewer than 10 events among the complete rows at bern"),
+        ("days", lambda rows: rows.assign(died=rows.died + 1), "bern.*died|died.*bern"),
+        ("days", lambda rows: rows.drop(columns="died"), "bern: .*needs the column 'died'"),
     ],
 )
 def test_a_site_says_what_is_wrong_with_its_table(label, change, message):
     change(agreed(label)[0]).to_csv("bern.csv", index=False)
-    with pytest.raises(FedbusError, match=f"bern: .*{message}"):
+    with pytest.raises(FedbusError, match=message):
         fit(masked=True)
 
 

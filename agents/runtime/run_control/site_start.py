@@ -1,8 +1,4 @@
-"""Find out whether the sites of a new run must add noise for differential privacy.
-
-They must if the run sets ``row_epsilon``, an ε for each row, or if one of them has a privacy budget of its own. Every
-live start calls this. Only if the run needs noise does it load ``site_budgets.py``, which chooses how much.
-"""
+"""Adapt a new run to its sites: add the noise that their privacy budgets need, and say what a fit is about."""
 
 from __future__ import annotations
 
@@ -13,8 +9,8 @@ from fedbus.bus.client import Bus
 from fedbus.bus.interface import EventBus
 
 
-async def with_needed_noise(bus: EventBus, run: PreparedRun) -> tuple[PreparedRun, list[Notice]]:
-    """Return the run with the noise that its sites need, and notices on what it costs of their budgets.
+async def adapted_to_sites(bus: EventBus, run: PreparedRun) -> tuple[PreparedRun, list[Notice]]:
+    """Return the run with the noise that its sites need, and notices on its outcome and on their budgets.
 
     Raises:
         FedbusError: a site would refuse the run.
@@ -24,9 +20,11 @@ async def with_needed_noise(bus: EventBus, run: PreparedRun) -> tuple[PreparedRu
     # A live start has the broker or a gateway, and both can list the sites.
     assert isinstance(bus, Bus | SiteDirectory)
     states = [state for state in await site_states(bus) if state.site in run.config.sites]
-    if not (run.config.row_epsilon or any(state.budget for state in states)):
+    if not (run.config.fit or any(state.budget for state in states)):
         return run, []
     # Imported here, because other runs need no solver and no reader of summaries.
     from fedbus.agents.runtime.run_control.site_budgets import within_budgets
+    from fedbus.agents.runtime.run_control.site_outcome import outcome_notices
 
-    return await within_budgets(run, states, bus.objects)
+    run, on_noise = await within_budgets(run, states, bus.objects)
+    return run, [*await outcome_notices(run, states, bus.objects), *on_noise]

@@ -1,0 +1,79 @@
+"""Fit a model under masks, with the sites' minimum of rows applied to their total instead of to each site.
+
+The first round has only counts. If the total has enough rows in each cell, the usual rounds follow. A linear fit stops
+otherwise, and an additive fit merges the total's rare values. Neither begins again with other rows, because the
+difference between two totals could be a single site's small cells.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+
+from fedbus.agents.core.fits.interface import Fit, FitFailedError, Floats, Solved
+from fedbus.agents.core.fits.merging_additive import MergingAdditiveFit
+from fedbus.agents.core.fits.model import read_model
+from fedbus.agents.core.fits.owner import Owner
+from fedbus.agents.core.fits.registry import fit_named
+from fedbus.agents.core.fits.row_support import fewest_rows
+from fedbus.agents.core.fits.study import Study
+from fedbus.agents.core.fits.table_fit import TableFit
+from fedbus.agents.core.fits.total_counts import TotalCounts, counts_length
+from fedbus.agents.core.schemas.run_config import RunConfig
+from fedbus.data.wording import first_of
+
+_SHOWN_CAUSES = 12
+"""Most causes that the reason of a failed run lists, which has a limited length."""
+
+
+class SharedMinimumFit(Fit[Owner]):
+    """Puts a round of counts before the rounds of ``exact``."""
+
+    def __init__(self, exact: TableFit, minimum: int) -> None:
+        self._exact = exact
+        self._minimum = minimum
+
+    def start(self, study: Study) -> Solved:
+        """Return the base model, which asks for counts."""
+        return self._exact.start(study)._replace(sums=counts_length(study))
+
+    def sums(self, examples: Owner, model: bytes) -> Floats:
+        """Return only counts, until the model says that their total is large enough."""
+        if read_model(model).is_counted:
+            return self._exact.sums(examples, model)
+        return TotalCounts.of(examples.rows, examples.unlisted).packed()
+
+    def solve(self, total: Floats, model: bytes, absent: Sequence[str]) -> Solved:
+        """Return the next model. Raise FitFailedError if the total has small cells, or if its rows have changed."""
+        parent = read_model(model)
+        if not parent.is_counted:
+            self._check(TotalCounts.unpacked(total, parent.study))
+            return self._exact.asking_for(parent.model_copy(update={"is_counted": True}))
+        solved = self._exact.solve(total, model, absent)
+        if absent or solved.begins_again:
+            raise FitFailedError("a site has left or changed its rows, and a shared minimum allows no second attempt")
+        return solved
+
+    def _check(self, counts: TotalCounts) -> None:
+        if causes := list(self._small_cells(counts)):
+            raise FitFailedError(
+                "the fit stops before its first step. In the schema, merge rare categories by deleting them, or leave "
+                f"their columns out. In all sites together, {first_of(causes, _SHOWN_CAUSES, '; ')}"
+            )
+
+    def _small_cells(self, counts: TotalCounts) -> Iterator[str]:
+        study = counts.study
+        needed = fewest_rows(self._exact.fewest_coefficients(study) // study.outputs, self._minimum)
+        if counts.rows < needed:
+            yield f"the fit has fewer than the {needed} rows that it needs"
+        yield from counts.small_outcomes(self._minimum)
+        if self._exact.is_for_estimates:
+            yield from counts.small_inputs(self._minimum)
+
+
+def shared_minimum_fit_of(config: RunConfig) -> SharedMinimumFit | None:
+    """Return the run's fit if its minimum applies to the total, and otherwise None."""
+    minimum = config.share_min_count
+    if config.fit is None or minimum is None:
+        return None
+    exact = fit_named(config.fit)
+    return SharedMinimumFit(exact if exact.is_for_estimates else MergingAdditiveFit(minimum), minimum)

@@ -1,0 +1,110 @@
+"""Count rows for the first round of a fit whose minimum applies to the total, and find the total's small cells."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from dataclasses import dataclass
+from typing import NamedTuple
+
+import numpy as np
+
+from fedbus.agents.core.fits.interface import Floats
+from fedbus.agents.core.fits.study import Rows, Study, Variable
+from fedbus.data.wording import quoted, some_of
+
+
+class _Spread(NamedTuple):
+    """Counts of a number's values: on each side of the schema's centre, and those unlike their site's usual value."""
+
+    below: float
+    at_centre: float
+    above: float
+    unusual: float
+
+    @property
+    def differing(self) -> float:
+        """A lower limit of the rows that differ from the most frequent value of all sites."""
+        sides = self.below, self.at_centre, self.above
+        return max(sum(sides) - max(sides), self.unusual)
+
+
+@dataclass(frozen=True)
+class TotalCounts:
+    """The counts of one owner's rows, or of all rows.
+
+    Attributes:
+        unlisted: the rows whose class the schema does not list.
+        of_variables: for each variable, the rows of each level, or a number's ``_Spread``.
+    """
+
+    study: Study
+    rows: float
+    unlisted: float
+    of_variables: tuple[Floats, ...]
+
+    @classmethod
+    def of(cls, rows: Rows, unlisted: int) -> TotalCounts:
+        """Count the rows that a fit would use."""
+        return cls(rows.study, len(rows), unlisted, tuple(map(_counts, rows.study.variables, rows.columns)))
+
+    @classmethod
+    def unpacked(cls, sums: Floats, study: Study) -> TotalCounts:
+        """Read the result of ``packed``."""
+        rows, unlisted = sums[:2]
+        ends = np.cumsum([_length(variable) for variable in study.variables])
+        return cls(study, rows, unlisted, tuple(np.split(sums[2:], ends[:-1])))
+
+    def packed(self) -> Floats:
+        """Return all counts as one array."""
+        return np.concatenate([[self.rows, self.unlisted], *self.of_variables])
+
+    def small_outcomes(self, minimum: int) -> Iterator[str]:
+        """Yield a clause if a class or the events have too few rows, or if rows have no class of the schema."""
+        label, *event = self.of_variables[len(self.study.inputs) :]
+        name = quoted(self.study.label.name)
+        if self.study.event and _Spread(*event[0]).above < minimum:
+            yield f"{quoted(self.study.event.name)} has fewer than {minimum} events"
+        if rare := _rare(self.study.label.levels, label, minimum):
+            yield f"{name} has fewer than {minimum} rows of the class {rare}"
+        elif self.unlisted:
+            # A right guess of a rare class would remove this clause. So it is left out after any guess.
+            yield f"{name} has a class that the schema does not list"
+
+    def small_inputs(self, minimum: int) -> Iterator[str]:
+        """Yield a clause for each input with a small cell. No clause tells an empty category from a rare one."""
+        for variable, counts in zip(self.study.inputs, self.of_variables, strict=False):
+            name = quoted(variable.name)
+            if not variable.levels:
+                if _Spread(*counts).differing < minimum:
+                    yield f"{name} differs from its usual value in fewer than {minimum} rows"
+            elif rare := _rare(variable.levels[:-1], counts, minimum):
+                yield f"{name} has fewer than {minimum} rows of {rare}"
+            elif 0 < counts[-1] < minimum:
+                yield f"{name} has fewer than {minimum} rows with values that the schema does not list"
+
+
+def counts_length(study: Study) -> int:
+    """Return the length of ``TotalCounts.packed``."""
+    return 2 + sum(map(_length, study.variables))
+
+
+def unusual_count(numbers: Floats) -> int:
+    """Return how many numbers differ from the most frequent one."""
+    _, counts = np.unique(numbers, return_counts=True)
+    return len(numbers) - int(counts.max(initial=0))
+
+
+def _length(variable: Variable) -> int:
+    return len(variable.levels) or len(_Spread._fields)
+
+
+def _counts(variable: Variable, values: Floats) -> Floats:
+    values = values[~np.isnan(values)]
+    if variable.levels:
+        return np.bincount(variable.codes(values), minlength=len(variable.levels)).astype(np.float64)
+    sides = values < variable.centre, values == variable.centre, values > variable.centre
+    return np.array([*map(np.count_nonzero, sides), unusual_count(values)], np.float64)
+
+
+def _rare(levels: tuple[str, ...], counts: Floats, minimum: int) -> str:
+    return some_of([quoted(level) for level, count in zip(levels, counts, strict=False) if count < minimum])

@@ -1,0 +1,98 @@
+"""Say why a linear fit has stopped before its first step, and how to go on."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterator, Sequence
+from typing import NamedTuple
+
+from fedbus.agents.core.schemas.events import UserJoined
+from fedbus.agents.core.schemas.fits import OBSTACLES
+from fedbus.agents.core.schemas.protection import FEWEST_MASKED_SITES
+from fedbus.agents.core.schemas.run_config import RunConfig
+from fedbus.agents.core.views.run import RunView
+from fedbus.data.wording import count_of, one_line, quoted, some_of
+
+_SHOWN_SITES = 8
+
+
+class Steps(NamedTuple):
+    """What to type for each way on. ``{run}``, ``{minimum}`` and ``{others}`` stand for the run's values."""
+
+    approve: str
+    share: str
+    leave_out: str
+    replace: str
+
+
+LIVE = Steps(
+    approve="each of these sites runs fedbus site studies {run}, and then fedbus site approve {run} --small-cells. "
+    "This run then goes on",
+    share="each of these sites joins again with --helper NAME:KEY --share-min-count (see docs/guides/statistics.md"
+    "#small-sites). Then: fedbus run cancel {run} && fedbus run start --from {run} --masked --helper NAME "
+    "--share-min-count {minimum} --start-round",
+    leave_out="fedbus run cancel {run} && fedbus run start --from {run} --sites {others} --start-round",
+    replace='the site corrects its file, or joins again with --map "COLUMN:OLD=NEW"; its log names the cells',
+)
+IN_REHEARSAL = Steps(
+    approve="pass approve_small_cells=True",
+    share="pass masked=True, share_min_count={minimum}",
+    leave_out="pass only the sites {others}",
+    replace="correct the files",
+)
+
+
+def refusal_of(view: RunView) -> list[str]:
+    """Return the lines for a live run, or none if no site has refused it."""
+    if view.started is None:
+        return []
+    answers = [user.joined for user in view.real_users.values() if user.joined]
+    return refusal_lines(answers, view.started.config, LIVE)
+
+
+def refusal_lines(answers: Sequence[UserJoined], config: RunConfig, steps: Steps) -> list[str]:
+    """Return each cause with its sites, and then the ways on. Return no line if no site has refused."""
+    refusals = [answer for answer in answers if answer.problem == "inexact" and answer.fit]
+    if not refusals:
+        return []
+    heading = (
+        f"the linear model stops before its first step, because it would not be exact at {len(refusals)} of "
+        f"{count_of(len(config.sites), 'site')}:"
+    )
+    causes = [f"- {cause}" for cause in _causes(refusals)]
+    ways = [f"- {way}" for way in _ways_on(refusals, config, steps)]
+    return [*map(one_line, [heading, *causes, "ways on:", *ways])]
+
+
+def _causes(refusals: Sequence[UserJoined]) -> Iterator[str]:
+    sites_by_cause = defaultdict[str, list[str]](list)
+    for answer in refusals:
+        assert answer.fit is not None
+        for remark in answer.fit.remarks:
+            if remark.kind in OBSTACLES:
+                cause = OBSTACLES[remark.kind].format(column=quoted(remark.column), minimum=answer.fit.min_count)
+                rows = f" ({count_of(remark.rows, 'row')})" if remark.rows else ""
+                sites_by_cause[cause].append(answer.user + rows)
+    for cause, sites in sites_by_cause.items():
+        yield f"{cause} at {some_of(sites, _SHOWN_SITES)}"
+
+
+def _ways_on(refusals: Sequence[UserJoined], config: RunConfig, steps: Steps) -> Iterator[str]:
+    said = [answer.fit for answer in refusals if answer.fit]
+    kinds = {remark.kind for fit in said for remark in fit.remarks if remark.kind in OBSTACLES}
+    refusing = {answer.user for answer in refusals}
+    others = [site for site in config.sites if site not in refusing]
+    values = {"run": refusals[0].run, "minimum": max(fit.min_count for fit in said), "others": ",".join(others)}
+    if "misfits" in kinds:
+        yield (
+            f"for cells that do not fit, {steps.replace}. Or list a missing class in the schema. Or add "
+            '"misfits": "missing" to the column there, which leaves these rows out and can bias the estimates'
+        )
+    if kinds - {"misfits"}:
+        yield f"to approve the small cells for this study, {steps.approve.format_map(values)}"
+        if len(config.sites) >= FEWEST_MASKED_SITES:
+            yield f"to apply the minimum to the total under masks, {steps.share.format_map(values)}"
+    if "rare_values" in kinds:
+        yield "in the schema, merge rare categories for all sites by deleting them, or delete their columns"
+    if others and not config.share_min_count:
+        yield f"to leave these sites out, which can bias the estimates: {steps.leave_out.format_map(values)}"
