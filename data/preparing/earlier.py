@@ -15,7 +15,8 @@ from fedbus.bus.schemas.problems import describe_error
 from fedbus.data.dataset import MANIFEST_NAME, USERS, DatasetManifest, read_manifest
 from fedbus.data.encodings import read_limited_text
 from fedbus.data.errors import PreparationError
-from fedbus.data.tables.schema import Scaling, SchemaFile, TableSchema
+from fedbus.data.schema_text import parse_table_schema
+from fedbus.data.tables.schema import Scaling, TableSchema
 
 
 class EarlierDataset(NamedTuple):
@@ -50,14 +51,11 @@ def read_earlier(path: Path) -> EarlierDataset:
 def _read_schema_file(path: Path) -> EarlierDataset:
     """Read a schema, which takes precedence over the copy in the manifest beside it."""
     try:
-        schema = SchemaFile.model_validate_json(read_limited_text(path))
-    except ValidationError as error:
-        raise PreparationError(
-            f"{path} is not the schema of a table: {describe_error(error)}",
-            hint="correct it, or prepare the data again",
-        ) from error
+        schema = parse_table_schema(read_limited_text(path))
     except ValueError as error:
-        raise PreparationError(f"{path} is not the schema of a table: {error}") from error
+        reason = describe_error(error) if isinstance(error, ValidationError) else error
+        hint = "correct it, or prepare the data again"
+        raise PreparationError(f"{path} is not the schema of a table: {reason}", hint=hint) from error
     # For survival times, `event` names the column that says whether each time ended in an event or was censored.
     if schema.event:
         raise PreparationError(

@@ -235,9 +235,8 @@ def _without_deviation(name: str, columns: BySite, shown: BySite, check: Note) -
     if not any(map(_summed, shown.values())):
         # Each site has too few rows with its usual number for sums, but names it.
         usual = number_in(next(iter(first.frequent or ()), "")) or 0
-    check(f"{name} is {usual:g} in all rows that the summaries show; if it never differs, delete its entry")
     unit = max(column.unit for column in shown.values())
-    return Input(NumberColumn(name=name, low=usual - SPREAD, high=usual + SPREAD, unit=unit))
+    return Input(NumberColumn(name=name, low=usual - SPREAD, high=usual + SPREAD, gap=usual, unit=unit))
 
 
 def _summed(column: SiteColumn) -> int:
@@ -249,10 +248,9 @@ def scaling_of(inputs: Sequence[Input]) -> Scaling:
     """Return the mean and deviation with which all sites standardise each input.
 
     The inputs of a series, such as pixel1 and pixel2, share theirs if their magnitudes are similar. Inputs without
-    sums, such as categories, get 0 and 1, which leave them as they are. Numbers without sums get no scaling here, so
-    that it follows from the range that the analyst gives them.
+    sums, such as categories, get 0 and 1, which leave them as they are. For numbers, `read_schema` replaces these
+    by the range that the analyst gives them.
     """
-    inputs = [merged for merged in inputs if merged.sums or not isinstance(merged.column, NumberColumn)]
     # A column becomes one or several inputs of the model, such as one for each category. `names_of` lists them.
     # Both mappings are by the name of an input. `sums` contains the sums of all sites, and `scales` mean and deviation.
     sums = {name: value for column, by_value in inputs for name, value in zip(names_of(column), by_value, strict=False)}
@@ -262,7 +260,9 @@ def scaling_of(inputs: Sequence[Input]) -> Scaling:
         if max(sizes) <= MAX_RANGE_RATIO * median(sizes):
             shared = moments(part for name in series for part in sums[name])
             scales |= dict.fromkeys(series, shared)
-    for column, _ in inputs:
+    for column, by_value in inputs:
+        if isinstance(column, NumberColumn) and not by_value:
+            scales[column.name] = column.gap or 0, 1
         if isinstance(column, DateColumn):
             # The sums count days from 1970, but the examples from the column's first day. `gap` is the mean from there.
             _, deviation = scales[column.name]

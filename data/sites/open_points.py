@@ -11,7 +11,7 @@ import numpy as np
 from fedbus.data.checks.far_codes import far_codes
 from fedbus.data.sites.column_kinds import is_bound
 from fedbus.data.sites.remarks import entry_of
-from fedbus.data.sites.sums import BySite, number_in, sites_by_value
+from fedbus.data.sites.sums import BySite, moments, number_in, sites_by_value
 from fedbus.data.tables.schema import CategoryColumn, Column, NumberColumn
 from fedbus.data.tables.spellings import category_key
 from fedbus.data.wording import Note, count_of, listed
@@ -20,7 +20,7 @@ _SHOWN_COLUMNS = 50
 
 
 def check_inputs(inputs: Sequence[tuple[Column, BySite]], check: Note) -> None:
-    """Report the misfits, codes and hidden categories of the schema's columns."""
+    """Report the misfits, codes and hidden values of the schema's columns."""
     for column, by_site in inputs:
         if not isinstance(column, CategoryColumn):
             check_misfits(column.name, by_site, check, last_way="delete its entry")
@@ -29,7 +29,18 @@ def check_inputs(inputs: Sequence[tuple[Column, BySite]], check: Note) -> None:
                 f"{column.name} has {' and '.join(codes)}, far from its other values; if that means a missing value, "
                 f'add "gap_codes": [{", ".join(codes)}] to its entry'
             )
+    numbers = [(column.name, by_site) for column, by_site in inputs if isinstance(column, NumberColumn)]
+    if uniform := [name for name, by_site in numbers if _shows_one_number(by_site)]:
+        check(
+            f"the summaries show only one value of {listed(uniform, _SHOWN_COLUMNS)}, and hide some rows; delete the "
+            "entry of a column that never differs"
+        )
     _check_categories([(column, by_site) for column, by_site in inputs if isinstance(column, CategoryColumn)], check)
+
+
+def _shows_one_number(columns: BySite) -> bool:
+    _, deviation = moments(sums for column in columns.values() for sums in column.sums)
+    return not deviation and any(column.shows_values for column in columns.values())
 
 
 def _check_categories(inputs: Sequence[tuple[CategoryColumn, BySite]], check: Note) -> None:

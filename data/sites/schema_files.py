@@ -22,7 +22,7 @@ from fedbus.data.dataset import DatasetManifest, load_dataset
 from fedbus.data.encodings import MAX_DESCRIPTION_BYTES, read_limited_text, read_short_text
 from fedbus.data.errors import PreparationError, reading
 from fedbus.data.example_schema import ExampleSchema
-from fedbus.data.sites.schema_text import parse_schema
+from fedbus.data.schema_text import parse_schema
 from fedbus.data.tables.levels import level_name
 from fedbus.data.tables.schema import (
     SPREAD,

@@ -13,10 +13,12 @@ import pandas as pd
 import pytest
 from typer.testing import CliRunner
 
+from fedbus.agents.runtime.run_control.data_preparation import prepare_data
 from fedbus.agents.tools.cli.main import app
 from fedbus.agents.tools.sites.common_schema import merged_schema
 from fedbus.agents.tools.sites.summaries import summary_of
 from fedbus.data.errors import PreparationError
+from fedbus.data.preparing.options import Preparation
 from fedbus.data.sites.schema_files import read_schema
 from tests.unit.agents.tools.sites.test_site_data import SCHEMA, own_folder, site
 
@@ -203,15 +205,21 @@ def test_long_categories_of_a_tiny_site_are_used_once_it_allows_them() -> None:
 
 def test_an_exposure_that_is_rare_at_every_site_stays_an_input() -> None:
     tables = [rows(100, seed, exposed=[1] + [0] * 24) for seed in range(3)]
-    assert "exposed is 0 in all rows that the summaries show" in merged(*tables).checks
+    assert "the summaries show only one value of exposed" in merged(*tables).checks
     assert read_schema(SCHEMA)[0].table.value_names == ("age", "exposed")
+
+
+def test_a_table_can_be_prepared_like_a_schema_with_a_rare_value() -> None:
+    merged(rows(100, dose=[7] + [5] * 24 + [None]))
+    prepared = prepare_data(Preparation(Path("s0.csv"), Path("prepared"), like=SCHEMA)).manifests[0]
+    assert (len(prepared.images), prepared.scaling) == (100, read_schema(SCHEMA)[0].scaling)
 
 
 def test_a_value_that_only_held_out_rows_have_is_not_denied() -> None:
     for seed in range(12):
         table = rows(60, seed, exposed=[1] + [0] * 59, ward=["icu"] + ["east", "west"] * 30)
         output = command("--label ill", table)
-        assert "exposed is 0 in all rows that the summaries show" in output
+        assert "the summaries show only one value of exposed" in output
         assert "ward has further values that no summary names" in output
 
 
@@ -292,6 +300,7 @@ def test_an_entry_is_one_line_and_its_scale_follows_a_new_type() -> None:
         ('["f", "m"]', '["f", "m", "f"]', "the column 'sex': it has 'f' twice in categories"),
         ('["f", "m"]', "['f', 'm']", "it is not JSON: expected value at line 5"),
         ('"classes": [', '"clases": [', """the label 'ill': there is no field 'clases'; did you mean "classes"""),
+        ('"columns": [', '"columns": [{"type": "date", "name": "seen", "first": "2020-31-12"},', "the form 2020-12-31"),
         ('"columns": [\n', '"columns": ["bmi",', "the column 'bmi' must be an object"),
     ],
 )  # fmt: skip

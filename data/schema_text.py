@@ -7,6 +7,7 @@ from collections import Counter
 from difflib import get_close_matches
 from typing import Any
 
+import numpy as np
 from pydantic import BaseModel, ValidationError
 from pydantic_core import from_json
 
@@ -30,7 +31,17 @@ _LISTS_OF_NAMES = ("categories", "classes")
 
 
 def parse_schema(text: str) -> SchemaFile | ExampleSchema:
-    """Return the schema in a text. Raise ValueError if it has a mistake."""
+    """Return the schema of a table, or of images or texts. Raise ValueError if it has a mistake."""
+    fields = _fields_in(text)
+    return ExampleSchema.model_validate_json(text) if "kind" in fields else _table_schema(fields)
+
+
+def parse_table_schema(text: str) -> SchemaFile:
+    """Return the schema of a table. Raise ValueError if it has a mistake."""
+    return _table_schema(_fields_in(text))
+
+
+def _fields_in(text: str) -> dict[str, Any]:
     try:
         # This parser words its errors better than Python's, and limits the depth.
         from_json(text)
@@ -38,9 +49,11 @@ def parse_schema(text: str) -> SchemaFile | ExampleSchema:
         raise ValueError(f"it is not JSON: {error}") from None
     fields = json.loads(text, object_pairs_hook=_without_repeated_keys)
     if not isinstance(fields, dict):
-        return SchemaFile.model_validate(fields)
-    if "kind" in fields:
-        return ExampleSchema.model_validate_json(text)
+        raise ValueError("it is not an object with fields")
+    return fields
+
+
+def _table_schema(fields: dict[str, Any]) -> SchemaFile:
     _check_keys(fields, SchemaFile)
     if isinstance(fields.get("columns"), list):
         fields["columns"] = [_entry(entry, _COLUMNS, "column") for entry in fields["columns"]]
@@ -70,6 +83,8 @@ def _entry(fields: object, entries: Entries, role: str) -> BaseModel:
     try:
         _check_keys(fields, model)
         names = {key: _names(fields[key], key) for key in _LISTS_OF_NAMES if isinstance(fields.get(key), list)}
+        if model is DateColumn and "first" in fields:
+            _check_day(fields["first"])
         return model.model_validate(fields | names)
     except ValueError as error:
         reason = describe_error(error) if isinstance(error, ValidationError) else error
@@ -83,6 +98,15 @@ def _check_keys(fields: dict[str, Any], model: type[BaseModel]) -> None:
             close = get_close_matches(key.lower(), model.model_fields, n=1)
             advice = f'did you mean "{close[0]}"?' if close else f"there are {', '.join(model.model_fields)}"
             raise ValueError(f"there is no field {quoted(key)}; {advice}")
+
+
+def _check_day(day: object) -> None:
+    try:
+        is_plain = str(np.datetime64(str(day), "D")) == day
+    except ValueError:
+        is_plain = False
+    if not is_plain:
+        raise ValueError('"first" must be a day in the form 2020-12-31')
 
 
 def _names(items: list[Any], key: str) -> list[Any]:
