@@ -57,6 +57,7 @@ NOT_QUICK = (
     # Each of these files takes ten seconds or more.
     "tests/unit/agents/core/rounds/test_outliers.py",
     "tests/unit/agents/labeller/test_openai_requests.py",
+    "tests/unit/agents/tools/sites/test_exact_fits.py",
     "tests/unit/agents/tools/sites/test_fits.py",
     "tests/unit/agents/tools/sites/test_participant.py",
     "tests/unit/agents/tools/sites/test_site_data.py",

@@ -131,7 +131,7 @@ def _missing_detail(basis: Basis, terms: Mapping[int, _OwnTerm], kept: set[int])
 
 
 def _label_weights(rows: Rows) -> Floats:
-    """Return a row's weights [outputs, outputs] in the Hessian of a model that predicts the site's shares of classes."""
+    """Return a row's weights [outputs, outputs] in the Hessian, if the model predicted the site's class shares."""
     classes = len(rows.study.label.levels)
     if not classes:
         return np.ones((1, 1))

@@ -48,8 +48,8 @@ def small_cells(read: ReadRows, is_offered: Mask, min_count: int) -> list[SmallC
     if study.label.levels:
         has_rare_class = is_offered & have_rare_word(read.words[len(study.inputs)], is_offered, min_count)
         cells += _of_classes(read, is_counted, has_rare_class)
-        # Listing a rare class would add its rows to all other counts.
-        is_counted &= ~has_rare_class
+        # The other counts must be the same whether or not the schema lists a rare class.
+        is_counted |= has_rare_class
     if study.event and (events := int(read.rows.events[is_counted].sum())) < min_count:
         cells.append(_cell("few_events", study.event, count_of(events, "event")))
     parameters = 0 if study.event else 1

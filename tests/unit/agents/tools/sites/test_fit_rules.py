@@ -63,7 +63,7 @@ def with_diagnoses(codes: np.ndarray) -> Rows:
 
 
 def rows_apart(owner: GuardedOwner, *terms) -> np.ndarray:
-    """Return each row's leverage in the columns that the sums describe. With 1, some combination shows the row alone."""
+    """Return each row's leverage in the columns that the sums describe. With 1, a combination shows it alone."""
     model = model_of(owner, *terms)
     design = model.basis.design(owner.rows)
     if projection := owner._projection(model.basis):

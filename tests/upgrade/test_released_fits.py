@@ -1,0 +1,84 @@
+"""Sites and recordings of 9026a199, whose rules changed rare values in a linear model, work with today's coordinator."""
+
+from __future__ import annotations
+
+import asyncio
+import subprocess
+
+import pandas as pd
+import pytest
+
+import fedbus
+from fedbus.agents.core.schemas.events import UserJoined
+from tests.commands.conftest import Shell, command_environment
+from tests.commands.conftest import shell as shell
+from tests.commands.federation import Federation
+from tests.conftest import BuiltOnce
+from tests.fits import exposed_rows, odds_ratio
+from tests.upgrade.releases import Version, released
+from tests.upgrade.test_released_site import join
+
+pytestmark = [pytest.mark.upgrade, pytest.mark.timeout(400)]
+SITES = ("bern", "lyon", "oslo")
+TABLES = [
+    exposed_rows(counts, seed) for seed, counts in enumerate([(20, 30, 40, 90), (7, 2, 20, 60), (20, 20, 20, 60)])
+]
+RECORD = """
+import fedbus
+from pathlib import Path
+from fedbus.agents.tools.sites.common_schema import merged_schema
+from fedbus.agents.tools.sites.learner import SiteSetup
+from fedbus.agents.tools.sites.summaries import summary_of
+
+sites = {file.stem: file for file in Path().glob("*.csv")}
+Path("old.json").write_bytes(merged_schema({name: summary_of(SiteSetup(file)) for name, file in sites.items()}, "ill")[0])
+for model in ("linear", "additive"):
+    fedbus.simulate(sites=sites, like="old.json", model=model, masked=model == "linear", updates=True).record(f"{model}.jsonl")
+"""
+
+
+@pytest.fixture
+def old(built_once: BuiltOnce) -> Version:
+    return released("9026a199", built_once)
+
+
+def write_tables(shell: Shell) -> None:
+    for name, rows in zip(SITES, TABLES, strict=True):
+        rows.to_csv(shell.folder / f"{name}.csv", index=False)
+
+
+async def test_a_result_that_a_released_site_may_have_changed_says_so_first(shell: Shell, old: Version) -> None:
+    federation = await Federation.of(shell, *SITES)
+    write_tables(shell)
+    lyon, *_ = await asyncio.gather(join(federation, old, "lyon"), federation.join("bern"), federation.join("oslo"))
+    await shell.run("site", "schema", "--label", "ill")
+    await federation.start("odds", "--like", "schema.json", "--model", "linear")
+    watched = await shell.run("watch", "odds")
+    reported = await shell.run("report", "odds", "-o", "odds")
+    await lyon.says("odds/model")
+
+    assert reported.startswith("warning: The sites' rules may have changed the result: in exposed")
+    assert watched.index("Upgrade fedbus at lyon") < watched.index("odds ratio")
+    assert "Upgrade fedbus at lyon" in pd.read_csv(shell.folder / "odds/coefficients.csv").warning[0]
+    assert "Upgrade fedbus at lyon" in (shell.folder / "lyon/odds/model/README.md").read_text()
+
+    await shell.run("run", "start", "--name", "total", "--from", "odds", "--masked", "--share-min-count", "10")
+    await federation.until("total", UserJoined, user="lyon", problem="outdated")
+    await federation.start("curves", "--like", "schema.json", "--model", "additive")
+    assert (await federation.until("curves"))[-1].status == "completed"
+    await lyon.says("curves/model")
+
+
+def test_released_fits_replay_to_their_old_bits_and_their_schema_still_works(shell: Shell, old: Version) -> None:
+    write_tables(shell)
+    environment = command_environment() | old.environment
+    subprocess.run([old.python, "-c", RECORD], cwd=shell.folder, env=environment, check=True)
+    linear, additive = (fedbus.load_recording(shell.folder / f"{name}.jsonl") for name in ("linear", "additive"))
+
+    assert linear.replay().differences == additive.replay().differences == []
+    assert "rules may have changed the result" in linear.report().warnings[0]
+    sites = {name: shell.folder / f"{name}.csv" for name in SITES}
+    today = fedbus.simulate(sites=sites, like=shell.folder / "old.json", model="linear", approve_small_cells=True)
+    ratios = [run.table("coefficients").set_index("column").odds_ratio["exposed"] for run in (linear, today)]
+    assert ratios[0] < 0.9 * ratios[1]
+    assert ratios[1] == pytest.approx(odds_ratio(TABLES), rel=1e-5)
