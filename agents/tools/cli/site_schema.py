@@ -20,6 +20,7 @@ from fedbus.agents.tools.cli.async_commands import asynchronous
 from fedbus.agents.tools.cli.bus_commands import reached
 from fedbus.agents.tools.cli.token_options import for_researchers
 from fedbus.artifacts.options import FEW_PHOTOS_MODEL, TEXT_MODEL
+from fedbus.bus.errors import FedbusError
 from fedbus.bus.process.files import write_atomically
 from fedbus.bus.process.outputs import check_output
 from fedbus.bus.process.systems import shell_line
@@ -153,7 +154,15 @@ def _offers_in(files: Sequence[Path]) -> _Offers:
     from fedbus.agents.tools.sites.summaries import summary_of
 
     are_distinct = len({file.stem for file in files}) == len(files)
-    return _Offers({file.stem if are_distinct else str(file): summary_of(SiteSetup(file)) for file in files})
+    summaries = {}
+    for file in files:
+        site = file.stem if are_distinct else str(file)
+        try:
+            summaries[site] = summary_of(SiteSetup(file))
+        except FedbusError as error:
+            error.args = (f"{site}: {error.message}",)
+            raise
+    return _Offers(summaries)
 
 
 def _print(lines: Sequence[str]) -> None:

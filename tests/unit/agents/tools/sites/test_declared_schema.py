@@ -241,6 +241,12 @@ def test_a_schema_is_written_even_if_all_its_columns_must_be_declared() -> None:
         read_schema(SCHEMA)
 
 
+def test_an_unreadable_file_is_named_by_its_site() -> None:
+    Path("lyon.csv").write_text("")
+    result = CliRunner().invoke(app, ["site", "schema", "lyon.csv", "--label", "ill"])
+    assert result.exception.message.startswith("lyon: ")
+
+
 def test_frequent_nines_are_reported_with_the_edit_that_mends_them() -> None:
     schema = merged(rows(400, smokes=[0, 1] * 9 + [0, 9]))
     assert (
