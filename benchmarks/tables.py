@@ -17,7 +17,7 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 from statistics import mean, median
-from typing import Any
+from typing import Any, NamedTuple
 
 import numpy as np
 import torch
@@ -90,6 +90,14 @@ class Rows:
         return np.asarray(self.with_gaps * dataset.scaling.deviation + dataset.scaling.mean, np.float32)
 
 
+class Additive(NamedTuple):
+    """A fit's score on all held-out rows, the score that the run itself reports, and its rounds."""
+
+    score: float
+    reported: float
+    rounds: int
+
+
 def sklearn(module: str) -> Any:
     """Import a module of scikit-learn, on which fedbus does not depend."""
     return importlib.import_module(f"sklearn.{module}")
@@ -156,13 +164,19 @@ def federated(schema: Path, files: Mapping[str, Path], held_out: Rows, rounds: i
     return score(outputs[:, 0].numpy() * model.quantity.deviation + model.quantity.mean, held_out.labels)
 
 
-def additive(schema: Path, files: Mapping[str, Path], held_out: Rows) -> tuple[float, int]:
-    """Rehearse a fit. Return the score of its exported model, and its number of rounds."""
+def additive(schema: Path, files: Mapping[str, Path], held_out: Rows, **settings: Any) -> Additive:
+    """Rehearse a fit, and score its exported model."""
     dataset, _ = read_schema(schema)
-    fitted = Fitted.of(fedbus.simulate(sites=files, like=schema, model="additive", skip_alone=True))
+    run = fedbus.simulate(sites=files, like=schema, model="additive", skip_alone=True, **settings)
+    fitted = Fitted.of(run)
     session = InferenceSession(graph_of(fitted.model).SerializeToString())
     outputs = session.run(None, {INPUTS: held_out.in_own_units(dataset)})[0].astype(np.float64)
-    return score(outputs if dataset.quantity else softmax(outputs, axis=1), held_out.labels), fitted.rounds
+    final = run.report().final
+    return Additive(
+        score=score(outputs if dataset.quantity else softmax(outputs, axis=1), held_out.labels),
+        reported=(final.accuracy if dataset.quantity else final.auc) or 0.0,
+        rounds=fitted.rounds,
+    )
 
 
 def boosting(training: Rows, held_out: Rows, dataset: DatasetManifest) -> float:
@@ -210,10 +224,10 @@ def compare(folder: Path, label: str, rounds: int) -> dict[str, float]:
         pooled = Rows.joined(trainings)
         held_out = Rows.joined([part for parts in sites for part in parts[1:]])
         alone = scores_alone(trainings, held_out, dataset)
-        from_sums, round_trips = additive(schema, files, held_out)
+        from_sums = additive(schema, files, held_out)
         return {
-            "additive": from_sums,
-            "its rounds": round_trips,
+            "additive": from_sums.score,
+            "its rounds": from_sums.rounds,
             "suggested": federated(schema, files, held_out, rounds, is_plain=False),
             "plain perceptron": federated(schema, files, held_out, rounds, is_plain=True),
             "pooled linear": linear(pooled, held_out, dataset),

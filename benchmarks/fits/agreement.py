@@ -19,7 +19,7 @@ from benchmarks.fits.studies import largest_differences, linear_at_sites, pooled
 
 
 class Case(NamedTuple):
-    """A table and its model. ``inputs`` avoid the categories that a site would merge; none stands for all."""
+    """A table and its model. Without ``inputs``, the model has all other columns."""
 
     table: str
     kind: str
