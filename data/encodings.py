@@ -59,6 +59,19 @@ def decode(content: bytes, encoding: str | None = None) -> Decoded:
     return Decoded(text, decoded.note)
 
 
+def encoding_of(content: bytes) -> str:
+    """Return the name of the encoding in which `decode` reads a text."""
+    return _marked_encoding(content) or _utf_16(content) or ("utf-8" if _is_mostly_utf_8(content) else "cp1252")
+
+
+def _is_mostly_utf_8(content: bytes) -> bool:
+    """Return whether the characters beyond ASCII, if there are any, are mostly undamaged in UTF-8."""
+    with suppress(UnicodeDecodeError):
+        return content.isascii() or bool(content.decode("utf-8"))
+    repaired = content.decode("utf-8", "replace")
+    return len(re.findall(r"[^\x00-\x7f\ufffd]", repaired)) > repaired.count("\ufffd")
+
+
 def read_text(path: Path) -> str:
     """Return the text of a file that a person may have written or edited, as `decode` reads it.
 
@@ -90,12 +103,11 @@ def _marked_encoding(content: bytes) -> str | None:
 
 def _unicode_or_windows(content: bytes) -> Decoded:
     """Decode as UTF-8, also if a minority of the characters beyond ASCII are damaged, and otherwise as CP1252."""
-    try:
+    with suppress(UnicodeDecodeError):
         return Decoded(content.decode("utf-8"))
-    except UnicodeDecodeError:
+    if _is_mostly_utf_8(content):
         repaired = content.decode("utf-8", "replace")
-    damaged = repaired.count("\ufffd")
-    if len(re.findall(r"[^\x00-\x7f\ufffd]", repaired)) > damaged:
+        damaged = repaired.count("\ufffd")
         return Decoded(repaired, f"is UTF-8 with {damaged} damaged characters, which were replaced by '\ufffd'")
     text = content.decode("cp1252")
     if _CONTROL_CHARACTER.search(text, 0, _PEEK_BYTES):

@@ -67,6 +67,24 @@ class TableError(FedbusError):
     code = "table_unusable"
 
 
+class NoPlainTableError(TableError):
+    """A site with `--epsilon` needs a file with one value in each cell, and the data are something else.
+
+    Name a table, such as a CSV or an Excel file.
+    """
+
+    code = "no_plain_table"
+
+
+class OtherFormatError(TableError):
+    """A file no longer has the format that a site with `--epsilon` has fixed for it.
+
+    Save it as before, or delete `.budget/formats.json` in the site's folder to fix a new format.
+    """
+
+    code = "other_format"
+
+
 class TextError(FedbusError):
     """A text is not UTF-8 or shorter than one example, a tokenizer is not a `tokenizer.json`, or `--user-pattern`
     matches no line.

@@ -121,15 +121,24 @@ def find_codes_by_column(survey: Survey) -> Iterator[Finding]:
 
 def _far_codes_in(column: Column, declared: Sequence[float], usual: tuple[float, float]) -> list[float]:
     """Return the `far_codes` in all rows of a column. Its sample would miss a rare one."""
-    numbers = column.values[np.isfinite(column.values) & ~np.isin(column.values, declared)]
+    numbers = _in_all_rows(column)
+    numbers = numbers[np.isfinite(numbers) & ~np.isin(numbers, declared)]
     # Counting the values of a long column is slow, and its two ends rule out most columns.
     if not len(numbers) or not (may_be_code(float(numbers.max())) or may_be_code(float(numbers.min()))):
         return []
     return far_codes(*np.unique(numbers, return_counts=True), usual)
 
 
+def _in_all_rows(column: Column) -> Numbers:
+    """Return the numbers of a column in all rows of the site's tables. The examples of a long table are only some."""
+    if column.is_in_array:
+        return column.values
+    tables = {id(part.origin.contents): part.origin.contents for part in column.survey.parts if part.origin}
+    return np.concatenate([contents[column.name].numbers for contents in tables.values()], dtype=float)
+
+
 def _code_in_schema(entry: NumberColumn | QuantityLabel, column: Column, codes: Sequence[float]) -> Finding:
-    rows = int(np.count_nonzero(np.isin(column.values, codes)))
+    rows = int(np.count_nonzero(np.isin(_in_all_rows(column), codes)))
     texts = [*map(_text, codes)]
     evidence = f"{column.name} is {' or '.join(texts)} in {count_of(rows, 'row')}, far from its other values"
     is_label = isinstance(entry, QuantityLabel)

@@ -58,9 +58,7 @@ def read_arff(source: str, text: str) -> Table:
         raise incomplete_table_error(source, "rows below @data")
     # A small file of sparse rows can stand for a table that is too large for the memory.
     check_sparse_size(source, len(rows), len(attributes))
-    # A sparse row leaves out zeros, and the first value of nominal attributes.
-    defaults = [values[0] if values else "0" for _, values in attributes]
-    cells = np.tile(np.array(defaults, object), (len(rows), 1))
+    cells = np.tile(np.array(_defaults(attributes), object), (len(rows), 1))
     allowed = {index: {*values, ""} for index, (_, values) in enumerate(attributes) if values}
     for row, (number, line) in zip(cells, rows, strict=True):
         try:
@@ -78,6 +76,32 @@ def read_arff(source: str, text: str) -> Table:
         nominal=frozenset(name for name, values in attributes if values),
         commas=True,
     )
+
+
+def arff_rows(source: str, text: str) -> tuple[list[str], list[tuple[int, list[str] | None]]]:
+    """Return the names of the columns, and the number and cells of each row, or None for one that does not fit them.
+
+    Raises TableError only if the header is malformed, or the table too large.
+    """
+    lines = _lines(text)
+    attributes, _ = _read_header(source, lines)
+    defaults = _defaults(attributes)
+
+    def cells_of(line: str) -> list[str] | None:
+        try:
+            cells = _row(_WEIGHT.sub("", line), len(attributes))
+        except ValueError:
+            return None
+        return [cells.get(index, default) for index, default in enumerate(defaults)]
+
+    rows = list(lines)
+    check_sparse_size(source, len(rows), len(attributes))
+    return [name for name, _ in attributes], [(number, cells_of(line)) for number, line in rows]
+
+
+def _defaults(attributes: list[_Attribute]) -> list[str]:
+    """Return the cells that a sparse row leaves out: zeros, and the first value of nominal attributes."""
+    return [values[0] if values else "0" for _, values in attributes]
 
 
 def _check_nominal(cells: dict[int, str], allowed: dict[int, set[str]], attributes: list[_Attribute]) -> None:

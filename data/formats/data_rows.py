@@ -29,17 +29,17 @@ _LAST_ROWS = 3
 
 
 def tidy_table(source: str, columns: Sequence[NDArray[Any]], layout: TableLayout, *, commas: bool = False) -> Table:
-    """Return a table of the columns below a header, in which empty cells are "" or None.
+    """Return a table of the columns below a header, in which empty cells are "", None or NaN.
 
     `source` is the path of the file, for messages. `commas` is true if commas separate its cells.
 
     Raises TableError if no row is left.
     """
-    notes = [*layout.notes]
+    notes = [*layout.notes, *(f"warning: {doubt.message}; {doubt.hint}" for doubt in layout.doubts)]
     empty = np.arange(len(columns[0]))
-    for column in columns:
-        # Only rows that are empty so far need to be looked at in the next column.
-        empty = empty[np.array([_is_empty(cell) for cell in column[empty].tolist()], bool)]
+    # Only rows that are empty so far need to be looked at in the next column. Typed columns are the fastest.
+    for column in sorted(columns, key=lambda column: column.dtype == object):
+        empty = empty[_are_empty(column[empty])]
     kept = np.ones(len(columns[0]), bool)
     kept[empty] = False
     if repeated := _repeated_headers(columns, layout):
@@ -56,8 +56,15 @@ def tidy_table(source: str, columns: Sequence[NDArray[Any]], layout: TableLayout
         numbered=not layout.header,
         commas=commas,
         notes=tuple(notes),
+        doubts=layout.doubts,
     ).at(kept)
     return _without_totals(table)
+
+
+def _are_empty(cells: NDArray[Any]) -> NDArray[np.bool]:
+    if cells.dtype != object:
+        return np.asarray(np.isnan(cells))
+    return np.array([_is_empty(cell) for cell in cells.tolist()], bool)
 
 
 def _is_empty(cell: Any) -> bool:

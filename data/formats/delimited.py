@@ -1,7 +1,7 @@
 """Read tables from texts in which commas, semicolons, tabs, bars or blanks separate the cells.
 
-`dialects.py` finds the separator, and `layout.py` the header. pandas then parses the rows, because it is fast. Python's
-csv module reads them again only to check quotes, or to find the row of a mistake.
+`dialects.py` finds the separator, and `layout.py` the header. `delimited_cells.py` then parses the rows. Python's csv
+module reads them again only if a quote spans lines, or to find the row of a mistake.
 
 A `Dialect` is the separator, and whether quotes enclose cells. The separator `BLANKS` stands for any run of whitespace.
 `rows_in` returns a `csv.reader` for a dialect, and `LINE` matches one line with its line break. Callers first pass the
@@ -11,105 +11,133 @@ text through `without_comments`, which removes the comment lines above the table
 from __future__ import annotations
 
 import csv
-import io
 import re
-import warnings
 from collections.abc import Iterator
+from contextlib import suppress
 from dataclasses import replace
 from itertools import islice
-from typing import Any
 
-import numpy as np
-from numpy.typing import NDArray
-
-from fedbus.data.errors import TableError, incomplete_table_error
+from fedbus.data.errors import QuestionError, TableError, incomplete_table_error
 from fedbus.data.formats.data_rows import tidy_table
-from fedbus.data.formats.dialects import (
-    BLANKS,
-    LINE,
-    Dialect,
-    find_dialect,
-    first_rows,
-    rows_in,
+from fedbus.data.formats.delimited_cells import (
+    Body,
+    Columns,
+    NumberColumns,
+    UnevenRowsError,
+    has_plain_numbers,
+    parse_texts,
+    parse_typed,
 )
-from fedbus.data.formats.layout import find_layout
-from fedbus.data.tables.table import Table
+from fedbus.data.formats.dialects import LINE, Dialect, find_dialect, first_rows, rows_in
+from fedbus.data.formats.layout import TableLayout, find_layout
+from fedbus.data.tables.notation import Decimal, find_notation
+from fedbus.data.tables.table import Doubt, Table, distinct_cells
 from fedbus.data.wording import quoted
 
-_SEPARATOR_LINE = re.compile(r'"?sep=(.)"?[;,\t]*\n')
+SEPARATOR_LINE = re.compile(r'"?sep=(.)"?[;,\t]*\n')
 """First line that names the separator for Excel."""
 _JOINED_SEPARATORS = 6
 """Fewest separators in lines that count as joined rows. A short text can have one comma in each line by chance."""
+_UNEVEN_SHARE = 0.1
+"""Share of joined rows that may lack cells, or have too many."""
+_FIRST_ROWS = 2_000
+"""Rows that show which columns of a longer table have numbers."""
 
 
-def read_delimited(source: str, text: str) -> Table:
-    """Return the columns of the table in a text. All cells are strings.
+def read_delimited(source: str, text: str, *, typed: bool = False) -> Table:
+    """Return the columns of the table in a text.
+
+    Cells are strings. With `typed`, a long table's columns of plain numbers are float64, which settles `Table.decimal`.
 
     `source` is the path of the file, for messages. Raises TableError if the text has no rows, a row with more cells
     than the others, or a quote that is not closed.
     """
-    separator_line = _SEPARATOR_LINE.match(text)
+    separator_line = SEPARATOR_LINE.match(text)
     if separator_line:
         # Leave an empty line in its place, so that row numbers in messages still match the file.
         text = f"\n{text[separator_line.end() :]}"
     dialect = Dialect(separator_line[1]) if separator_line else find_dialect(text)
-    doubts: tuple[str, ...] = ()
+    table = (typed and _read_long_table(source, text, dialect)) or _read_any_table(source, text, dialect)
+    if separator_line:
+        return replace(table, notes=(f"row 1 names the separator {separator_line[1]!r}", *table.notes))
+    return table
+
+
+def _read_any_table(source: str, text: str, dialect: Dialect) -> Table:
+    doubts: tuple[Doubt, ...] = ()
     if '"' in text:
         dialect, doubts = _check_quotes(source, text, dialect)
     layout = find_layout(first_rows(text, dialect))
     if layout is None:
         raise incomplete_table_error(source)
-    layout = replace(layout, notes=(*layout.notes, *doubts))
-    if separator_line:
-        layout = replace(layout, notes=(f"row 1 names the separator {separator_line[1]!r}", *layout.notes))
-    # `layout.first` is the index of the first row with data, below any titles and the header.
-    body = _after_rows(text, dialect, layout.first)
-    width = len(layout.names)
-    columns = _parse(body, dialect, width)
-    if columns is None:
-        # Some rows have surplus cells. These are harmless if they are empty.
-        widest = _check_widths(source, text, dialect, width)
-        columns = _parse(body, dialect, widest)
-    if columns is None:
+    layout = replace(layout, doubts=(*layout.doubts, *doubts))
+    body = _body(text, dialect, layout)
+    try:
+        columns = _parse_evenly(source, body)
+    except UnevenRowsError:
         # pandas and the csv module divide the rows differently if a quote is stray.
-        raise TableError(f"{source} has quotes that make its rows unclear", hint='delete each stray quote (")')
-    return tidy_table(source, columns[:width], layout, commas=dialect.separator == ",")
+        hint = 'delete each stray quote (")'
+        raise TableError(f"{source} has quotes that make its rows unclear", hint=hint) from None
+    return tidy_table(source, columns, layout, commas=dialect.separator == ",")
 
 
-def _parse(text: str, dialect: Dialect, width: int) -> list[NDArray[Any]] | None:
-    """Return the first `width` columns of a text without a header, or None if a row has more cells."""
-    import pandas
-
-    with warnings.catch_warnings():
-        # pandas drops surplus cells with no more than a warning.
-        warnings.simplefilter("error", pandas.errors.ParserWarning)
-        try:
-            frame = pandas.read_csv(
-                io.BytesIO(text.encode("utf-8", "surrogatepass")),
-                sep=r"\s+" if dialect.separator == BLANKS else dialect.separator,
-                quoting=dialect.quoting,
-                header=None,
-                names=range(width),
-                index_col=False,
-                dtype=str,
-                na_filter=False,
-                skip_blank_lines=False,
-            )
-        except pandas.errors.EmptyDataError:
-            return [np.empty(0, object)] * width
-        except (pandas.errors.ParserError, pandas.errors.ParserWarning):
-            return None
-    return [frame[column].to_numpy(object) for column in range(width)]
+def _parse_evenly(source: str, body: Body) -> Columns:
+    with suppress(UnevenRowsError):
+        return parse_texts(body)
+    # Some rows have surplus cells. These are harmless if they are empty.
+    widest = _check_widths(source, body.text, body.dialect, body.width)
+    return parse_texts(body._replace(width=widest))[: body.width]
 
 
-def _check_quotes(source: str, text: str, dialect: Dialect) -> tuple[Dialect, tuple[str, ...]]:
-    """Return the dialect, and a warning on the first pair of quotes that seems to join rows.
+def _read_long_table(source: str, text: str, dialect: Dialect) -> Table | None:
+    """Return a table with typed numbers, or None if it is short or irregular, or if its decimal sign is in doubt."""
+    lines = text.count("\n") + (not text.endswith("\n"))
+    layout = find_layout(first_rows(text, dialect)) if lines > _FIRST_ROWS else None
+    if layout is None:
+        return None
+    body = _body(text, dialect, layout)
+    commas = dialect.separator == ","
+    try:
+        first = Table(source, dict(zip(layout.names, parse_texts(body, _FIRST_ROWS), strict=True)), commas=commas)
+        decimal = _decimal_of(first)
+        are_numbers = [has_plain_numbers(distinct_cells(cells), decimal) for cells in first.columns.values()]
+        indices = tuple(index for index, is_number in enumerate(are_numbers) if is_number)
+        columns = parse_typed(body, NumberColumns(indices, decimal))
+        if layout.first + len(columns[0]) != lines:
+            # Some quotes span lines.
+            checked, doubts = _check_quotes(source, text, dialect)
+            if checked != dialect:
+                return None
+            layout = replace(layout, doubts=(*layout.doubts, *doubts))
+        table = tidy_table(source, columns, layout, commas=commas)
+        return _with_decimal(table, first, decimal)
+    except (UnevenRowsError, QuestionError):
+        return None
+
+
+def _with_decimal(table: Table, first: Table, decimal: Decimal) -> Table | None:
+    """Return the table with the decimal sign of its `first` rows, or None if later text shows another one."""
+    typed = {name: first.columns[name] for name, cells in table.columns.items() if cells.dtype != object}
+    as_texts = table.with_columns({**table.columns, **typed})
+    if _decimal_of(as_texts) != decimal:
+        return None
+    # This keeps the distinct cells that were just found.
+    return replace(as_texts.with_columns(table.columns), decimal=decimal)
+
+
+def _decimal_of(table: Table) -> Decimal:
+    return find_notation(table, table.columns, day_first=False).decimal
+
+
+def _check_quotes(source: str, text: str, dialect: Dialect) -> tuple[Dialect, tuple[Doubt, ...]]:
+    """Return the dialect, and a doubt about the first pair of quotes that seems to join rows.
 
     A quote that is not closed would join all rows up to the next quote, and raises TableError. Tab-separated files
     often use quotes as ordinary characters, so they get a dialect without quoting instead.
     """
     reader = rows_in(text, dialect, strict=True)
-    doubts: tuple[str, ...] = ()
+    doubts: tuple[Doubt, ...] = ()
+    width = 0
     row_number = 0
     while True:
         row_number += 1
@@ -123,11 +151,11 @@ def _check_quotes(source: str, text: str, dialect: Dialect) -> tuple[Dialect, tu
             if reader.line_num == first_line and "unexpected end" not in str(error):
                 continue
             break
-        if reader.line_num > first_line and not doubts and _joins_rows(row, dialect.separator):
-            doubts = (
-                f"warning: lines {first_line} to {reader.line_num} look like rows, but two quotes join them into "
-                'one; if they are rows, delete the quote (") in the first and in the last line',
-            )
+        if reader.line_num == first_line:
+            width = len(row) or width
+        elif not doubts and _joins_rows(row, dialect.separator, width or len(row)):
+            message = f"lines {first_line} to {reader.line_num} look like rows, but two quotes join them into one"
+            doubts = (Doubt(message, 'if they are rows, delete the quote (") in the first and in the last line'),)
 
     # A quote is not closed.
     if dialect.separator == "\t":
@@ -138,10 +166,18 @@ def _check_quotes(source: str, text: str, dialect: Dialect) -> tuple[Dialect, tu
     )
 
 
-def _joins_rows(row: list[str], separator: str) -> bool:
-    """Return whether each line of a row has as many separators as a whole row."""
+def _joins_rows(row: list[str], separator: str, width: int) -> bool:
+    """Return whether the lines of a row have as many separators as whole rows of `width` cells."""
     counts = [line.count(separator) for line in separator.join(row).split("\n") if line]
-    return sum(counts) >= _JOINED_SEPARATORS and {*counts} == {len(row) - 1}
+    if len(counts) < 2 or len(counts) * (width - 1) < _JOINED_SEPARATORS:
+        return False
+    if width <= 2:
+        # Most lines of a poem have one comma too.
+        return {*counts} == {width - 1}
+    # The first and the last line may have further separators, in the text beside the quote.
+    first, *inner, last = counts
+    uneven = sum(count != width - 1 for count in inner)
+    return min(first, last) >= width - 1 and width - 1 in counts and uneven <= _UNEVEN_SHARE * len(inner)
 
 
 def _check_widths(source: str, text: str, dialect: Dialect, width: int) -> int:
@@ -157,8 +193,8 @@ def _check_widths(source: str, text: str, dialect: Dialect, width: int) -> int:
     return widest
 
 
-def _after_rows(text: str, dialect: Dialect, count: int) -> str:
-    """Return the text after its first `count` rows. A row may have several lines."""
+def _body(text: str, dialect: Dialect, layout: TableLayout) -> Body:
+    """Return the rows below any titles and the header. Each of those may have several lines."""
     position = 0
 
     def lines() -> Iterator[str]:
@@ -168,6 +204,6 @@ def _after_rows(text: str, dialect: Dialect, count: int) -> str:
             yield line[0]
 
     # The reader takes only the lines that it needs, so `position` ends up behind the last of these rows.
-    for _ in islice(csv.reader(lines(), delimiter=dialect.separator, quoting=dialect.quoting), count):
+    for _ in islice(csv.reader(lines(), delimiter=dialect.separator, quoting=dialect.quoting), layout.first):
         pass
-    return text[position:]
+    return Body(text, position, dialect, len(layout.names))

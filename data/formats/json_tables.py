@@ -103,7 +103,7 @@ def _rows(source: str, rows: Sequence[Any]) -> Table:
     cells_by_column = zip(*rows[layout.first :], strict=True)
     columns = {name: list(cells) for name, cells in zip(layout.names, cells_by_column, strict=True)}
     table = _table(source, columns, range(layout.first + 1, len(rows) + 1))
-    return replace(table, nameless=layout.nameless, notes=layout.notes)
+    return replace(table, nameless=layout.nameless, notes=layout.notes, doubts=layout.doubts)
 
 
 def _fields(source: str, fields: Mapping[str, Any]) -> Table:

@@ -21,7 +21,7 @@ from numpy.typing import NDArray
 from fedbus.data.tables.marks import is_gap, is_index, is_value
 from fedbus.data.tables.notation import has_unit, is_date, numbers_in
 from fedbus.data.tables.spellings import plain
-from fedbus.data.tables.table import as_text
+from fedbus.data.tables.table import Doubt, as_text
 from fedbus.data.wording import quoted
 
 _MONOTONIC_STEPS = 9
@@ -42,6 +42,7 @@ class TableLayout:
         nameless: those of `names` that are invented, because the header lacks them.
         header: the cells of the header. Such a row recurs where files were joined.
         notes: sentences on skipped rows and on guesses.
+        doubts: the guesses that would ruin the table if they were wrong.
     """
 
     first: int
@@ -49,6 +50,7 @@ class TableLayout:
     nameless: frozenset[str] = frozenset()
     header: tuple[str, ...] = ()
     notes: tuple[str, ...] = ()
+    doubts: tuple[Doubt, ...] = ()
 
 
 def find_layout(rows: Sequence[Sequence[str]]) -> TableLayout | None:
@@ -62,10 +64,14 @@ def find_layout(rows: Sequence[Sequence[str]]) -> TableLayout | None:
     if not filled_rows:
         return None
     notes = []
+    doubts = []
     while _is_title([cells[index] for index in filled_rows]):
         index = filled_rows.pop(0)
         title = " ".join(filter(None, cells[index]))
         notes.append(f"row {index + 1} is a title and was skipped: {quoted(title)}")
+        if len(cells[index]) > 1 and sum(map(bool, cells[index])) >= len(cells[filled_rows[0]]):
+            message = f"the header may be row {index + 1} or row {filled_rows[0] + 1}"
+            doubts.append(Doubt(message, "delete the row that is no header, or move it to the end if it has data"))
     header = cells[filled_rows[0]]
     below = [cells[index] for index in filled_rows[1:]]
     widths = Counter(map(len, below or [header]))
@@ -89,7 +95,7 @@ def find_layout(rows: Sequence[Sequence[str]]) -> TableLayout | None:
     repeated = [name for name in names if name not in expected_names]
     if repeated:
         notes.append(f"several columns have the same name, so they were numbered: {quoted(repeated[0])}")
-    return TableLayout(first, names, nameless, tuple(header), tuple(notes))
+    return TableLayout(first, names, nameless, tuple(header), tuple(notes), tuple(doubts))
 
 
 def layout_of_cells(rows: Sequence[Sequence[Any]]) -> TableLayout | None:
@@ -111,9 +117,11 @@ def _is_title(rows: Sequence[Sequence[str]]) -> bool:
         # The name of the first column may be missing, but a title begins there.
         # So a short row is still a header if its first cell is the only empty one.
         return bool(first[0]) or count < len(first) - 1
-    # A wide title, such as one with a date, is followed by a complete header of words, and then by values.
+    # A wide title, such as one with a date, is followed by a complete header of words, and then by values. A complete
+    # row with a number such as 2023 is the header itself.
+    is_complete = count >= len(second)
     return (
-        any(map(is_value, first))
+        any(map(is_date if is_complete else is_value, first))
         and all(second)
         and not any(map(is_value, second))
         and any(_has_values(rows[2:], column) for column in range(len(second)))
@@ -215,7 +223,7 @@ def _has_values(rows: Sequence[Sequence[str]], column: int) -> bool:
 
 def _names(header: Sequence[str], below: Sequence[Sequence[str]], width: int) -> tuple[tuple[str, ...], frozenset[str]]:
     """Return a unique name for each column, and which names are invented."""
-    names = [_plain_name(name) for name in header]
+    names = [*header]
     if len(names) == width - 1 and _has_row_names(below, width):
         # R writes the names of the rows into a first column without a header.
         names.insert(0, "")
@@ -223,8 +231,13 @@ def _names(header: Sequence[str], below: Sequence[Sequence[str]], width: int) ->
         # Surplus cells that are all empty come from separators at the end of each row, and become nameless columns.
         # Surplus cells with content are mistakes, which the reader reports.
         names += [""] * (width - len(names))
+    return unique_names(names)
+
+
+def unique_names(header: Sequence[str]) -> tuple[tuple[str, ...], frozenset[str]]:
+    """Return a unique name for each cell of a header, and which names are invented."""
     is_invented: dict[str, bool] = {}
-    for number, name in enumerate(names, 1):
+    for number, name in enumerate(map(_plain_name, header), 1):
         stem = name or f"column {number}"
         unique = stem
         copy = 1

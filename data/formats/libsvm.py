@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from itertools import islice
 
 import numpy as np
 
@@ -19,7 +20,8 @@ _PEEKED_LINES = 20
 
 def is_libsvm(text: str) -> bool:
     """Return whether a text begins with rows such as `+1 3:0.5 7:1`."""
-    lines = [line for line in text.lstrip().split("\n", _PEEKED_LINES)[:_PEEKED_LINES] if line.strip()]
+    filled_lines = (line[0] for line in re.finditer(r"\S.*", text))
+    lines = list(islice(filled_lines, _PEEKED_LINES))
     rows = list(filter(None, map(_ROW.fullmatch, lines)))
     # Demand a row with several pairs, because a single one, such as 12:30, may be a time of day.
     has_several_pairs = any(row["pairs"].count(":") > 1 for row in rows)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import math
 import re
+from typing import Any
 
 import numpy as np
 from numpy.typing import NDArray
@@ -14,6 +15,7 @@ _NUMBER = r"[-+]?\d[\d.eE+-]*"
 _LIST = re.compile(rf"\[?\s*{_NUMBER}(?:[\s,;]+{_NUMBER}){{7,}}\s*\]?")
 """At least eight numbers. Fewer may be a phone number, or one number with blanks between thousands."""
 _SIGNS = str.maketrans("[],;", "    ")
+_PEEKED_ROWS = 50
 _MIN_SIDE = 8
 """Smallest width of an image in pixels. Other lists may have a square number of values by chance."""
 
@@ -21,17 +23,14 @@ _MIN_SIDE = 8
 def unpack_lists(table: Table) -> Table:
     """Return a table in which columns of lists are arrays [n, numbers], or images uint8 [n, side, side].
 
-    A list is an image if its length is a square, and it has only whole numbers from 0 to 255. Rows with an empty or
-    unreadable list are skipped. Lists of unequal length stay text. The table's notes report all this to the user.
+    A list is an image if its length is a square, and it has only whole numbers from 0 to 255. Rows without an image
+    are skipped, and other rows without a list get gaps. A column stays text if most rows have no list, or if the lists
+    have unequal lengths. The table's notes report all this to the user.
     """
     for name in list(table.columns):
-        # An earlier column of lists may have removed rows from the table.
+        # An earlier column of images may have removed rows from the table.
         column = table.columns[name]
-        if column.dtype != object:
-            continue
-        # Only the first filled cell decides whether a column of text is parsed as lists.
-        first = next(filter(None, column.tolist()), None)
-        if not isinstance(first, str) or not _LIST.fullmatch(first.strip()):
+        if column.dtype != object or not _has_lists(column):
             continue
         lists = [_numbers(cell) for cell in column.tolist()]
         filled = np.array([len(numbers) > 0 for numbers in lists])
@@ -39,14 +38,26 @@ def unpack_lists(table: Table) -> Table:
         if len(lengths) > 1:
             note = f"{name} has lists of {min(lengths)} to {max(lengths)} numbers; a model needs equal lengths"
             table = table.noting(note)
+        if len(lengths) != 1:
             continue
-        if not filled.all():
-            table = table.noting(f"skipped {np.count_nonzero(~filled)} rows with an empty list in {name}").at(filled)
         array = _as_image(np.stack([numbers for numbers in lists if len(numbers)]))
         if array.ndim == 3:
+            if not filled.all():
+                skipped = np.count_nonzero(~filled)
+                table = table.noting(f"skipped {skipped} rows with an empty list in {name}").at(filled)
             table = table.noting(f"{name} has images of {array.shape[1]} x {array.shape[2]} pixels")
+        elif not filled.all():
+            gaps = np.full(array.shape[1], np.nan, np.float32)
+            array = np.stack([numbers if len(numbers) else gaps for numbers in lists])
         table = table.with_columns({**table.columns, name: array})
     return table
+
+
+def _has_lists(column: NDArray[Any]) -> bool:
+    """Return whether most rows have a list, judged by some from all over the column."""
+    cells = column[:: len(column) // _PEEKED_ROWS + 1].tolist()
+    lists = [cell for cell in cells if isinstance(cell, str) and _LIST.fullmatch(cell.strip())]
+    return 2 * len(lists) > len(cells)
 
 
 def _numbers(cell: object) -> NDArray[np.float32]:

@@ -29,6 +29,7 @@ from fedbus.data.tables.column_arrays import as_column
 from fedbus.data.tables.table import Table
 
 _FileFormat = Literal["arrays", "parquet", "spreadsheet", "text"]
+_TextFormat = Literal["json", "arff", "fasttext", "libsvm", "labelled", "delimited"]
 _JSON_ENDINGS = (".json", ".jsonl", ".ndjson")
 _TEXT_ENDINGS = (".csv", ".tsv", ".tab", ".arff", *_JSON_ENDINGS)
 """Endings of text files that always are tables."""
@@ -56,24 +57,25 @@ def has_table(path: Path) -> bool:
         # Reading a pipe could block forever.
         return False
     try:
-        return _detect_format(path) != "text" or verdict_on(path) == "table"
+        return detect_format(path) != "text" or verdict_on(path) == "table"
     except (TableError, OSError):
         return False
 
 
-def read_table(path: Path, *, encoding: str | None = None, sheet: str | None = None) -> Table:
+def read_table(path: Path, *, encoding: str | None = None, sheet: str | None = None, typed: bool = False) -> Table:
     """Read the table of a file. The content decides on the format, because some programs choose a wrong ending.
 
     Args:
         path: the file.
         encoding: encoding of a text file. By default, it is found out.
         sheet: name of the sheet of a spreadsheet. By default, the longest one is read.
+        typed: whether the plain numbers of a long CSV file are parsed at once, with the decimal sign that it shows.
 
     Raises TableError if the file cannot be read or has no table, and SourceMissingError if that needs a package that is
     not installed.
     """
     try:
-        format_ = _detect_format(path)
+        format_ = detect_format(path)
     except OSError as error:
         raise TableError(f"cannot read {path}: {error.strerror}") from error
     match format_:
@@ -83,10 +85,10 @@ def read_table(path: Path, *, encoding: str | None = None, sheet: str | None = N
             return unpack_lists(read_parquet(path))
         case "spreadsheet":
             return unpack_lists(read_spreadsheet(path, sheet=sheet))
-    return unpack_lists(_read_text_table(path, encoding=encoding))
+    return unpack_lists(_read_text_table(path, encoding, typed=typed))
 
 
-def _detect_format(path: Path) -> _FileFormat:
+def detect_format(path: Path) -> _FileFormat:
     """Return the format of a file by its first bytes. Raise TableError for an archive without a table."""
     start = read_beginning(path)
     if start.startswith(b"PAR1"):
@@ -128,8 +130,8 @@ def verdict_on(path: Path) -> Verdict:
     return "text" if is_chat(text) else judge(text)
 
 
-def _read_text_table(path: Path, *, encoding: str | None = None) -> Table:
-    """Read the table of a text file. Raise TableError if the file cannot be read, is too large or has no table."""
+def read_content(path: Path) -> bytes:
+    """Return the unpacked bytes of a text file. Raise TableError if it cannot be read, or is too large."""
     try:
         content = read_unpacked(path, MAX_BYTES + 1) if path.stat().st_size <= MAX_BYTES else None
     except READ_ERRORS as error:
@@ -138,33 +140,54 @@ def _read_text_table(path: Path, *, encoding: str | None = None) -> Table:
         raise TableError(
             f"{path} has more than {MAX_BYTES >> 30} GiB", hint="save it as Parquet, or as several files in a folder"
         )
+    return content
+
+
+def _read_text_table(path: Path, encoding: str | None, *, typed: bool) -> Table:
+    """Read the table of a text file. Raise TableError if the file cannot be read, is too large or has no table."""
     with reading(path, TableError, UnicodeError, LookupError, hint="name its encoding, such as --encoding cp1250"):
-        text, note = decode(content, encoding)
-    table = _table_of_text(path, text)
+        text, note = decode(read_content(path), encoding)
+    table = _table_of_text(path, text, typed=typed)
     return table.noting(f"{path.name} {note}") if note else table
 
 
-def _table_of_text(path: Path, text: str) -> Table:
-    """Parse the decoded text of a file. Formats with a clear mark are tried first, and delimited cells last."""
-    source = str(path)
-    name = unpacked_name(path)
-    has_table_ending = name.suffix.lower() in _TEXT_ENDINGS
+def text_format(path: Path, text: str) -> _TextFormat:
+    """Return the format of a file's text. Those with a clear mark are tried first. Raise TableError for a web page."""
+    ending = unpacked_name(path).suffix.lower()
+    has_table_ending = ending in _TEXT_ENDINGS
     if _HTML_START.match(text) and (has_table_ending or "</" in text):
         raise TableError(f"{path} is a web page", hint="open it in a spreadsheet program, and save it as .xlsx or .csv")
-    if name.suffix.lower() in _JSON_ENDINGS or _RECORDS.match(text):
-        return read_json(source, text)
+    if ending in _JSON_ENDINGS or _RECORDS.match(text):
+        return "json"
     if is_arff(text):
-        return read_arff(source, text)
+        return "arff"
     if _FASTTEXT.match(text):
-        return _read_labelled(source, text, _FASTTEXT)
-    text, notes = without_comments(text)
+        return "fasttext"
+    text, _ = without_comments(text)
     if is_libsvm(text):
+        return "libsvm"
+    return "labelled" if not has_table_ending and begins_with_labels(text) else "delimited"
+
+
+def _table_of_text(path: Path, text: str, *, typed: bool) -> Table:
+    """Parse the decoded text of a file."""
+    source = str(path)
+    format_ = text_format(path, text)
+    match format_:
+        case "json":
+            return read_json(source, text)
+        case "arff":
+            return read_arff(source, text)
+        case "fasttext":
+            return _read_labelled(source, text, _FASTTEXT)
+    text, notes = without_comments(text)
+    if format_ == "libsvm":
         table = read_libsvm(source, text)
-    elif not has_table_ending and begins_with_labels(text):
+    elif format_ == "labelled":
         table = _read_labelled(source, text, LABELLED_LINE)
     else:
         # A table without a header may have its column names in a file NAME.names beside it.
-        table = with_names(read_delimited(source, text), name)
+        table = with_names(read_delimited(source, text, typed=typed), unpacked_name(path))
     return table.noting(*notes)
 
 

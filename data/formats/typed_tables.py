@@ -37,7 +37,7 @@ from fedbus.data.wording import some_of
 _STATE = "state.json"
 _FEATURES = "dataset_info.json"
 _SPLITS = "dataset_dict.json"
-_MEMORY_PER_BYTE = 2_000
+MEMORY_PER_BYTE = 2_000
 """Most bytes of memory for a byte of a file. Parquet stores a word in a few bits, and Python in about 60 bytes."""
 
 
@@ -53,13 +53,14 @@ def read_spreadsheet(path: Path, *, sheet: str | None = None) -> Table:
 def _read_with_child(read: Callable[[Path], Table], path: Path, package: str, *, hint: str) -> Table:
     """Return the table that a child process reads with a package. Raise TableError if that fails."""
     with reading(path, TableError, OSError, hint=hint):
-        table = read_in_child(read, path, growth=_MEMORY_PER_BYTE, packages=[package])
+        table = read_in_child(read, path, growth=MEMORY_PER_BYTE, packages=[package])
         for name, column in table.columns.items():
             check_shape(path, name, column.shape)
     return table
 
 
-def _load_spreadsheet(path: Path, sheet: str | None) -> Table:
+def load_sheets(path: Path, sheet: str | None) -> dict[str, list[list[Any]]]:
+    """Return the rows of one sheet, or of each visible one. Call it in a child process."""
     import python_calamine
 
     # The format is found in the content, because some files have the ending of another one.
@@ -77,7 +78,11 @@ def _load_spreadsheet(path: Path, sheet: str | None) -> Table:
         candidates = visible or book.sheet_names
         names = candidates if sheet is None else [sheet]
         # Keep empty rows at the top of a sheet, so that row numbers in messages are those of the spreadsheet.
-        sheets = {name: book.get_sheet_by_name(name).to_python(skip_empty_area=False) for name in names}
+        return {name: book.get_sheet_by_name(name).to_python(skip_empty_area=False) for name in names}
+
+
+def _load_spreadsheet(path: Path, sheet: str | None) -> Table:
+    sheets = load_sheets(path, sheet)
     chosen = max(sheets, key=lambda name: len(sheets[name]))
     table = _sheet_table(str(path), sheets[chosen])
     if len([rows for rows in sheets.values() if rows]) > 1:
@@ -112,14 +117,20 @@ def _load_parquet(path: Path) -> Table:
     import polars
 
     frame = polars.read_parquet(path)
-    metadata = polars.read_parquet_metadata(path)
-    features = json.loads(metadata.get("huggingface", "{}")).get("info", {}).get("features", {})
     return Table(
         str(path),
         {column.name: _parquet_column(column) for column in frame},
-        classes=_class_names(features),
+        classes=parquet_classes(path),
         nameless=frozenset(filter(is_index, frame.columns)),
     )
+
+
+def parquet_classes(path: Path) -> dict[str, tuple[str, ...]]:
+    """Return the class names that the library `datasets` has stored in a file. Call it in a child process."""
+    import polars
+
+    metadata = polars.read_parquet_metadata(path)
+    return _class_names(json.loads(metadata.get("huggingface", "{}")).get("info", {}).get("features", {}))
 
 
 def _class_names(features: Mapping[str, Any]) -> dict[str, tuple[str, ...]]:

@@ -103,6 +103,11 @@ def join_tables(source: str, tables: Mapping[str, Table], options: SourceOptions
         # Commas between the cells are evidence against decimal commas.
         commas=all(table.commas for table in tables.values()),
         notes=tuple(notes),
+        doubts=tuple(
+            doubt._replace(message=f"{name}: {doubt.message}")
+            for name, table in tables.items()
+            for doubt in table.doubts
+        ),
     )
 
 

@@ -244,7 +244,7 @@ def _peek(column: NDArray[Any]) -> list[str]:
     # The kinds are objects, strings and integers. An integer can be a file's name without its ending.
     if column.ndim != 1 or column.dtype.kind not in "OUiu":
         return []
-    present = (cell for cell in column.tolist() if cell is not None)
+    present = (cell for cell in map(column.item, range(len(column))) if cell is not None)
     cells = list(islice((cell for cell in present if cell != ""), _PEEKED_CELLS))
     if not all(isinstance(cell, str | int) for cell in cells):
         return []

@@ -35,6 +35,8 @@ _MOSTLY_DISTINCT = 0.9
 _MANY_NEIGHBOURS = 20
 """Pairs of neighbouring values, such as 7 and 8, that show a counter. Measurements with this many pairs would have
 about ten repeated values. Only one such column in 20,000 would have none, and be mistaken for a counter."""
+_SURE_SHARE = 0.75
+"""Share of neighbours that makes a short column an id. One in 500 columns of 20 ages has half, and no repeat."""
 _BOUND = re.compile(r"(?:[<>]=?|[≤≥])\s*[-+]?[.,]?\d.*")
 _FEWEST_MEASUREMENTS = 5
 """Fewest distinct numbers of a measurement. With fewer, as in 1, 2, 3 and `>3`, the column has categories."""
@@ -92,7 +94,7 @@ def has_ids(name: str, content: Content) -> bool:
         return not is_free_text(name, content)
     if is_id(name, content) or may_be_id(name, content) or is_row_number(content):
         return True
-    return content.filled >= MANY_ROWS and is_counter(name, whole_numbers(content))
+    return content.filled >= MANY_ROWS and is_counter(name, whole_numbers(content), _SURE_SHARE)
 
 
 def whole_numbers(content: Content) -> NDArray[np.float64]:
@@ -110,7 +112,7 @@ def whole_numbers(content: Content) -> NDArray[np.float64]:
     return content.cells.spread(np.array(numbers))
 
 
-def is_counter(name: str, numbers: NDArray[np.float64]) -> bool:
+def is_counter(name: str, numbers: NDArray[np.float64], share: float = 0.5) -> bool:
     """Return whether whole numbers were given out one after the other, even if many of their rows are elsewhere.
 
     Measurements that lie close together also repeat: there is about one repeat for two pairs of neighbouring values.
@@ -125,9 +127,9 @@ def is_counter(name: str, numbers: NDArray[np.float64]) -> bool:
         return False
     if _COUNTER_NAME.fullmatch(name):
         return bool(repeats <= (1 - _MOSTLY_DISTINCT) * len(steps))
-    # Neighbours are values that differ by the smallest step. In a short column, it is enough if most steps are such.
+    # Neighbours are values that differ by the smallest step. In a short column, this `share` of the steps is enough.
     neighbours = np.count_nonzero(steps == steps[steps > 0].min())
-    is_dense = neighbours >= _MANY_NEIGHBOURS or neighbours > max(2, len(steps) / 2)
+    is_dense = neighbours >= _MANY_NEIGHBOURS or neighbours > max(2, share * len(steps))
     # A counter may have one repeat for every `_MANY_NEIGHBOURS` pairs, a tenth of what measurements would have.
     return bool(is_dense and repeats <= neighbours / _MANY_NEIGHBOURS)
 

@@ -27,7 +27,7 @@ from fedbus.data.images.image_sources import ImageSource
 from fedbus.data.sites.column_kinds import is_counter, is_id_column, whole_numbers
 from fedbus.data.tables.content import Contents
 from fedbus.data.tables.marks import NO, NONE, YES
-from fedbus.data.tables.notation import Notation, days_in, is_date, numbers_in, without_unit
+from fedbus.data.tables.notation import Notation, any_days_in, days_of, is_date, numbers_in, without_unit
 from fedbus.data.tables.spellings import category_key, folded
 from fedbus.data.tables.table import Cells, as_text
 
@@ -76,7 +76,7 @@ def key_columns(contents: Contents) -> list[str]:
     names = [name for name in contents if not is_id_column(name, contents)]
     # A running number is an id too, whatever its name. Look for it among the distinct rows only, because duplicated
     # rows repeat their number, and the column would then no longer look like a counter.
-    _, distinct_rows = np.unique(row_keys(contents, [*contents]), return_index=True)
+    distinct_rows = _distinct_rows(contents, names)
 
     def counts_rows(name: str) -> bool:
         numbers = whole_numbers(contents[name])
@@ -86,19 +86,40 @@ def key_columns(contents: Contents) -> list[str]:
     return names or [*contents]
 
 
+def _distinct_rows(contents: Contents, without_ids: Sequence[str]) -> NDArray[np.intp] | slice:
+    """Choose one of each group of equal rows."""
+    # Ids are slow to hash, and the other columns often tell all rows apart.
+    keys = np.sort(row_keys(contents, without_ids))
+    if (keys[1:] != keys[:-1]).all():
+        return slice(None)
+    _, distinct_rows = np.unique(row_keys(contents, [*contents]), return_index=True)
+    return distinct_rows
+
+
 def row_keys(contents: Contents, names: Iterable[str]) -> Keys:
     """Return the keys of a table's rows from some of its columns, whatever their order and their notation are."""
     table = contents.table
     keys = np.zeros(len(table), np.uint64)
     for name in names:
-        cell_keys = _cell_keys(table.cells(name), contents.notation).reshape(len(table), -1)
-        # A cell can be an array. The salt ties each value to its column and position, so the order of the sum is free.
-        for position, column in enumerate(cell_keys.T):
-            salt = text_keys([f"{name}[{position}]"])
-            # Gaps and zeros add nothing, because sparse formats do not write them.
-            keys += np.where(column == 0, column, _mixed(column ^ salt))
+        cells = table.cells(name)
+        if isinstance(cells, Cells):
+            cells = without_unit(cells.without(NONE))
+            # The code of gaps is -1, which chooses the last element.
+            keys += np.append(_salted(_text_cell_keys(cells, contents.notation), name), np.uint64(0))[cells.codes]
+            continue
+        # A cell can be an array.
+        for position, column in enumerate(_typed_cell_keys(cells).reshape(len(table), -1).T):
+            keys += _salted(column, name, position)
     # `_mixed` maps 0 to 0. Adding 1 gives a row of zeros a key that looks as random as the others.
     return _mixed(keys + np.uint64(1))
+
+
+def _salted(keys: Keys, name: str, position: int = 0) -> Keys:
+    """Tie the keys of cells to their column and position, so that the order of their sum is free."""
+    salted = _mixed(keys ^ text_keys([f"{name}[{position}]"]))
+    # Gaps and zeros add nothing, because sparse formats do not write them.
+    salted[keys == 0] = 0
+    return salted
 
 
 def exact_row_keys(contents: Contents) -> Keys:
@@ -109,7 +130,8 @@ def exact_row_keys(contents: Contents) -> Keys:
     keys = row_keys(contents, contents)
     for name in contents:
         gaps = _gaps(contents.table.cells(name)).reshape(len(keys), -1)
-        keys += gaps.sum(axis=1, dtype=np.uint64) * text_keys([name])
+        if gaps.any():
+            keys += gaps.sum(axis=1, dtype=np.uint64) * text_keys([name])
     return keys
 
 
@@ -125,43 +147,47 @@ def _gaps(cells: NDArray[Any] | Cells) -> NDArray[np.bool_]:
     return np.isnan(cells) if cells.dtype.kind in "fM" else np.zeros(len(cells), bool)
 
 
-def _cell_keys(cells: NDArray[Any] | Cells, notation: Notation) -> Keys:
-    """Return a key for each cell: that of its number if it is a number, a date, yes or no, or else that of its text.
+def _typed_cell_keys(cells: NDArray[Any]) -> Keys:
+    if cells.dtype.kind == "M":
+        return _number_keys(days_of(cells))
+    if cells.dtype.kind in "biuf":
+        return _number_keys(cells)
+    return text_keys(map(str, cells.ravel().tolist()))
+
+
+def _text_cell_keys(cells: Cells, notation: Notation) -> Keys:
+    """Return a key for each distinct cell: that of its number if it is one, a date, yes or no, or else of its text.
 
     The column's inferred type is not used, because one new row could change it, and with it the keys of all rows.
     """
-    if not isinstance(cells, Cells):
-        if cells.dtype.kind == "M":
-            # Dates count as days since 1970.
-            return _number_keys((cells - np.datetime64(0, "us")) / np.timedelta64(1, "D"))
-        if cells.dtype.kind in "biuf":
-            return _number_keys(cells)
-        return text_keys(map(str, cells.ravel().tolist()))
-    cells = without_unit(cells.without(NONE))
     # Read each distinct value as a number, else as a date, else as yes or no. NaN marks those that are still unread.
     numbers = numbers_in(cells.values, notation.decimal)
     words = {index: as_text(cells.values[index]) or "" for index in np.flatnonzero(np.isnan(numbers)).tolist()}
     dates = [index for index, word in words.items() if is_date(word)]
-    numbers[dates] = days_in([words[index] for index in dates], day_first=notation.day_first)
+    numbers[dates] = any_days_in([words[index] for index in dates], day_first=notation.day_first)
     for index, word in words.items():
         if word.lower() in YES or word.lower() in NO:
             numbers[index] = word.lower() in YES
     keys = _number_keys(numbers)
     others = np.flatnonzero(np.isnan(numbers)).tolist()
     keys[others] = text_keys(words[index] for index in others)
-    # The code of gaps is -1, which chooses the last element.
-    return np.append(keys, np.uint64(0))[cells.codes]
+    return keys
 
 
 def _number_keys(numbers: NDArray[Any]) -> Keys:
     """Return the bits of numbers as float32, on which all file formats agree. A gap has those of 0."""
     largest = float(np.finfo(np.float32).max)
-    rounded = np.nan_to_num(numbers.astype(np.float64)).clip(-largest, largest).astype(np.float32)
-    return np.where(rounded == 0, 0, rounded.view(np.uint32)).astype(np.uint64)
+    rounded = numbers.astype(np.float64, copy=False).clip(-largest, largest).astype(np.float32)
+    # This also turns -0 into 0.
+    rounded[np.isnan(rounded) | (rounded == 0)] = 0
+    return rounded.view(np.uint32).astype(np.uint64)
 
 
 def _mixed(keys: Keys) -> Keys:
     """Spread each bit over the whole key, with the last step of the generator SplitMix64."""
-    keys = (keys ^ (keys >> np.uint64(30))) * np.uint64(0xBF58476D1CE4E5B9)
-    keys = (keys ^ (keys >> np.uint64(27))) * np.uint64(0x94D049BB133111EB)
-    return keys ^ (keys >> np.uint64(31))
+    mixed = keys ^ (keys >> np.uint64(30))
+    mixed *= np.uint64(0xBF58476D1CE4E5B9)
+    mixed ^= mixed >> np.uint64(27)
+    mixed *= np.uint64(0x94D049BB133111EB)
+    mixed ^= mixed >> np.uint64(31)
+    return mixed

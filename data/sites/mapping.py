@@ -16,12 +16,16 @@ from __future__ import annotations
 import re
 from collections.abc import Collection, Iterable, Sequence
 from dataclasses import dataclass, field, replace
+from typing import Any
+
+from numpy.typing import NDArray
 
 from fedbus.bus.process.systems import shell_line
 from fedbus.data.errors import PreparationError
 from fedbus.data.images.image_sources import ImageSource
 from fedbus.data.preparing.table_use import TEXT_COLUMN
 from fedbus.data.sites.column_kinds import is_id_column
+from fedbus.data.sites.single_cells import is_named_id
 from fedbus.data.sites.source import SitePart, SiteSource
 from fedbus.data.tables.column_arrays import object_column
 from fedbus.data.tables.spellings import folded, plain, plain_label
@@ -58,6 +62,19 @@ class _Map:
         """Return a cell's new value, or else the cell itself. The lookup ignores outer blanks, and takes 1.0 for 1."""
         return self.values.get(column, {}).get(plain_label(cell or ""), cell or "")
 
+    def _column(self, table: Table, name: str) -> NDArray[Any]:
+        """Return a column with its new values."""
+        texts = table.texts(name, "--map")
+        new_values = {text: self._cell(name, text) for text in set(texts)}
+        cells: list[Any] = [new_values[text] for text in texts]
+        if name not in table.classes:
+            # A number that stays keeps its type. As a text, its point would not suit a table with decimal commas.
+            originals = table.columns[name].ravel().tolist()
+            for row, original in enumerate(originals):
+                if isinstance(original, float) and cells[row] == texts[row]:
+                    cells[row] = original
+        return object_column(cells)
+
     def _table(self, table: Table) -> Table:
         """Map a table, and rename the columns in its metadata too. Replaced values lose their declared class names."""
 
@@ -66,8 +83,7 @@ class _Map:
 
         columns = dict(table.columns)
         for name in self.values.keys() & columns.keys():
-            # `texts` returns the cells as strings. "--map" is only for its error message.
-            columns[name] = object_column([self._cell(name, cell) for cell in table.texts(name, "--map")])
+            columns[name] = self._column(table, name)
         return replace(
             table.with_columns({renamed(name): cells for name, cells in columns.items()}),
             # These fields refer to columns by name: the names of class ids, the columns without a header, those that
@@ -79,16 +95,17 @@ class _Map:
         )
 
 
-def mapped(source: SiteSource, rules: Sequence[str], allowed: Collection[str]) -> SiteSource:
+def mapped(source: SiteSource, rules: Sequence[str], allowed: Collection[str], *, by_names: bool = False) -> SiteSource:
     """Return a site's data with the rules applied. Raise PreparationError or TableError if a rule is wrong.
 
-    `allowed` are the columns that the site lets a model read, even if they look like ids or free text.
+    `allowed` are the columns that the site lets a model read, even if they look like ids or free text. With
+    `by_names`, only its name makes a column one of ids, so that no cell can cause an error.
     """
     if not rules:
         return source
     changes = _read_rules(source, rules)
     if isinstance(source.data, Table):
-        _check_kinds(source, changes, allowed)
+        _check_kinds(source, changes, allowed, by_names=by_names)
     held_out = None if source.held_out is None else changes.apply(source.held_out)
     return replace(source, data=changes.apply(source.data), held_out=held_out, unmapped=source)
 
@@ -191,7 +208,7 @@ def _check_names(table: Table, names: dict[str, str]) -> None:
             raise PreparationError(f"--map would give two columns the name {new!r}", hint="rename the other one too")
 
 
-def _check_kinds(source: SiteSource, changes: _Map, allowed: Collection[str]) -> None:
+def _check_kinds(source: SiteSource, changes: _Map, allowed: Collection[str], *, by_names: bool) -> None:
     """Refuse rules that could disguise a column of ids or free text, unless the column is `allowed`.
 
     The site withholds such columns, and recognises them partly by their names. A renamed one could slip through.
@@ -200,6 +217,7 @@ def _check_kinds(source: SiteSource, changes: _Map, allowed: Collection[str]) ->
         new = changes.names.get(old, old)
         # `TEXT_COLUMN` is the name that marks free text, so a rule may neither give it nor take it away.
         renames_text = old != new and TEXT_COLUMN in (old.casefold(), new.casefold())
-        if new not in allowed and (renames_text or is_id_column(old, source.contents)):
+        is_id = is_named_id(source.contents.table, old) if by_names else is_id_column(old, source.contents)
+        if new not in allowed and (renames_text or is_id):
             message = f"--map names {old}, which this site regards as {'free text' if renames_text else 'an id'}"
             raise PreparationError(message, hint=f"if a model may read it, add {shell_line(['--allow', old])}")

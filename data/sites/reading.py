@@ -7,7 +7,7 @@ These forms are a `Table`, a list of image files, running texts by user, and `Ex
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Collection, Iterator, Sequence
 from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import replace
 from pathlib import Path
@@ -15,24 +15,29 @@ from pathlib import Path
 import numpy as np
 
 from fedbus.bus.process.temporary_folders import temporary_folder
+from fedbus.data.compression import unpacked_name
 from fedbus.data.dataset import HELD_OUT, MANIFEST_NAME, USERS, load_dataset, read_manifest
 from fedbus.data.errors import QuestionError
 from fedbus.data.examples import Examples
 from fedbus.data.formats.archives import is_archive, unpack
+from fedbus.data.formats.arrays import array_format
+from fedbus.data.formats.table_files import read_table
 from fedbus.data.preparing.options import SourceOptions
 from fedbus.data.preparing.parts import Part
+from fedbus.data.preparing.row_files import read_beside
 from fedbus.data.preparing.sources import read_sources
-from fedbus.data.preparing.table_use import TEXT_COLUMN, find_use
+from fedbus.data.preparing.table_use import TEXT_COLUMN, find_use, likely_notation
 from fedbus.data.preparing.text_examples import LabelledTexts
 from fedbus.data.sites.source import SitePart, SiteSource
-from fedbus.data.sites.split import (
-    FIFTH,
-)
+from fedbus.data.sites.split import FIFTH
 from fedbus.data.tables.column_arrays import object_column
 from fedbus.data.tables.content import Contents
-from fedbus.data.tables.notation import Notation, find_notation
-from fedbus.data.tables.table import Table
+from fedbus.data.tables.table import Cells, Table
 from fedbus.data.wording import Note
+
+_DELIMITED_ENDINGS = (".csv", ".tsv", ".tab")
+_FEWEST_UNITS = 2
+"""A word in the first row of a single column may be a cell such as `<5`."""
 
 
 @contextmanager
@@ -49,11 +54,7 @@ def open_source(data: Path, held_out: Path | None, without: Sequence[str], note:
     with ExitStack() as stack:
         parts: list[Part] = []
         for path in filter(None, (data, held_out)):
-            if is_archive(path):
-                # On Windows, the temporary folder itself contains its lock, which is not part of the data.
-                folder = stack.enter_context(temporary_folder("unpacked")) / "archive"
-                folder.mkdir()
-                path = unpack(path, folder).content
+            path = unpacked(path, stack)
             if (path / MANIFEST_NAME).is_file():
                 # The empty tuple allows no option, so `--without` is refused for data that are encoded already.
                 options.reject_except((), "a prepared dataset")
@@ -62,7 +63,8 @@ def open_source(data: Path, held_out: Path | None, without: Sequence[str], note:
                 # There is no schema yet, but `has_schema` keeps the reader from guessing what a table is for.
                 # Each path is read alone, so None stands for no second file. With `own_parts`, a source that has its
                 # own test split returns that as a second part. Otherwise its splits are merged.
-                parts += read_sources(path, None, options, has_schema=True, own_parts=held_out is None, note=note)
+                table = read_table(path, typed=True) if _is_lone_csv(path, options) else path
+                parts += read_sources(table, None, options, has_schema=True, own_parts=held_out is None, note=note)
         source = _source_of(parts, without, note)
         if (data / MANIFEST_NAME).is_file():
             # Keep the warnings about the data that their preparation has recorded.
@@ -70,14 +72,53 @@ def open_source(data: Path, held_out: Path | None, without: Sequence[str], note:
         yield source
 
 
+def unpacked(path: Path, stack: ExitStack) -> Path:
+    """Return the content of an archive, which exists until the stack is closed, or else the path itself."""
+    if not is_archive(path):
+        return path
+    # On Windows, the temporary folder itself contains its lock, which is not part of the data.
+    folder = stack.enter_context(temporary_folder("unpacked")) / "archive"
+    folder.mkdir()
+    return unpack(path, folder).content
+
+
+def source_of_tables(tables: Sequence[Table], without: Sequence[str]) -> SiteSource:
+    """Return the source of a table and any held-out one, without guessing anything from their cells."""
+    _check_without(tables[0], without)
+    data, *others = (_without_columns(table, without) for table in tables)
+    return SiteSource(data, others[0] if others else None, whole_table=tables[0] if without else None)
+
+
+def _check_without(table: Table, without: Sequence[str]) -> None:
+    """Raise TableError for an unknown name. After a typo, the site would share a column that it meant to hide."""
+    for name in without:
+        table.column(name, "--without")
+
+
+def _without_columns(table: Table, names: Collection[str | None]) -> Table:
+    return table.with_columns({name: cells for name, cells in table.columns.items() if name not in names})
+
+
+def _is_lone_csv(path: Path, options: SourceOptions) -> bool:
+    """Return whether a file has delimited cells by its ending, and no labels in a file beside it."""
+    is_delimited = unpacked_name(path).suffix.lower() in _DELIMITED_ENDINGS and path.is_file()
+    return is_delimited and not array_format(path) and not read_beside(path, options)
+
+
+def _refuse_doubts(part: Part) -> None:
+    """Raise TableError if rows may be lost, or if a row may have become the header, whose names leave the site."""
+    if isinstance(part, Table) and part.doubts:
+        raise part.doubts[0].as_error(part.source)
+
+
 def _source_of(parts: Sequence[Part], without: Sequence[str], note: Note) -> SiteSource:
     """Return the source whose first part is for training, and whose second part, if any, is held out."""
+    for part in parts:
+        _refuse_doubts(part)
     first, *others = (_without_unit_row(part, note) for part in parts)
     whole_table = first if isinstance(first, Table) else None
-    # `column` raises an error for an unknown name. After a typo, the site would share a column that it meant to hide.
     if whole_table is not None:
-        for name in without:
-            whole_table.column(name, "--without")
+        _check_without(whole_table, without)
     return SiteSource(
         _site_part(first, without, note),
         _site_part(others[0], without, note) if others else None,
@@ -101,13 +142,12 @@ def _without_unit_row(part: Part, note: Note) -> Part:
     # ``FIFTH`` is 5, because a site holds out one row in five. A table must not shrink below that many rows.
     if not isinstance(part, Table) or len(part) <= FIFTH:
         return part
+    # This spares most tables the parsing of all their columns.
+    if sum(_begins_with_lone_word(part, name) for name in part.columns) < _FEWEST_UNITS:
+        return part
     # Count the numeric columns that have a word only in the first row, and those that have a number there.
     with_word = with_number = 0
-    notation = Notation()
-    # If the notation of numbers or dates is ambiguous, the default will do here.
-    with suppress(QuestionError):
-        notation = find_notation(part, part.columns)
-    contents = Contents(part, notation)
+    contents = Contents(part, likely_notation(part, [*part.columns]))
     for name, cells in part.columns.items():
         if len(cells) != len(part):
             # An NPZ file can contain shorter arrays, which do not belong to the rows.
@@ -123,10 +163,18 @@ def _without_unit_row(part: Part, note: Note) -> Part:
         elif not np.isnan(content.numbers[0]).all():
             with_number += 1
     # Some numbers are allowed, because even a row of units may have a running number and a label.
-    if with_word < max(2, with_number):
+    if with_word < max(_FEWEST_UNITS, with_number):
         return part
     note(f"{part.row(0)} has the units of the columns and was skipped")
     return part.at(np.arange(1, len(part)))
+
+
+def _begins_with_lone_word(table: Table, name: str) -> bool:
+    """Return whether the first cell of a column of text is filled, and in no other row."""
+    cells = table.cells(name)
+    return (
+        isinstance(cells, Cells) and len(cells.codes) > 0 and cells.codes[0] >= 0 and cells.counts[cells.codes[0]] == 1
+    )
 
 
 def _prepared(folder: Path) -> Examples:
@@ -147,11 +195,10 @@ def _site_part(part: Part, without: Sequence[str], note: Note) -> SitePart:
         return Table("the texts", {TEXT_COLUMN: object_column(part.texts), "label": object_column(part.labels)})
     if not isinstance(part, Table):
         return part
-    kept = {name: cells for name, cells in part.columns.items() if name not in (*without, part.user)}
     # A site is a single user, so the file's own division into users does not apply.
     # `numbered` would let a schema find the columns of a file without a header by their positions.
-    table = replace(part.with_columns(kept), user=None, numbered=False, notes=())
-    table.check_lengths([*kept])
+    table = replace(_without_columns(part, (*without, part.user)), user=None, numbered=False, notes=())
+    table.check_lengths([*table.columns])
     path = Path(part.source)
     folder = path if path.is_dir() else path.parent
     # ``find_use`` guesses what the rows contain. If that is ambiguous, it raises QuestionError, and the table stays.

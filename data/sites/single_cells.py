@@ -7,7 +7,6 @@ relies on this too: its noise hides one row only if that row cannot change how a
 
 from __future__ import annotations
 
-import re
 from collections import Counter, defaultdict
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
@@ -37,6 +36,7 @@ Mask = NDArray[np.bool]
 Declared = Column | ClassLabel | QuantityLabel
 Source = Cells | NDArray[Any]
 """The cells of a column: the distinct ones if it has text, or else a typed array."""
+_ZEROS = str.maketrans("123456789", "000000000")
 
 
 @dataclass(frozen=True)
@@ -151,7 +151,8 @@ def _as_cells(source: Source) -> Cells:
         return source
     if source.dtype.kind == "M":
         # Typed dates become text, so that they are read like the dates of a CSV file.
-        source = np.where(np.isnat(source), "", source.astype("datetime64[s]").astype(str)).astype(object)
+        texts = np.char.replace(source.astype("datetime64[s]").astype(str), "T00:00:00", "")
+        source = np.where(np.isnat(source), "", np.char.replace(texts, "T", " ")).astype(object)
     return distinct_cells(source)
 
 
@@ -176,7 +177,7 @@ def numbers_of(kind: CellKind, cells: Source, notation: Notation, unit: str = ""
     if not isinstance(cells, Cells):
         return np.asarray(_flat(read_as(kind, cells, notation).numbers), np.float64)
     if kind == "date":
-        return cells.spread(_days(words_of(cells), notation))
+        return cells.spread(_days(cells, notation))
     # One cell such as "1.5-" makes `numbers_in` read every "2-" as negative. Always adding such a cell keeps the
     # result independent of the other rows. The added cell's number is dropped again.
     values = [*without_unit(cells, unit).values, f"1{notation.decimal}5-"]
@@ -189,18 +190,19 @@ def numbers_of(kind: CellKind, cells: Source, notation: Notation, unit: str = ""
     return cells.spread(numbers)
 
 
-def _days(words: Sequence[str], notation: Notation) -> Floats:
-    """Return each word as days since 1970, or NaN.
+def _days(cells: Cells, notation: Notation) -> Floats:
+    """Return each distinct cell as days since 1970, or NaN.
 
     `days_in` takes the format from its first dates, so dates of each shape, such as 00.00.0000, are read separately.
     """
+    texts = [as_text(value) or "" for value in cells.values]
     by_shape = defaultdict[str, list[int]](list)
-    for index, word in enumerate(words):
-        if is_date(word):
-            by_shape[re.sub(r"\d", "0", word)].append(index)
-    days = np.full(len(words), np.nan)
-    for indices in by_shape.values():
-        days[indices] = days_in([words[index] for index in indices], day_first=notation.day_first)
+    for index, text in enumerate(texts):
+        by_shape[text.translate(_ZEROS)].append(index)
+    days = np.full(len(texts), np.nan)
+    for shape, indices in by_shape.items():
+        if is_date(shape):
+            days[indices] = days_in([texts[index] for index in indices], day_first=notation.day_first)
     return days
 
 

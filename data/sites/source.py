@@ -9,7 +9,7 @@ A *part* is a set of examples of any type, such as a table. `Keys` and `Rows` ar
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from functools import cached_property
 
 import numpy as np
@@ -21,7 +21,6 @@ from fedbus.data.formats.text_files import Texts
 from fedbus.data.images.image_sources import ImageSource
 from fedbus.data.sites.content_keys import Keys, image_keys, key_columns, key_of, row_keys, text_keys, value_keys
 from fedbus.data.sites.split import (
-    FIFTH,
     Rows,
     divide_texts,
     shuffled_positions,
@@ -58,6 +57,7 @@ class SiteSource:
     whole_table: Table | None = None
     has_unit_row: bool = False
     unmapped: SiteSource | None = None
+    _row_keys: dict[tuple[str, ...], Keys] = field(default_factory=dict, init=False, repr=False, compare=False)
 
     @cached_property
     def contents(self) -> Contents:
@@ -65,21 +65,26 @@ class SiteSource:
         assert isinstance(self.data, Table)
         return Contents(self.data, find_notation(self.data, self.data.columns))
 
+    @cached_property
+    def key_columns(self) -> tuple[str, ...]:
+        """The columns that make up the content of a table's row."""
+        return tuple(key_columns(self.contents))
+
     def divided(self, split: Split) -> Division:
         """Compute the keys, and complete a new `split` with the columns and positions that later calls must reuse.
 
-        Raise PreparationError if there are too few examples to hold out one in `FIFTH`.
+        Raise PreparationError if there are no examples.
         """
         if self.unmapped is not None:
             return replace(self.unmapped.divided(split), source=self)
-        if self.held_out is None and not isinstance(self.data, Mapping) and len(self.data) < FIFTH:
-            raise PreparationError(
-                f"{len(self.data)} examples are too few to hold out a fifth", hint="add more examples"
-            )
+        if not len(self.data):
+            raise PreparationError("the data have no examples", hint="add some")
         # A new split has no columns yet. Choose those that are hashed once, so that a later column changes no key.
         if isinstance(self.data, Table) and not split.columns:
-            split = split.model_copy(update={"columns": tuple(key_columns(self.contents))})
-        keys = self.keys_of(self.data, split)
+            split = split.model_copy(update={"columns": self.key_columns})
+        if split.columns not in self._row_keys:
+            self._row_keys[split.columns] = self.keys_of(self.data, split)
+        keys = self._row_keys[split.columns]
         # Earlier versions chose the side by an example's position in the file, and runs that began then keep that
         # division. `first_keys` records which example was at each position.
         if split.by_position and not split.first_keys:

@@ -28,6 +28,8 @@ _UNIT_FACTOR = 2
 """Ratio of two means that suggests other units. A kilogram has 2.2 pounds."""
 _FAR_DEVIATIONS = 3
 """Distance between two means, in standard deviations, that a different group of patients would seldom cause."""
+_CHANCE_ERRORS = 6
+"""Standard errors that are added to this distance before a site refuses a run. Some of 500 small sites are unusual."""
 _FEWEST_FOR_SCALE = 10
 """Fewest numbers whose mean and deviation can show another unit."""
 _MAX_VARIATION = 2
@@ -124,7 +126,9 @@ def has_other_scale(numbers: NDArray[np.floating], column: NumberColumn | Quanti
         return False
     # The schema's range reaches `SPREAD` deviations to each side of the mean, so both can be recovered from it.
     usual = _Scale((column.low + column.high) / 2, (column.high - column.low) / (2 * SPREAD))
-    return _is_multiple(_Scale(float(numbers.mean()), float(numbers.std())), usual)
+    scale = _Scale(float(numbers.mean()), float(numbers.std()))
+    far_deviations = _FAR_DEVIATIONS + _CHANCE_ERRORS / math.sqrt(len(numbers))
+    return _is_multiple(scale, usual) and abs(scale.mean - usual.mean) > far_deviations * usual.deviation
 
 
 def _are_far_apart(low: float, high: float, deviation: float) -> bool:

@@ -13,7 +13,7 @@ from collections.abc import Collection, Mapping, Sequence
 
 import numpy as np
 
-from fedbus.data.sites.content_keys import Keys, exact_row_keys, key_columns, paired_keys, text_keys
+from fedbus.data.sites.content_keys import Keys, exact_row_keys, paired_keys, text_keys
 from fedbus.data.sites.source import SitePart, SiteSource, label_keys
 from fedbus.data.sites.split_rule import Split
 from fedbus.data.tables.content import Contents
@@ -27,7 +27,7 @@ def compared_columns(source: SiteSource, allowed: Collection[str]) -> tuple[str,
     """
     if not isinstance(source.data, Table):
         return ()
-    used = {*key_columns(source.contents), *allowed}
+    used = {*source.key_columns, *allowed}
     return tuple(name for name in source.data.columns if name in used)
 
 

@@ -19,7 +19,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from fedbus.data.tables.marks import NO, NO_CELLS, NONE, YES, YES_CELLS
-from fedbus.data.tables.notation import Notation, days_in, is_code, numbers_in, without_unit
+from fedbus.data.tables.notation import Notation, are_open_dates, days_in, days_of, is_code, numbers_in, without_unit
 from fedbus.data.tables.table import Cells, Table, distinct_cells
 
 CellKind = Literal["number", "date", "yes-no", "words"]
@@ -63,10 +63,11 @@ class Content:
         """The unit of all cells, if they are numbers with one."""
         return self.cells.unit if self.cells else ""
 
-    @property
+    @cached_property
     def has_fractions(self) -> bool:
         """Whether any of its numbers is not whole."""
-        return bool(np.any(self.numbers % 1 > 0))
+        numbers = self.numbers
+        return numbers.dtype.kind == "f" and bool(np.any(numbers > np.floor(numbers)))
 
     @cached_property
     def distinct(self) -> int:
@@ -115,11 +116,11 @@ def read_as(kind: CellKind, column: NDArray[Any] | Cells, notation: Notation, *,
 
 
 def _read_array(kind: CellKind, column: NDArray[Any]) -> Content:
-    """Read a column that already has a type. Numbers beyond float32 count as unreadable."""
+    """Read a column that already has a type. Numbers beyond float32 and dates such as 9999-12-31 are unreadable."""
     numbers = _typed(kind, column)
     if numbers.dtype.kind != "f":
         return Content(kind, numbers)
-    too_large = np.abs(numbers) > np.finfo(np.float32).max
+    too_large = are_open_dates(numbers) if kind == "date" else np.abs(numbers) > np.finfo(np.float32).max
     if not too_large.any():
         return Content(kind, numbers)
     row = int(np.argwhere(too_large)[0][0])
@@ -131,8 +132,7 @@ def _typed(kind: CellKind, column: NDArray[Any]) -> NDArray[Any]:
     """Return a column of numbers, truth values or dates as numbers, with NaN for those of another kind."""
     # "M" is numpy's code for dates.
     if column.dtype.kind == "M" and kind == "date":
-        days: NDArray[np.float64] = (column - np.datetime64(0, "us")) / np.timedelta64(1, "D")
-        return days
+        return days_of(column)
     if column.dtype.kind == "M" or kind == "date":
         return np.full(len(column), np.nan)
     return np.where(np.isin(column, (0, 1)), column, np.nan) if kind == "yes-no" else column

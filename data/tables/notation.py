@@ -9,8 +9,11 @@ and in `codes` each row's index among them. A QuestionError asks the user to set
 from __future__ import annotations
 
 import re
+import sys
 from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
+from datetime import date
+from itertools import islice
 from typing import Any, Literal, NamedTuple
 
 import numpy as np
@@ -24,6 +27,12 @@ from fedbus.data.wording import quoted
 Decimal = Literal[".", ","]
 _DECIDING_CELLS = 100
 """Cells of a column that suffice to settle its decimal sign. Their majority decides, because a few may be misspelt."""
+_STRAY_SHARE = 0.05
+"""A decimal sign that a smaller share of a column's cells shows may be a typing error."""
+_PEEKED_DATES = 20
+"""Distinct cells that show whether a column has dates. Some may be words such as "unknown"."""
+_OPEN_DAYS = (-718_797, 2_932_532)
+"""The beginnings of the years 2 and 9999 in days since 1970. Databases write dates beyond them for "open"."""
 _CURRENCY = r"(?:[€$£¥]|EUR|USD|GBP|CHF)"
 _BLANKS = " \u00a0\u2009\u202f"
 _AMBIGUOUS_NUMBER = re.compile(rf"[-+−]?\s*{_CURRENCY}?\s*[1-9]\d{{0,2}}[.,]\d{{3}}\s*(?:%|{_CURRENCY})?")
@@ -99,11 +108,12 @@ def numbers_in(values: Sequence[Any], decimal: Decimal) -> NDArray[np.float64]:
     import pandas
 
     # pandas reads plain numbers quickly. Only the remaining texts go through the patterns.
-    simple = [value if isinstance(value, int | float | str) else None for value in values]
+    simple = [value if isinstance(value, float | str) else _as_float(value) for value in values]
     if decimal == ",":
         # pandas would take a point for the decimal sign, so it gets no texts at all.
         simple = [None if isinstance(value, str) else value for value in simple]
-    numbers = np.array(pandas.to_numeric(pandas.Series(simple, dtype=object), errors="coerce"), np.float64)
+    # With the added fraction, pandas rounds long whole numbers in one way, whatever the other cells are.
+    numbers = np.array(pandas.to_numeric(np.array([*simple, 0.5], object), errors="coerce"), np.float64)[:-1]
     # pandas reads codes such as 01234, too.
     for index, value in enumerate(simple):
         if isinstance(value, str) and is_code(value):
@@ -122,6 +132,11 @@ def numbers_in(values: Sequence[Any], decimal: Decimal) -> NDArray[np.float64]:
     # Models compute in float32, where larger numbers would be infinite.
     numbers[~(np.abs(numbers) <= np.finfo(np.float32).max)] = np.nan
     return numbers
+
+
+def _as_float(value: Any) -> float | None:
+    """Return a whole number or a truth value as a float, and None for other cells and those beyond any float."""
+    return float(value) if isinstance(value, int) and abs(value) <= sys.float_info.max else None
 
 
 def find_notation(
@@ -143,6 +158,10 @@ def find_notation(
 
     Raises QuestionError if the cells allow several notations.
     """
+    decimal = decimal or table.decimal
+    day_first = table.day_first if day_first is None else day_first
+    if decimal is not None and day_first is not None:
+        return Notation(decimal, day_first)
     cells_by_name = {name: table.cells(name) for name in columns}
     texts = {name: without_unit(cells) for name, cells in cells_by_name.items() if isinstance(cells, Cells)}
     if decimal is None:
@@ -165,19 +184,29 @@ def _find_decimal(columns: Mapping[str, Cells], *, usual: Decimal | None, commas
 
     Raises QuestionError if no cell shows it, but `1.234` may be 1234, or if columns have different signs.
     """
-    # `proofs` has a column's name and a cell for each sign that was shown. `doubts` has the name and the cells of each
-    # column that can be read both ways.
+    # `proofs` has a column's name and a cell for each sign that was shown, and `strays` the same for signs that only a
+    # few cells of their column show. `doubts` has the name and the cells of each column that can be read both ways.
     proofs: dict[Decimal, tuple[str, str]] = {}
+    strays: dict[Decimal, tuple[str, str]] = {}
     doubts: list[tuple[str, Sequence[str]]] = []
     for name, cells in columns.items():
-        texts = [_signed(value) for value in cells.values if isinstance(value, str)]
-        if not _has_numbers(texts[:_DECIDING_CELLS]):
+        first_texts = islice((value for value in cells.values if isinstance(value, str)), _DECIDING_CELLS)
+        if not _has_numbers([*map(_signed, first_texts)]):
             continue
-        if proof := _shown_decimal(texts):
-            sign, example = proof
-            proofs.setdefault(sign, (name, example))
-        elif any(map(_AMBIGUOUS_NUMBER.fullmatch, texts)):
-            doubts.append((name, texts))
+        texts = [_signed(value) if isinstance(value, str) else "" for value in cells.values]
+        sign, shown = _shown_decimal(texts)
+        if shown:
+            is_stray = len(shown) < _DECIDING_CELLS / 2 and cells.counts[shown].sum() < _STRAY_SHARE * cells.filled
+            (strays if is_stray else proofs).setdefault(sign, (name, texts[shown[0]]))
+            if not is_stray:
+                continue
+        others = [text for index, text in enumerate(texts) if text and index not in shown]
+        if any(map(_AMBIGUOUS_NUMBER.fullmatch, others)):
+            doubts.append((name, others))
+    # A few cells such as 1,02 must not make all cells such as 1.018 a thousand times as large.
+    in_doubt = (text for _, texts in doubts for text in texts if _AMBIGUOUS_NUMBER.fullmatch(text))
+    if not proofs and not any(sign not in text for text in in_doubt for sign in strays):
+        proofs = strays
     if len(proofs) == 2:
         comma_column, comma = proofs[","]
         point_column, point = proofs["."]
@@ -193,29 +222,26 @@ def _find_decimal(columns: Mapping[str, Cells], *, usual: Decimal | None, commas
     return _guess_decimal(name, cells_in_doubt, commas=commas)
 
 
-def _shown_decimal(texts: Sequence[str]) -> tuple[Decimal, str] | None:
-    """Return the decimal sign of most cells that have only one reading, and such a cell, if there is any."""
-    signs = Counter[Decimal]()
-    examples: dict[Decimal, str] = {}
-    for text in texts:
+def _shown_decimal(texts: Sequence[str]) -> tuple[Decimal, list[int]]:
+    """Return the decimal sign of most of the first cells that have only one reading, and the indices of those cells."""
+    shown: dict[Decimal, list[int]] = {}
+    for index, text in enumerate(texts):
         if "." not in text and "," not in text:
             continue
         readings = [sign for sign, pattern in _NUMBERS.items() if pattern.fullmatch(text)]
         if len(readings) == 1:
-            signs[readings[0]] += 1
-            examples.setdefault(readings[0], text)
-            if signs.total() == _DECIDING_CELLS:
+            shown.setdefault(readings[0], []).append(index)
+            if sum(map(len, shown.values())) == _DECIDING_CELLS:
                 break
-    if not signs:
-        return None
-    sign, _ = signs.most_common(1)[0]
-    return sign, examples[sign]
+    return max(shown.items(), key=lambda item: len(item[1]), default=(".", []))
 
 
 def _guess_decimal(name: str, cells_in_doubt: Sequence[str], *, commas: bool) -> Decimal:
     """Return the decimal sign of a column with numbers such as 1.234 if that is safe, or raise QuestionError."""
     example = next(text for text in cells_in_doubt if _AMBIGUOUS_NUMBER.fullmatch(text))
-    beside = next((text for text in cells_in_doubt if not _AMBIGUOUS_NUMBER.fullmatch(text)), None)
+    # Words such as "pending" are no evidence.
+    numbers = filter(_is_number, cells_in_doubt)
+    beside = next((text for text in numbers if not _AMBIGUOUS_NUMBER.fullmatch(text)), None)
     if commas and (beside is None or "," in example):
         # In a comma-separated file, two cases are safe. If all cells look like 1.234, they are measurements with three
         # decimals, because among amounts in thousands, some would be below 1.000. And the comma of a quoted "1,234"
@@ -227,7 +253,11 @@ def _guess_decimal(name: str, cells_in_doubt: Sequence[str], *, commas: bool) ->
 
 def _has_numbers(texts: Sequence[str]) -> bool:
     """Return whether most texts are numbers in any notation."""
-    return 2 * sum(any(pattern.fullmatch(text) for pattern in _NUMBERS.values()) for text in texts) > len(texts)
+    return 2 * sum(map(_is_number, texts)) > len(texts)
+
+
+def _is_number(text: str) -> bool:
+    return any(pattern.fullmatch(text) for pattern in _NUMBERS.values())
 
 
 def _question(message: str) -> QuestionError:
@@ -238,10 +268,17 @@ def _question(message: str) -> QuestionError:
 
 def days_in(values: Sequence[Any], *, day_first: bool) -> NDArray[np.float64]:
     """Return dates as days since 1970, with the time as a fraction, float64 [n]. Other cells are NaN."""
+    days = any_days_in(values, day_first=day_first)
+    return np.where(are_open_dates(days), np.nan, days)
+
+
+def any_days_in(values: Sequence[Any], *, day_first: bool) -> NDArray[np.float64]:
+    """Return what `days_in` does, but also the days of placeholders such as 9999-12-31."""
     import pandas
 
     days = np.full(len(values), np.nan)
-    texts = pandas.Series([value if isinstance(value, str) else None for value in values], dtype=object)
+    # A spreadsheet's column can have typed dates beside words.
+    texts = pandas.Series([str(value) if isinstance(value, str | date) else None for value in values], dtype=object)
     left = np.flatnonzero(texts.notna())
     # Each pass takes a format from the first cells that are still unread (`left`), and reads all cells that have it.
     for _ in range(_MAX_DATE_FORMATS):
@@ -250,9 +287,20 @@ def days_in(values: Sequence[Any], *, day_first: bool) -> NDArray[np.float64]:
         if format_ is None:
             break
         found = pandas.to_datetime(texts[left], format=format_, errors="coerce", utc=True)
-        days[left] = (found - pandas.Timestamp(0, tz="UTC")) / pandas.Timedelta(days=1)
+        days[left] = days_of(found.to_numpy("datetime64[us]"))
         left = left[np.isnan(days[left])]
     return days
+
+
+def days_of(dates: NDArray[np.datetime64]) -> NDArray[np.float64]:
+    """Return typed dates as days since 1970, with NaN for NaT."""
+    return np.asarray((dates - np.datetime64(0, "us")) / np.timedelta64(1, "D"))
+
+
+def are_open_dates(days: NDArray[np.float64]) -> NDArray[np.bool]:
+    """Return which days are placeholders such as 9999-12-31 and 0001-01-01, and no real dates."""
+    first, end = _OPEN_DAYS
+    return (days < first) | (days >= end)
 
 
 def is_date(text: str) -> bool:
@@ -273,21 +321,23 @@ def _find_day_first(columns: Mapping[str, Cells], *, usual: bool | None) -> bool
     `usual` decides if no date shows it. Without it, raise QuestionError if there are such dates.
     """
     doubt = None
+    votes = Counter[bool]()
     for name, cells in columns.items():
+        if not any(map(_day_and_month, cells.values[:_PEEKED_DATES])):
+            continue
         for value in cells.values:
-            match = _DATE.fullmatch(value) if isinstance(value, str) else None
-            if match is None:
-                # Most columns have no dates, which the first cell shows.
-                break
-            if match["sign"] not in "-/" or not (match["first"] + match["second"]).isdigit() or len(match["first"]) > 2:
-                # The order is not in doubt for dates such as 31.05.2024, May 31 or 2024-05-31.
-                break
-            first = int(match["first"])
-            second = int(match["second"])
-            if max(first, second) > 12:
-                return first > 12
-            if doubt is None:
-                doubt = name, value
+            numbers = _day_and_month(value)
+            if numbers is None:
+                continue
+            if max(numbers) <= 12:
+                doubt = doubt or (name, value)
+            elif min(numbers) <= 12:
+                votes[numbers[0] > 12] += 1
+                if votes.total() >= _DECIDING_CELLS:
+                    break
+    if votes:
+        # The majority decides, because a few dates may be typed the other way round.
+        return votes.most_common(1)[0][0]
     if doubt is None or usual is not None:
         return bool(usual)
     column, example = doubt
@@ -297,6 +347,14 @@ def _find_day_first(columns: Mapping[str, Cells], *, usual: bool | None) -> bool
         option="dates",
         choices=(DAY_FIRST, MONTH_FIRST),
     )
+
+
+def _day_and_month(cell: Any) -> tuple[int, int] | None:
+    """Return the first two numbers of a date whose order may be in doubt, unlike 31.05.2024, May 31 or 2024-05-31."""
+    match = _DATE.fullmatch(cell) if isinstance(cell, str) else None
+    if match is None or match["sign"] not in "-/" or len(match["first"]) > 2 or not match["second"].isdigit():
+        return None
+    return int(match["first"]), int(match["second"])
 
 
 def _date_format(text: str, day_first: bool) -> str | None:

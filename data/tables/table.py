@@ -10,7 +10,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from functools import cached_property
 from itertools import compress
-from typing import Any
+from typing import Any, Literal, NamedTuple
 
 import numpy as np
 from numpy.typing import NDArray
@@ -30,12 +30,12 @@ class Cells:
 
     Attributes:
         values: the distinct cells, without gaps. Texts have no blanks around them.
-        codes: index of the cell of each row in `values`, int64 [n]; -1 for a gap.
+        codes: index of the cell of each row in `values`, [n]; -1 for a gap.
         unit: the unit that was removed from all cells.
     """
 
     values: Sequence[Any]
-    codes: NDArray[np.int64]
+    codes: NDArray[np.signedinteger[Any]]
     unit: str = ""
 
     @cached_property
@@ -51,7 +51,7 @@ class Cells:
     def spread(self, numbers: NDArray[np.float64]) -> NDArray[np.float64]:
         """Return the number of each row's cell, float64 [n], given those of `values`. Gaps are NaN."""
         # The code of gaps is -1, which chooses the appended NaN.
-        return np.append(numbers, np.nan)[self.codes]
+        return np.append(numbers, np.nan).take(self.codes)
 
     def first_row(self, value: int) -> int:
         """Return the first row that has the cell with this index in `values`."""
@@ -71,8 +71,18 @@ class Cells:
         kept = np.ones(len(self.values), bool)
         kept[found] = False
         # Map each old code to its new one. The appended last element maps the code -1 of existing gaps to itself.
-        codes = np.append(np.where(kept, np.cumsum(kept) - 1, -1), -1)
+        codes = np.append(np.where(kept, np.cumsum(kept) - 1, -1), -1).astype(np.int32)
         return Cells(list(compress(self.values, kept)), codes[self.codes], self.unit)
+
+    def at(self, rows: NDArray[Any]) -> Cells:
+        """Return the cells of some rows. As in a column of only these rows, `values` are in order of appearance."""
+        import pandas
+
+        codes = self.codes[rows]
+        used = pandas.unique(codes[codes >= 0])
+        renumbered = np.full(len(self.values) + 1, -1, np.int32)
+        renumbered[used] = np.arange(len(used))
+        return Cells([self.values[code] for code in used.tolist()], renumbered[codes], self.unit)
 
 
 def distinct_cells(column: NDArray[Any]) -> Cells:
@@ -92,7 +102,32 @@ def distinct_cells(column: NDArray[Any]) -> Cells:
         merged = [index.setdefault(value, len(index)) for value in stripped]
         codes = np.array([*merged, -1], np.int64)[codes]
         stripped = list(index)
-    return Cells(stripped, codes).without(GAPS)
+    cells = Cells(stripped, codes.astype(np.int32))
+    if column.dtype == object and (0 in stripped or 1 in stripped):
+        cells = _with_truth_values_apart(cells, column)
+    return cells.without(GAPS)
+
+
+def _with_truth_values_apart(cells: Cells, column: NDArray[Any]) -> Cells:
+    """Separate True and False from the numbers 1 and 0. They are equal in Python, so the first row would spell both."""
+    is_truth_value = np.array([isinstance(cell, bool) for cell in column.tolist()])
+    if not is_truth_value.any():
+        return cells
+    numbers = [int(value) if isinstance(value, bool) else value for value in cells.values]
+    codes = cells.codes.copy()
+    codes[is_truth_value] = len(numbers) + column[is_truth_value].astype(np.int32)
+    return Cells([*numbers, False, True], codes).at(np.arange(len(codes)))
+
+
+class Doubt(NamedTuple):
+    """A guess of a reader that ruins the table if it is wrong, and how to settle it in the file."""
+
+    message: str
+    hint: str
+
+    def as_error(self, source: str) -> TableError:
+        """Return the error that refuses the table in this file."""
+        return TableError(f"{source}: {self.message}", hint=self.hint)
 
 
 @dataclass(frozen=True)
@@ -112,8 +147,10 @@ class Table:
         nominal: names of columns that the file declares to have categories, even if they are numbers.
         sparse: the file leaves out zeros, so a column that it lacks has only zeros.
         commas: commas separate the cells. Such files rarely have decimal commas.
+        decimal, day_first: the decimal sign and the order of dates, if the reader has settled them.
         notes: sentences on guesses and on skipped rows.
-        distinct: the cache of `cells`, by column. Copies of the table with the same columns share it.
+        doubts: the guesses for which `fedbus data prepare` warns, and a site refuses the table.
+        distinct: the cache of `cells`, by column. Copies of the table keep it for the columns that they share.
     """
 
     source: str
@@ -128,7 +165,10 @@ class Table:
     nominal: frozenset[str] = frozenset()
     sparse: bool = False
     commas: bool = False
+    decimal: Literal[".", ","] | None = None
+    day_first: bool | None = None
     notes: tuple[str, ...] = ()
+    doubts: tuple[Doubt, ...] = ()
     distinct: dict[str, Cells] = field(default_factory=dict, repr=False, compare=False)
 
     def __len__(self) -> int:
@@ -235,7 +275,10 @@ class Table:
 
     def with_columns(self, columns: Mapping[str, NDArray[Any]]) -> Table:
         """Return the table with other columns."""
-        return replace(self, columns=columns, distinct={})
+        # The cells of class ids also depend on `classes`, which callers replace.
+        known = {id(self.columns[name]): cells for name, cells in self.distinct.items() if name not in self.classes}
+        distinct = {name: known[id(column)] for name, column in columns.items() if id(column) in known}
+        return replace(self, columns=columns, distinct=distinct)
 
     def at(self, rows: NDArray[Any]) -> Table:
         """Return the table with some of its rows, chosen by a mask or by their indices."""

@@ -19,8 +19,8 @@ from tests.conftest import BuiltOnce
 from tests.fits import cohort
 from tests.own_code import python_from_pypi
 from tests.pypi import install_from_pypi
+from tests.table_files import write_xlsx
 from tests.text_sites import built_encoder, write_messages
-from tests.unit.data.tables.test_formats import write_xlsx
 
 OTHERS = ("lyon", "oslo")
 """The sites with the whole of fedbus. A masked run needs three sites."""

@@ -297,6 +297,24 @@ def csv_files() -> list[bytes]:
     return [b"age,size,label\n1,2.5,a\n3,-4e2,\n", b'label;"a ""b"\nx;1\n\n', b"y\tz\r\n1\t2\r\n"]
 
 
+def first_files() -> list[bytes]:
+    """Return tables whose format a site has to find."""
+    others = [b'[{"a": 1, "b": {"c": "13/05/2024"}}]', b'{"columns": ["a"], "data": [[1]]}', b'{"a": {"0": true}}']
+    return [*csv_files(), *others, b"@relation r\n@attribute a {x, y}\n@data\nx\n"]
+
+
+def added_rows() -> list[bytes]:
+    """Return a byte that chooses a format, one for a position, and a line to add there."""
+    lines = [
+        b'61,1.018,1,13/05/2024,north,"feels dizzy',
+        b'9007199254740993,"1,02",TRUE,31.12.9999 23:59:59+01:00,total,120 118 121 130 125 119 122 127',
+        b"\xef\xbb\xbf5 kg;(1.5);2-;May 31, 2024;'a\x00b';1e400",
+        b'{"age": true, "dose": 1e99, "ill": [1], "day": "0001-01-01", "ward": "\\ud800", "notes": {"a": 1}}',
+        b"{0 5, 4 north}",
+    ]
+    return [bytes([choice, 7]) + line for choice in range(6) for line in lines]
+
+
 def npz_files() -> list[bytes]:
     """Return files with vectors and with images, both with labels."""
     files = []

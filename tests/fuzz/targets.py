@@ -44,6 +44,7 @@ from fedbus.bus.schemas.envelope import new_event, parse_event
 from fedbus.bus.schemas.subjects import event_subject, valid_token
 from fedbus.data.class_name_files import read_class_names
 from fedbus.data.dataset import load_dataset
+from fedbus.data.formats.fixed.finding import find_format
 from fedbus.data.formats.mnist import read_idx
 from fedbus.data.formats.table_files import read_table
 from fedbus.data.image_format import ImageFormat, Resizing
@@ -56,9 +57,11 @@ from fedbus.data.tables.table import Table
 from fedbus.data.user_dataset import decode_examples, encode_examples
 from tests.builders import ANY_REF, config
 from tests.decoding import decode_update
+from tests.file_pairs import ROWS, FilePair, readings_of
 from tests.fuzz import seeds
 
 CLASSES = ("sneaker", "ankle boot, boot", "bag", "tabby, tabby cat", "tiger cat")
+_LINE_FORMATS = ("plain.csv", "german.csv", "blanks.txt", "headless.csv", "weka.arff", "lines.jsonl")
 ENCODINGS = ("float32", "float16", "int8", "topk:0.25", "topk:1", "topk:0.000000001")
 
 
@@ -260,6 +263,34 @@ def _csv(data: bytes) -> None:
     _rows(read_table(_file("table.csv", data)))
 
 
+def _added_row(data: bytes) -> None:
+    """Add a line to the file of a site with a budget. Byte 0 selects the format, and byte 1 the position."""
+    if len(data) < 2:
+        return
+    name = _LINE_FORMATS[data[0] % len(_LINE_FORMATS)]
+    pair, lines = _pair_of(name)
+    position = data[1] % (ROWS + 1)
+    above = len(lines) - ROWS + position
+    line = data[2:].replace(b"\n", b"").replace(b"\r", b"")
+    pair.path.write_bytes(b"\n".join([*lines[:above], line, *lines[above:]]))
+    try:
+        pair.assert_others_unchanged(position)
+    except FedbusError as error:
+        raise AssertionError(f"one row makes the site refuse its file: {error}") from error
+
+
+@functools.cache
+def _pair_of(name: str) -> tuple[FilePair, list[bytes]]:
+    pair = FilePair(_folder() / f"site of {name}", name)
+    return pair, pair.path.read_bytes().splitlines()
+
+
+def _first_format(data: bytes) -> None:
+    """Fix the format of any text, and read its columns as each type."""
+    _, table = find_format(_file("first.json" if data[:1] in b"[{" else "first.csv", data), without=())
+    readings_of(table)
+
+
 def _npz(data: bytes) -> None:
     _rows(read_table(_file("table.npz", data)))
 
@@ -332,6 +363,8 @@ TARGETS = {
         Target("truth", _truth, seeds.truths, 0.1),
         Target("idx", _idx, seeds.idx_files, 0.3),
         Target("csv", _csv, seeds.csv_files, 0.3),
+        Target("added-row", _added_row, seeds.added_rows, 0.3),
+        Target("first-format", _first_format, seeds.first_files, 0.3),
         Target("npz", _npz, seeds.npz_files, 0.3),
         Target("exchange", _exchange, seeds.exchange_files, 0.1),
         Target("range", _range, seeds.ranges),

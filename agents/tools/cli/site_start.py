@@ -24,11 +24,13 @@ from fedbus.agents.tools.cli.console import errors
 from fedbus.agents.tools.sites.budget import Budget, Ledger
 from fedbus.agents.tools.sites.data_watch import DataWatch
 from fedbus.agents.tools.sites.earlier_protections import earlier_protections
+from fedbus.agents.tools.sites.file_versions import ParsedTables
 from fedbus.agents.tools.sites.full_disk import DiskFullError, wait_for_space
 from fedbus.agents.tools.sites.learner import SiteSetup
 from fedbus.agents.tools.sites.opening import first_summary, open_learner
 from fedbus.agents.tools.sites.protections import Protections
 from fedbus.agents.tools.sites.service import serve_site
+from fedbus.agents.tools.sites.study_request import reading_lines
 from fedbus.bus.manual import with_local_pages
 from fedbus.bus.process.disks import lacks_space
 from fedbus.bus.process.logs import escaped, escaped_json
@@ -40,6 +42,7 @@ def run_site(setup: SiteSetup, address: Address | None, out: Path, protections: 
     """Run the site until a signal stops it. Without an address, only print what it would send."""
     # Tests can make the site crash at named points. This rejects a misspelt name.
     check_crash_points()
+    setup = replace(setup, parsed=ParsedTables())
     if mapping := protections.values("map"):
         setup = _with_mapping(setup, mapping)
     if address is None:
@@ -48,6 +51,8 @@ def run_site(setup: SiteSetup, address: Address | None, out: Path, protections: 
             typer.echo(escaped_json(summary.decode()).encode())
         else:
             typer.echo("Your own code reads the data, so the site sends no summary of them.")
+        for line in reading_lines(setup):
+            typer.echo(escaped(line), err=True)
         errors.print(_what_runs_send(setup), soft_wrap=True)
         return
     while True:

@@ -16,12 +16,12 @@ from multiprocessing.connection import Connection, wait
 from multiprocessing.process import BaseProcess
 from pathlib import Path
 
-from fedbus.agents.tools.experiments.free_memory import available_memory
 from fedbus.agents.tools.experiments.planned_run import PlannedRun
 from fedbus.agents.tools.experiments.runner import STOP_CHECK_S, Step, record
 from fedbus.agents.tools.experiments.subprocesses import END_S, end_child, start_child
 from fedbus.agents.tools.simulation.simulate import SimulationOptions
 from fedbus.agents.tools.simulation.worker_pool import use_one_thread
+from fedbus.bus.process.free_memory import available_memory
 
 MEMORY_MARGIN = 1.25
 """Factor for the measured memory of a run, because its log grows with each round."""

@@ -23,12 +23,12 @@ from zipfile import BadZipFile
 import numpy as np
 
 from fedbus.agents.runtime.errors import WrongUsageError
+from fedbus.agents.tools.sites.data_files import parsed_data
 from fedbus.agents.tools.sites.learner import SiteSetup
 from fedbus.bus.process.files import replacing
 from fedbus.bus.process.systems import create_private_folder
 from fedbus.data.sites.content_keys import Keys
 from fedbus.data.sites.mapping import new_names
-from fedbus.data.sites.reading import open_source
 from fedbus.data.sites.versions import compared_columns, differing_rows, version_keys
 from fedbus.data.tables.table import Table
 from fedbus.data.wording import count_of
@@ -112,7 +112,8 @@ def compare_rows(setup: SiteSetup, site_folder: Path) -> ComparedRows:
     """
     folder = site_folder / ANSWERED
     key, earlier = _read_record(folder)
-    with open_source(setup.data, setup.held_out, setup.without, lambda sentence: None) as source:
+    with parsed_data(setup, lambda sentence: None) as mapped:
+        source = mapped.unmapped or mapped
         headers = source.data.columns if isinstance(source.data, Table) else {}
         # Ids are not compared, because an export may renumber them. But columns that the operator has released with
         # --allow are compared, and that option names them as they are called after --map.
@@ -137,7 +138,13 @@ def _hashed(keys: Keys | int, secret: bytes) -> Keys | int:
     """Hash the 64-bit fingerprint (key) of each row with the secret, and sort them. Return a row count unchanged."""
     if isinstance(keys, int):
         return keys
-    hashes = b"".join(hashlib.blake2s(key.to_bytes(8), key=secret, digest_size=8).digest() for key in keys.tolist())
+    keyed = hashlib.blake2s(key=secret, digest_size=8)
+    hashes = bytearray()
+    for key in keys.tolist():
+        # A copy is faster than a new hash with the secret.
+        row_hash = keyed.copy()
+        row_hash.update(key.to_bytes(8))
+        hashes += row_hash.digest()
     return np.sort(np.frombuffer(hashes, "<u8"))
 
 

@@ -9,14 +9,18 @@ from __future__ import annotations
 import logging
 import re
 from collections.abc import Iterator, Mapping
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager
 from functools import cache
 
+from fedbus.agents.tools.sites.file_versions import ParsedTables, stamp_of
+from fedbus.agents.tools.sites.fixed_formats import read_in_fixed_formats
 from fedbus.agents.tools.sites.learner import SiteProblemError, SiteSetup
+from fedbus.agents.tools.sites.memory import check_memory, within_memory
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.process.installation import require_extra
 from fedbus.data import errors
 from fedbus.data.examples import Examples
+from fedbus.data.formats.table_files import TABLE_ENDINGS
 from fedbus.data.preparing.table_use import TEXT_COLUMN
 from fedbus.data.sites.mapping import check_values, mapped
 from fedbus.data.sites.reading import open_source
@@ -27,6 +31,8 @@ from fedbus.data.wording import Note
 log = logging.getLogger(__name__)
 OTHER_OPTION = re.compile(r"(?<!\S)--(?!without|min-count|allow|map\b)[a-z]")
 """Finds advice of the readers that only `fedbus data prepare` can follow."""
+_MEMORY_PER_BYTE = 3
+"""Least memory for each byte of a table's file: its text, its cells, and their copies while they are parsed."""
 _PLAIN_HINT = "save a table as CSV in UTF-8, with a header, numbers such as 1234.50 and dates such as 2024-05-31"
 
 
@@ -53,10 +59,9 @@ def opened_data(setup: SiteSetup) -> Iterator[tuple[SiteSource, Note]]:
         log.info("%s", "; ".join(clauses) or sentence)
 
     try:
-        with open_source(setup.data, setup.held_out, setup.without, note) as source:
-            renamed = mapped(source, setup.mapping, setup.allowed)
-            require_extra(_extra_for(renamed.data))
-            yield renamed, note
+        with parsed_data(setup, note) as source:
+            require_extra(_extra_for(source.data))
+            yield source, note
     except FedbusError as error:
         # The errors of the data readers are recognised by the module that defines them.
         is_about_data = type(error).__module__ == errors.__name__
@@ -67,6 +72,37 @@ def opened_data(setup: SiteSetup) -> Iterator[tuple[SiteSource, Note]]:
         has_other_option = OTHER_OPTION.search(error.hint) and not is_missing_package
         hint = _PLAIN_HINT if has_other_option else error.hint
         raise SiteProblemError("unfit_data", error.message, hint=hint) from error
+
+
+@contextmanager
+def parsed_data(setup: SiteSetup, note: Note) -> Iterator[SiteSource]:
+    """Yield the site's data, and raise the readers' own errors. Tables are parsed only if their files have changed."""
+    paths = [*filter(None, (setup.data, setup.held_out))]
+    parsed = setup.parsed or ParsedTables()
+    with within_memory(setup.data), ExitStack() as stack:
+        with parsed.lock:
+            stamp = stamp_of(paths)
+            key = stamp, setup.without, setup.mapping, setup.allowed
+            if parsed.key != key:
+                # Free the memory of the earlier version first.
+                parsed.source = None
+            source = parsed.source or _read(setup, stack, note)
+            # Photos may lie in a temporary folder, or change without their table.
+            are_tables = isinstance(source.data, Table) and isinstance(source.held_out, Table | None)
+            if are_tables and stamp == stamp_of(paths):
+                parsed.key = key
+                parsed.source = source
+        yield source
+
+
+def _read(setup: SiteSetup, stack: ExitStack, note: Note) -> SiteSource:
+    if setup.data.is_file() and setup.data.suffix.lower() in TABLE_ENDINGS:
+        check_memory(setup.data, _MEMORY_PER_BYTE * setup.data.stat().st_size)
+    if setup.budget:
+        source = read_in_fixed_formats(setup, setup.budget, note)
+    else:
+        source = stack.enter_context(open_source(setup.data, setup.held_out, setup.without, note))
+    return mapped(source, setup.mapping, setup.allowed, by_names=setup.budget is not None)
 
 
 def _extra_for(data: SitePart) -> str:

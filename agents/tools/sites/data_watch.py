@@ -15,13 +15,13 @@ import contextlib
 import logging
 import os
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from dataclasses import dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING
 
 from fedbus.agents.runtime.errors import WrongUsageError
-from fedbus.agents.tools.sites.audit import SENT_LOG
+from fedbus.agents.tools.sites.file_versions import stamp_of
 from fedbus.agents.tools.sites.learner import SiteSetup
 from fedbus.agents.tools.sites.study_book import StudyBook
 from fedbus.bus.errors import FedbusError
@@ -38,7 +38,6 @@ SETTLE_S = 2.0
 """Seconds without a change after which files count as completely written."""
 MID_LINE_SETTLE_S = 60.0
 """The same for a table that now ends within a line. Its writer has probably stalled."""
-_LOGS = (SENT_LOG, ".log", "nohup.out")
 _LINE_FORMATS = (".csv", ".tsv", ".jsonl")
 log = logging.getLogger(__name__)
 
@@ -91,7 +90,7 @@ class DataWatch:
         self._summarise = summarise
         self._paths = [*filter(None, (setup.data, setup.held_out))]
         self._looking = asyncio.Lock()
-        self._stamp = self._present_stamp()
+        self._stamp = stamp_of(self._paths)
         self._changed_at: float | None = None
         """When the site saw the latest change, unless it has read the files since then."""
         self._unreadable = ""
@@ -145,7 +144,7 @@ class DataWatch:
         # Do not watch files that only own code can read. That code may write caches there, which look like changes.
         if self._version.is_opaque:
             return
-        stamp = await asyncio.to_thread(self._present_stamp)
+        stamp = await asyncio.to_thread(stamp_of, self._paths)
         if stamp == self._stamp:
             return
         if self._changed_at is None:
@@ -214,26 +213,6 @@ class DataWatch:
         elif self._reported_reason:
             log.info("the site no longer holds back its data")
         self._reported_reason = reason
-
-    def _present_stamp(self) -> int:
-        """Return a number that changes whenever a file is written, replaced, added or removed."""
-        facts = set()
-        files = (file for path in self._paths for file in self._files(path))
-        for file in files:
-            with contextlib.suppress(OSError):
-                status = file.stat()
-                facts.add((file, status.st_size, status.st_mtime_ns, status.st_ctime_ns))
-        return hash(frozenset(facts))
-
-    def _files(self, path: Path) -> Iterator[Path]:
-        """Yield a file, or those of a folder. The site's own records may lie among them, and do not count."""
-        if not path.is_dir():
-            yield path
-        for parent, folders, names in os.walk(path, followlinks=True):
-            folders[:] = [name for name in folders if not name.startswith(".")]
-            for name in names:
-                if not (name.startswith(".") or name.endswith(_LOGS)):
-                    yield Path(parent, name)
 
     def _ends_mid_line(self) -> bool:
         """Return whether a text table lacks its final line break. In UTF-16, that break can end with a zero byte."""

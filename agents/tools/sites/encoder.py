@@ -74,6 +74,8 @@ class Encoder:
         """The manifest of a model with an ONNX graph, which fixes the shape of the inputs. None for other models."""
         self._target: Target | None = None
         """The format of the first part's photos, with the range of grey that the second part must use too."""
+        self.misfits = Counter[str]()
+        """The number of cells that do not fit, by column of the table, in the parts so far."""
         self._has_own_schema = False
         """Whether the schema was saved under the site's own column names, for use with the exported model."""
         # With ``--map``, the operator replaces some of the site's values. Record these for users of the exported model.
@@ -151,6 +153,10 @@ class Encoder:
         if not self._has_own_schema:
             write_own_schema(self._setup, self._run, self._source, read.schema)
             self._has_own_schema = True
+        for name, column in read.columns.items():
+            # A class that the run lacks is refused if it is frequent, and must not show if it is rare.
+            if column.words is None:
+                self.misfits[name] += int(column.is_misfit.sum())
         read.note_misfits(self._note)
         return read.examples(np.arange(len(table)), self._run.dataset.scaling)
 

@@ -52,6 +52,7 @@ from fedbus.agents.tools.sites.data_watch import DataVersion
 from fedbus.agents.tools.sites.export import export_models
 from fedbus.agents.tools.sites.full_disk import DiskFullError, is_from_full_disk
 from fedbus.agents.tools.sites.learner import SiteProblemError, SiteRun
+from fedbus.agents.tools.sites.memory import memory_problem
 from fedbus.agents.tools.sites.opening import cells_to_approve, check_noise, participant_with
 from fedbus.agents.tools.sites.outdated import outdated_error, unreadable_error
 from fedbus.agents.tools.sites.participant import Measured, OwnCells, Participant
@@ -533,7 +534,7 @@ class FollowedRun:
         if is_from_full_disk(error, self._site.folder):
             raise DiskFullError from error
         if self.problem is None and self._stage is not _Stage.OUTDATED:
-            if not isinstance(error, FedbusError):
+            if not isinstance(error, FedbusError | MemoryError):
                 log.error("%s: unexpected error", self._run, exc_info=error)
             self.problem = _as_problem(error)
         self.feed.changed.set()
@@ -570,6 +571,8 @@ def _as_problem(error: Exception) -> SiteProblemError:
             return error
         case ProtectionRefusedError() | StatementError():
             return SiteProblemError("unprotected", error.message, hint=error.hint)
+        case MemoryError():
+            return memory_problem("this run")
         case FedbusError():
             return SiteProblemError("failed", error.message, hint=error.hint)
     return SiteProblemError("failed", f"{type(error).__name__}: {error}")

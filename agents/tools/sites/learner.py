@@ -23,6 +23,7 @@ from fedbus.agents.core.schemas.run_dataset import RunDataset
 from fedbus.agents.core.schemas.site_limits import MIN_COUNT
 from fedbus.agents.core.schemas.task_spec import TaskSpec
 from fedbus.agents.tools.sites.budget import Budget
+from fedbus.agents.tools.sites.file_versions import ParsedTables
 from fedbus.artifacts.code_manifest import AnyManifest
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.schemas.values import Ref
@@ -67,6 +68,7 @@ class SiteSetup:
         mapping: the rules of ``--map``, which rename columns and values. ``without`` has the original names of
             columns, and ``allowed`` the new ones.
         budget: its privacy budget for each row. With one, everything that it sends has noise.
+        parsed: keeps its tables between readings. A simulated site reads them only once, and has none.
     """
 
     data: Path
@@ -82,6 +84,7 @@ class SiteSetup:
     mapping: tuple[str, ...] = ()
     budget: Budget | None = None
     shares_min_count: bool = False
+    parsed: ParsedTables | None = field(default=None, compare=False, repr=False)
 
     def shares_min_count_in(self, config: RunConfig) -> bool:
         """Return whether the site has agreed that this run's minimum for the total replaces its own."""

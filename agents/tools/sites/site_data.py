@@ -12,7 +12,7 @@ examples.
 from __future__ import annotations
 
 import logging
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from typing import NamedTuple
 
 from fedbus.agents.core.learning.scores import halves_of
@@ -23,6 +23,7 @@ from fedbus.agents.tools.sites.encoder import Encoder
 from fedbus.agents.tools.sites.learner import SiteRun, SiteSetup
 from fedbus.agents.tools.sites.min_count import guarded
 from fedbus.agents.tools.sites.split_history import keep_split, read_split
+from fedbus.agents.tools.sites.table_fit import SCHEMA_HINT
 from fedbus.bus.process.files import write_atomically
 from fedbus.bus.process.server_features import with_server_note
 from fedbus.bus.process.systems import shell_line
@@ -34,7 +35,7 @@ from fedbus.data.sites.known_sides import on_known_sides
 from fedbus.data.sites.source import SiteSource
 from fedbus.data.sites.split import Rows, halves_by_content
 from fedbus.data.tables.content import Contents
-from fedbus.data.wording import Note
+from fedbus.data.wording import Note, count_of
 
 log = logging.getLogger(__name__)
 
@@ -69,7 +70,7 @@ def read_site_examples(setup: SiteSetup, run: SiteRun) -> SiteExamples:
         encoder = Encoder(setup, run, source, note)
         # There is one part for each side: the training examples, and then the held-out ones if there are any.
         parts = [encoder.examples(part) for part in division.parts()]
-        findings = checked_findings(parts, source, setup, run, note)
+        findings = *checked_findings(parts, source, setup, run, note), *_misfit_findings(encoder.misfits, setup)
         split = division.split
         if len(parts) == 2 and _divides_examples(source):
             # The data may have been edited. Move each example back to the side on which the split has recorded it.
@@ -97,6 +98,14 @@ def read_site_examples(setup: SiteSetup, run: SiteRun) -> SiteExamples:
     else:
         halves = halves_by_content(keys, setup.min_count)
     return SiteExamples(examples.training, examples.held_out, halves, examples.has_full_class)
+
+
+def _misfit_findings(misfits: Mapping[str, int], setup: SiteSetup) -> Iterator[Finding]:
+    """Yield a finding for each column in which many cells do not fit. The coordinator must not learn of rare ones."""
+    for name, count in misfits.items():
+        if count >= max(1, setup.min_count):
+            evidence = f"the run's schema does not fit {count_of(count, 'cell')} of {name}, which count as missing"
+            yield Finding(kind="misfits", evidence=evidence, advice=SCHEMA_HINT, column=name)
 
 
 def keep_findings(run: SiteRun, findings: Sequence[Finding], fingerprint: int, *, trains: bool) -> None:

@@ -27,7 +27,7 @@ from fedbus.agents.tools.sites.opening import adds_noise
 from fedbus.agents.tools.sites.study import data_lines, model_line, settings_line
 from fedbus.agents.tools.sites.study_book import SUMMARY, Request
 from fedbus.artifacts.manifest import ArtifactManifest
-from fedbus.data.tables.schema import CategoryColumn, ClassLabel, NumberColumn
+from fedbus.data.tables.schema import CategoryColumn, ClassLabel, NumberColumn, TableSchema
 from fedbus.data.wording import count_of, one_line
 
 _COLUMN_KINDS = {"number": "numbers", "yes-no": "yes or no", "date": "dates"}
@@ -72,8 +72,30 @@ def summary_request(terms: SiteTerms, summary: bytes) -> Request:
     lines = [
         f"asked by: the coordinator at {terms.coordinator}, to agree with the other sites on the columns",
         *_summary_lines(terms.setup),
+        *reading_lines(terms.setup),
     ]
-    return _request(SUMMARY, "the coordinator", lines, summary.decode(), terms)
+    request = _request(SUMMARY, "the coordinator", lines, summary.decode(), terms)
+    request.misfits = _misfits(terms.setup, None)
+    return request
+
+
+def reading_lines(setup: SiteSetup) -> list[str]:
+    """Describe the formats that a site with a privacy budget has fixed for its files."""
+    if setup.budget is None:
+        return []
+    # Imported here, because it loads the readers of data files.
+    from fedbus.agents.tools.sites.fixed_formats import format_lines
+
+    return [*format_lines(setup.budget)]
+
+
+def _misfits(setup: SiteSetup, schema: TableSchema | None) -> list[str]:
+    """Describe what a site with a privacy budget cannot read, for its operator alone. An error would reveal it."""
+    if setup.budget is None:
+        return []
+    from fedbus.agents.tools.sites.private.reading import misfits
+
+    return [*map(one_line, misfits(setup, schema))]
 
 
 def run_request(terms: SiteTerms, run: SiteRun, start_id: str) -> Request:
@@ -102,12 +124,8 @@ def run_request(terms: SiteTerms, run: SiteRun, start_id: str) -> Request:
         "site": terms.choices,
     }
     request = _request(started.run, by, lines, json.dumps(content, indent=1, sort_keys=True), terms)
-    if terms.setup.budget and run.dataset.table:
-        # With a privacy budget, unexpected cells cause no error, because an error would reveal them. So the operator
-        # sees them here, before approving.
-        from fedbus.agents.tools.sites.private.reading import misfits
-
-        request.misfits = [*map(one_line, misfits(terms.setup, run.dataset.table))]
+    if run.dataset.table:
+        request.misfits = _misfits(terms.setup, run.dataset.table)
     return request
 
 

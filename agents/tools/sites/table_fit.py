@@ -20,6 +20,7 @@ import numpy as np
 from fedbus.agents.tools.sites.learner import SiteProblemError, SiteSetup
 from fedbus.bus.process.systems import shell_line
 from fedbus.data.examples import Examples
+from fedbus.data.preparing.table_use import TEXT_COLUMN
 from fedbus.data.sites.column_kinds import ANY_WORD, has_ids, is_free_text, is_id_column, is_own_text
 from fedbus.data.sites.places import has_place_name
 from fedbus.data.sites.rare_values import without_outliers
@@ -31,6 +32,7 @@ from fedbus.data.tables.notation import unit_of
 from fedbus.data.tables.schema import CategoryColumn, ClassLabel, NumberColumn, QuantityLabel
 from fedbus.data.tables.spellings import folded
 from fedbus.data.tables.table import Table
+from fedbus.data.tables.useless_columns import MANY_ROWS
 from fedbus.data.wording import count_of, listed, quoted
 
 SCHEMA_HINT = "correct your data, or ask the coordinator to change the schema"
@@ -72,7 +74,9 @@ def check_allowed(contents: Contents, names: Sequence[str], setup: SiteSetup) ->
     for name, header in _headers(contents.table, names, setup).items():
         if is_id_column(header, contents):
             raise _withheld(name, header, "an id")
-        if is_free_text(header, contents[header]):
+        # In a few cells, long names of categories do not recur either. The rules for rare values protect them.
+        can_be_judged = header == TEXT_COLUMN or contents[header].filled >= MANY_ROWS
+        if can_be_judged and is_free_text(header, contents[header]):
             raise _withheld(name, header, "free text")
 
 

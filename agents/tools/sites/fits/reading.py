@@ -5,6 +5,7 @@ Only whole columns are refused here. The fit's rules decide what follows from si
 
 from __future__ import annotations
 
+import math
 from collections import Counter
 from collections.abc import Sequence
 from typing import NamedTuple
@@ -18,6 +19,7 @@ from fedbus.agents.runtime.prepared_rows import PreparedRows
 from fedbus.agents.tools.sites.data_files import opened_data
 from fedbus.agents.tools.sites.encoder import Encoder
 from fedbus.agents.tools.sites.learner import SiteRun, SiteSetup
+from fedbus.agents.tools.sites.memory import check_memory
 from fedbus.agents.tools.sites.own_schema import write_own_schema
 from fedbus.agents.tools.sites.read_table import Indices, ReadTable, read_table
 from fedbus.agents.tools.sites.site_data import checked_findings, keep_findings
@@ -31,6 +33,10 @@ from fedbus.data.tables.table import Cells, Table, as_text
 from fedbus.data.wording import Note
 
 Words = NDArray[np.int32]
+_MAX_CHECKED_ROWS = 50_000
+"""The checks encode their rows as for a network, which for a million takes longer than the fit."""
+_CHECKED_BLOCK = 500
+"""Adjacent rows stay together, because several checks compare neighbours."""
 
 
 class Misfit(NamedTuple):
@@ -104,14 +110,18 @@ def _read_tables(division: Division, setup: SiteSetup, run: SiteRun, study: Stud
     if isinstance(source.held_out, Table):
         parts.append(_Part(read_table(source.held_out, schema, source, setup), np.arange(len(source.held_out))))
         sides = parts
-    examples = [side.table.examples(side.rows, run.dataset.scaling) for side in sides]
+    examples = [side.table.examples(_checked_rows(side), run.dataset.scaling) for side in sides]
     findings = checked_findings([*filter(len, examples)], source, setup, run, note) if len(examples[0]) else ()
 
-    columns = np.empty((len(study.variables), sum(len(part.rows) for part in parts)))
+    shape = len(study.variables), sum(len(part.rows) for part in parts)
+    # The fit makes a copy of the rows that it uses.
+    check_memory(setup.data, 2 * np.dtype(np.float64).itemsize * math.prod(shape))
+    variables = [_variables_of(part.table) for part in parts]
+    columns = np.empty(shape)
     words = {}
     misfits = {}
     for index, variable in enumerate(study.variables):
-        read = [_variables_of(part.table)[index] for part in parts]
+        read = [of_part[index] for of_part in variables]
         is_time = study.event is not None and variable is study.label
         read = [_within_limits(column, variable, run.started.config.users, is_time=is_time) for column in read]
         np.concatenate([column.values[part.rows] for column, part in zip(read, parts, strict=True)], out=columns[index])
@@ -120,6 +130,12 @@ def _read_tables(division: Division, setup: SiteSetup, run: SiteRun, study: Stud
         if any(column.is_misfit.any() for column in read):
             misfits[index] = _misfit(read, parts)
     return ReadRows(Rows(study, columns), len(training), words, misfits, findings)
+
+
+def _checked_rows(side: _Part) -> Indices:
+    """Return the rows that the data checks get. Of a long table, these are evenly spread blocks of adjacent rows."""
+    one_in = math.ceil(len(side.table.contents.table) / _MAX_CHECKED_ROWS)
+    return side.rows.compress(side.rows // _CHECKED_BLOCK % one_in == 0)
 
 
 def _variables_of(table: ReadTable) -> list[ReadColumn]:

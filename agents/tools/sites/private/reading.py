@@ -2,8 +2,8 @@
 
 A *fit* is a linear or additive model, and its ``Study`` lists the inputs and the label. The run's *schema* says how
 to read each column. The coordinator, who runs the server, learns the kind of each error, and no noise covers that. So
-no error here depends on a cell. A cell that does not match the schema counts as missing (a *gap*) or as the catch-all
-category "other", and only the site's operator is told (``misfits``).
+no error here depends on a cell, and the files are read in a fixed format (``fixed_formats.py``). A cell that does not
+match the schema counts as missing (a *gap*) or as "other", and only the site's operator is told (``misfits``).
 """
 
 from __future__ import annotations
@@ -18,16 +18,16 @@ from fedbus.agents.core.fits.interface import Floats
 from fedbus.agents.core.fits.noisy.forecast import HELD_OUT_SHARE
 from fedbus.agents.core.fits.study import Rows, Study
 from fedbus.agents.tools.sites.data_files import opened_data
+from fedbus.agents.tools.sites.fixed_formats import read_formats
 from fedbus.agents.tools.sites.learner import SiteProblemError, SiteRun, SiteSetup
 from fedbus.agents.tools.sites.own_schema import write_own_schema
-from fedbus.agents.tools.sites.table_fit import SCHEMA_HINT, with_columns
-from fedbus.data.sites.single_cells import cells_of, is_named_id, values_of
+from fedbus.agents.tools.sites.table_fit import check_width, with_columns
+from fedbus.data.sites.single_cells import Declared, ReadColumn, is_named_id, read_column
 from fedbus.data.sites.source import SiteSource
-from fedbus.data.tables.marks import NONE
-from fedbus.data.tables.notation import Notation
-from fedbus.data.tables.schema import CategoryColumn, ClassLabel, Column, NumberColumn, QuantityLabel, TableSchema
+from fedbus.data.tables.notation import find_notation
+from fedbus.data.tables.schema import CategoryColumn, ClassLabel, QuantityLabel, TableSchema
 from fedbus.data.tables.spellings import folded
-from fedbus.data.tables.table import Cells, Table
+from fedbus.data.tables.table import Table
 from fedbus.data.wording import count_of, quoted
 
 
@@ -39,25 +39,9 @@ class DividedRows(NamedTuple):
     version: str = ""
 
 
-def tables_of(source: SiteSource, setup: SiteSetup) -> list[Table]:
-    """Return the site's table, and any separate held-out one. Raise SiteProblemError for other data."""
-    tables = []
-    parts = [source.data] if source.held_out is None else [source.data, source.held_out]
-    for part in parts:
-        if not _is_plain(part) or setup.data.is_dir():
-            message = f"--epsilon protects only a file with a plain table, and {setup.data} is none"
-            raise SiteProblemError("needs_noise", message, hint="name a table, such as a CSV or an Excel file")
-        assert isinstance(part, Table)
-        tables.append(part)
-    return tables
-
-
-def _is_plain(part: object) -> bool:
-    """Return whether each cell has one value. The columns of a sparse table would depend on single rows."""
-    if not isinstance(part, Table) or part.sparse:
-        return False
-    # A column is either an array, or ``Cells``: its distinct values, and as ``codes`` each row's index among them.
-    return all(isinstance(cells, Cells) or cells.ndim == 1 for cells in map(part.cells, part.columns))
+def tables_of(source: SiteSource) -> list[Table]:
+    """Return the site's table, and any separate held-out one."""
+    return [part for part in (source.data, source.held_out) if isinstance(part, Table)]
 
 
 def read_divided(setup: SiteSetup, run: SiteRun, study: Study, seed: int) -> DividedRows:
@@ -70,12 +54,12 @@ def read_divided(setup: SiteSetup, run: SiteRun, study: Study, seed: int) -> Div
     assert schema is not None
     version = _digest_of_files(setup)
     with opened_data(setup) as (source, _):
-        tables = tables_of(source, setup)
-        notation = source.contents.notation
         # ``separate`` has the rows of the held-out table, or is empty.
-        rows, *separate = [Rows(study, _columns(table, schema, notation, setup)) for table in tables]
+        rows, *separate = [Rows(study, _columns(table, schema, setup)) for table in tables_of(source)]
         # Keep the site's own headers and notation of numbers and dates, so that the exported model can read its files.
-        write_own_schema(setup, run, source, schema.model_copy(update=notation._asdict()))
+        write_own_schema(setup, run, source, schema.model_copy(update=source.contents.notation._asdict()))
+    if setup.budget and read_formats(setup.budget).has_other_rows:
+        version += " in a fixed format"
     if separate:
         return DividedRows(rows, separate[0], version)
     is_held_out = np.random.default_rng(seed).random(len(rows)) < HELD_OUT_SHARE
@@ -90,38 +74,40 @@ def _digest_of_files(setup: SiteSetup) -> str:
     return " ".join(digests)
 
 
-def _cells_by_column(
-    table: Table, schema: TableSchema, setup: SiteSetup
-) -> Iterator[tuple[Column | ClassLabel | QuantityLabel, Cells]]:
+def _read_columns(table: Table, schema: TableSchema, setup: SiteSetup) -> Iterator[tuple[Declared, ReadColumn]]:
     """Yield the inputs and the label. Raise SiteProblemError if the header lacks one, or shows that it has ids."""
     columns = (*schema.columns, schema.label)
     # ``folded`` normalises the spelling of names. ``allowed`` has the columns that --allow declares harmless.
     id_columns = {folded(name) for name in table.columns if is_named_id(table, name)}
     withheld = id_columns - set(map(folded, setup.allowed))
     table = with_columns(table, [column.name for column in columns], setup)
+    # The fixed format has settled it.
+    notation = find_notation(table, ())
     for column in columns:
         name = column.name
         if folded(name) in withheld:
             message = f"the run needs the column {quoted(name)}, but this site regards it as an id"
             raise SiteProblemError("missing_column", message, hint="if it is harmless, add --allow", column=name)
-        if isinstance(column, NumberColumn) and column.width > 1:
-            message = f"the run needs several numbers in each cell of {quoted(name)}"
-            raise SiteProblemError("unreadable_column", message, hint=SCHEMA_HINT, column=name)
-        yield column, cells_of(table, name)
+        check_width(table, column)
+        yield column, read_column(column, table, notation)
 
 
-def _columns(table: Table, schema: TableSchema, notation: Notation, setup: SiteSetup) -> Floats:
+def _columns(table: Table, schema: TableSchema, setup: SiteSetup) -> Floats:
     """Return the inputs and the label as numbers [columns, rows]. A category becomes its index, and a gap NaN."""
-    return np.array([values_of(column, cells, notation) for column, cells in _cells_by_column(table, schema, setup)])
+    return np.array([read.values for _, read in _read_columns(table, schema, setup)])
 
 
-def misfits(setup: SiteSetup, schema: TableSchema) -> list[str]:
-    """Return sentences on cells that a schema does not expect. They stay at the site, and decide nothing."""
+def misfits(setup: SiteSetup, schema: TableSchema | None) -> list[str]:
+    """Return sentences on lines that are no rows, and on cells that a schema does not expect.
+
+    They stay at the site, and decide nothing.
+    """
     try:
         with opened_data(setup) as (source, _):
-            main_table, *_ = tables_of(source, setup)
-            by_column = _cells_by_column(main_table, schema, setup)
-            found = [_misfit(column, cells, source.contents.notation) for column, cells in by_column]
+            tables = tables_of(source)
+            found = [sentence for table in tables for sentence in table.notes]
+            if schema:
+                found += [_misfit(column, read) for column, read in _read_columns(tables[0], schema, setup)]
     except SiteProblemError as problem:
         return [problem.message]
     except Exception as error:
@@ -130,17 +116,14 @@ def misfits(setup: SiteSetup, schema: TableSchema) -> list[str]:
     return [*filter(None, found)]
 
 
-def _misfit(column: Column | ClassLabel | QuantityLabel, cells: Cells, notation: Notation) -> str:
+def _misfit(column: Declared, read: ReadColumn) -> str:
     """Return a sentence that counts a column's unexpected cells, or an empty text if it has none."""
-    values = values_of(column, cells, notation)
     if isinstance(column, CategoryColumn):
         # The code after those of the listed categories stands for "other".
-        is_misfit = values == len(column.categories)
+        is_misfit = read.values == len(column.categories)
         fate = 'count as "other"'
     else:
-        # Empty cells, and words such as "unknown" (``NONE``), get the code -1. They are missing on purpose.
-        is_filled = cells.without(NONE).codes >= 0
-        is_misfit = np.isnan(values) & is_filled
+        is_misfit = read.is_misfit
         fate = "are left out" if isinstance(column, ClassLabel | QuantityLabel) else "count as gaps"
     if not is_misfit.any():
         return ""

@@ -11,6 +11,7 @@ from __future__ import annotations
 
 import hashlib
 import json
+from dataclasses import replace
 from pathlib import Path
 
 from pydantic import BaseModel, ValidationError
@@ -59,11 +60,9 @@ def private_summary(setup: SiteSetup, budget: Budget) -> bytes:
     """Return the summary that the site would send. Raise SiteProblemError if the noise cannot protect its data."""
     cost = SUMMARY_SHARE * cost_of(budget.epsilon)
     drafts = _drafts(budget)
-    with opened_data(setup) as (source, _):
+    with opened_data(replace(setup, budget=budget)) as (source, _):
         # The first table has the training rows. A second one would have held-out rows from a file of their own.
-        table = tables_of(source, setup)[0]
-        # The notation is how the file writes its values, such as its decimal mark.
-        # A file with an unclear notation has to fail here, and not in a run.
+        table = tables_of(source)[0]
         notation = source.contents.notation
         # This raises an error for a column of ``--allow`` that does not exist.
         for name in setup.allowed:

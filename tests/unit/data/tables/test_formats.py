@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import zipfile
 from pathlib import Path
 from typing import Any
 
@@ -16,6 +15,7 @@ from fedbus.data.examples import Examples, write_examples
 from fedbus.data.formats.arrays import read_arrays
 from fedbus.data.formats.child_process import one_child
 from fedbus.data.formats.table_files import read_table
+from tests.table_files import write_xlsx
 from tests.unit.data.packages import hide_package
 from tests.unit.data.tables.prepared import prepared
 
@@ -116,38 +116,6 @@ def test_a_spreadsheet_is_read_with_its_types(tmp_path: Path) -> None:
     )
     with pytest.raises(TableError, match="has no sheet 'data'; it has About, Data"):
         read_table(tmp_path / "people.csv", sheet="data")
-
-
-def write_xlsx(path: Path, sheets: dict[str, list[list[Any]]]) -> Path:
-    """Write a minimal workbook."""
-    main = 'xmlns="http://schemas.openxmlformats.org/spreadsheetml/2006/main"'
-    links = "http://schemas.openxmlformats.org/officeDocument/2006/relationships"
-    package = "http://schemas.openxmlformats.org/package/2006"
-
-    def cell(value: Any) -> str:
-        if isinstance(value, str):
-            return f'<c t="inlineStr"><is><t>{value}</t></is></c>'
-        return f"<c><v>{value}</v></c>"
-
-    with zipfile.ZipFile(path, "w") as archive:
-        names, relations = "", ""
-        for at, (name, rows) in enumerate(sheets.items(), 1):
-            names += f'<sheet name="{name}" sheetId="{at}" r:id="r{at}"/>'
-            relations += f'<Relationship Id="r{at}" Type="{links}/worksheet" Target="worksheets/{at}.xml"/>'
-            data = "".join(f"<row>{''.join(map(cell, row))}</row>" for row in rows)
-            archive.writestr(f"xl/worksheets/{at}.xml", f"<worksheet {main}><sheetData>{data}</sheetData></worksheet>")
-        archive.writestr("xl/workbook.xml", f'<workbook {main} xmlns:r="{links}"><sheets>{names}</sheets></workbook>')
-        archive.writestr(
-            "xl/_rels/workbook.xml.rels",
-            f'<Relationships xmlns="{package}/relationships">{relations}</Relationships>',
-        )
-        archive.writestr(
-            "_rels/.rels",
-            f'<Relationships xmlns="{package}/relationships">'
-            f'<Relationship Id="r0" Type="{links}/officeDocument" Target="xl/workbook.xml"/></Relationships>',
-        )
-        archive.writestr("[Content_Types].xml", f'<Types xmlns="{package}/content-types"/>')
-    return path
 
 
 def test_parquet_files_are_read_with_polars(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

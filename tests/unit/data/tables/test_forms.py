@@ -256,11 +256,12 @@ def test_an_ambiguous_notation_is_a_question(
     assert (caught.value.option, caught.value.choices) == (option, choices)
 
 
-def test_an_empty_list_skips_its_row_in_all_columns_of_lists(tmp_path: Path) -> None:
+def test_an_empty_list_is_a_gap_and_keeps_its_row(tmp_path: Path) -> None:
     path = tmp_path / "rows.csv"
     rest = ", 1" * 19
     rows = [f'"[{row}.5{rest}]","[{row}.5{rest}]",{row % 2}' for row in range(6)]
     rows[2] = f',"[2.5{rest}]",0'
     path.write_text("\n".join(["left,right,label", *rows]))
     columns = read_table(path).columns
-    assert columns["left"][:, 0].tolist() == columns["right"][:, 0].tolist() == [0.5, 1.5, 3.5, 4.5, 5.5]
+    assert np.isnan(columns["left"]).all(axis=1).tolist() == [False, False, True, False, False, False]
+    assert columns["right"][:, 0].tolist() == [0.5, 1.5, 2.5, 3.5, 4.5, 5.5]

@@ -14,7 +14,6 @@ import pytest
 
 import fedbus
 from fedbus.agents.tools.experiments.execution import simulate_runs
-from fedbus.agents.tools.experiments.free_memory import available_memory
 from fedbus.agents.tools.experiments.local_runner import runs_that_fit, share_of
 from fedbus.agents.tools.experiments.planned_run import PlannedRun
 from fedbus.agents.tools.experiments.recordings import RunRecordings
@@ -29,6 +28,7 @@ from fedbus.agents.tools.experiments.run_progress import (
 from fedbus.agents.tools.experiments.subprocesses import start_child
 from fedbus.agents.tools.experiments.sweep_file import sweep_of
 from fedbus.agents.tools.experiments.user_scores import users_file
+from fedbus.bus.process.free_memory import available_memory
 from tests.small_data import few_held_out
 
 

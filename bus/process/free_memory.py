@@ -1,4 +1,4 @@
-"""Find out how much memory is still available on Linux, which limits how many runs an experiment simulates at once.
+"""Find out how much memory is still available on Linux.
 
 The result is the smaller of what the machine has free, and what the container's limit (cgroup v2) leaves.
 """
