@@ -38,13 +38,20 @@ WAYS: dict[str, dict[str, Any]] = {
 
 
 class Study(NamedTuple):
-    """A model. ``rows`` selects the rows that the centres export, and ``options`` are those of ``site schema``."""
+    """A model.
+
+    Attributes:
+        rows: selects the rows that the centres export.
+        options: those of ``fedbus site schema``.
+        codebook: the categories of the columns in which the summaries hide some.
+    """
 
     inputs: str
     label: str
     event: str | None = None
     rows: str = ""
     options: Mapping[str, Any] = {}
+    codebook: Mapping[str, list[str]] = {}
 
 
 _STROKE = Study("RXASP RXHEP AGE SEX", "H14", options={"classes": ["0", "1"]})
@@ -53,7 +60,7 @@ STUDIES = {
     "ist_country": _STROKE,
     "ist_hospital": _STROKE,
     "lung": Study("age sex ph.ecog", "time", "status"),
-    "cgd": Study("treat age", "tstop", "status", rows="enum == 1"),
+    "cgd": Study("treat age", "tstop", "status", rows="enum == 1", codebook={"treat": ["placebo", "rIFN-g"]}),
     "heart": Study("age sex cp trestbps fbs restecg thalach exang oldpeak", "disease"),
     "cnsim": Study("GENDER PM_BMI_CONTINUOUS LAB_HDL", "DIS_DIAB"),
     "pda_cs": Study("width weight", "satellites", options={"predict": "quantity"}),
@@ -75,6 +82,8 @@ def write_schema(files: Mapping[str, Path], study: Study, path: Path) -> None:
     summaries = {site: summary_of(SiteSetup(file)) for site, file in files.items()}
     schema = json.loads(merged_schema(summaries, study.label, study.event, **study.options)[0])
     by_name = {column["name"]: column for column in schema["columns"]}
+    for name, categories in study.codebook.items():
+        by_name[name]["categories"] = categories
     schema["columns"] = [by_name[name] for name in study.inputs.split()]
     path.write_text(json.dumps(schema))
 

@@ -26,7 +26,7 @@ SOURCES = {
     "CreditCard": Source("AER", "income card", without=("share", "expenditure")),
     "OJ": Source("ISLR", "WeekofPurchase Purchase"),
     "Chile": Source("carData", "age vote"),
-    "rotterdam (cancer)": Source("survival", "age death", without=("pid", "rtime", "recur", "dtime")),
+    "rotterdam": Source("survival", "age death", without=("pid", "rtime", "recur", "dtime")),
     "mifem": Source("DAAG", "age outcome"),
     "stackoverflow": Source("modeldata", "Salary Remote"),
     "Schooling": Source("Ecdat", "age76 lwage76", without=("wage76",)),

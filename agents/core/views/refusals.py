@@ -93,6 +93,9 @@ def _ways_on(refusals: Sequence[UserJoined], config: RunConfig, steps: Steps) ->
         if len(config.sites) >= FEWEST_MASKED_SITES:
             yield f"to apply the minimum to the total under masks, {steps.share.format_map(values)}"
     if "rare_values" in kinds:
-        yield "in the schema, merge rare categories for all sites by deleting them, or delete their columns"
+        yield (
+            "in the schema, merge rare categories for all sites by deleting them, or delete their columns. For the "
+            'ways above, list every category instead, because all others share the category "other"'
+        )
     if others and not config.share_min_count:
         yield f"to leave these sites out, which can bias the estimates: {steps.leave_out.format_map(values)}"

@@ -226,7 +226,9 @@ class Participant:
         needed = 2 * self._setup.min_count
         if examples < needed and not self._has_explained_count:
             self._has_explained_count = True
-            log.warning(
+            # A fit has its estimates without scores, and a rehearsal of one can have hundreds of tiny sites.
+            log.log(
+                logging.INFO if self.run.started.config.fit else logging.WARNING,
                 "%s: %s sends no %s: they describe %d examples, and --min-count %d needs %d",
                 self.run.started.run,
                 self.run.site,

@@ -40,8 +40,7 @@ def have_rare_word(words: Words, is_counted: Mask, min_count: int) -> Mask:
 def small_cells(read: ReadRows, is_offered: Mask, min_count: int) -> list[SmallCell]:
     """Return the small cells among the offered rows: those that the fit would use if the schema listed each class."""
     study = read.rows.study
-    rows = int(np.count_nonzero(is_offered))
-    if min_count <= 1 or not rows:
+    if min_count <= 1 or not is_offered.any():
         return []
     cells: list[SmallCell] = []
     is_counted = is_offered & ~np.isnan(read.rows.labels)
@@ -63,6 +62,7 @@ def small_cells(read: ReadRows, is_offered: Mask, min_count: int) -> list[SmallC
         parameters += width
         if counts:
             cells.append(_cell("rare_values", variable, counts))
+    rows = int(np.count_nonzero(is_counted))
     if rows < (needed := fewest_rows(parameters, min_count)):
         cells.append(SmallCell(Remark(kind="few_rows"), f"{count_of(rows, 'usable row')}, and the rules need {needed}"))
     return cells
@@ -114,6 +114,8 @@ def _of_numbers(variable: Variable, values: Floats, min_count: int) -> tuple[int
     # A value that nearly all rows have is the median of any 2 * min_count + 1 of them.
     usual = float(np.quantile(values[: 2 * min_count + 1], 0.5, method="higher"))
     differing = int(np.count_nonzero(values != usual))
-    if not 0 < differing < min_count:
+    # If most rows differ, the site has too few rows in all, which is a cell of its own.
+    is_nearly_constant = 0 < differing < min_count and 2 * differing <= len(values)
+    if not is_nearly_constant:
         return min(1, differing), ""
     return 1, f"another value than {variable.text(usual)} in {count_of(differing, 'row')}"
