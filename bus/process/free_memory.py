@@ -11,6 +11,18 @@ from pathlib import Path
 
 _AVAILABLE = re.compile(r"^MemAvailable:\s+(\d+) kB$", re.MULTILINE)
 _FILE_CACHE = re.compile(r"^(?:in)?active_file (\d+)$", re.MULTILINE)
+_ADDRESS_LIMIT = re.compile(r"^Max address space\s+(\d+)", re.MULTILINE)
+_ADDRESSES = re.compile(r"^VmSize:\s+(\d+) kB$", re.MULTILINE)
+
+
+def available_addresses() -> int | None:
+    """Return the bytes that `ulimit -v` leaves this process, or None if there is no such limit."""
+    with contextlib.suppress(OSError):
+        limit = _ADDRESS_LIMIT.search(Path("/proc/self/limits").read_text())
+        used = _ADDRESSES.search(Path("/proc/self/status").read_text())
+        if limit and used:
+            return int(limit[1]) - int(used[1]) * 1024
+    return None
 
 
 def available_memory(proc: Path = Path("/proc/meminfo"), group: Path = Path("/sys/fs/cgroup")) -> int | None:

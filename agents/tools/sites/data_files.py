@@ -15,7 +15,7 @@ from functools import cache
 from fedbus.agents.tools.sites.file_versions import ParsedTables, stamp_of
 from fedbus.agents.tools.sites.fixed_formats import read_in_fixed_formats
 from fedbus.agents.tools.sites.learner import SiteProblemError, SiteSetup
-from fedbus.agents.tools.sites.memory import check_memory, within_memory
+from fedbus.agents.tools.sites.memory import bytes_to_parse, check_memory, within_memory
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.process.installation import require_extra
 from fedbus.data import errors
@@ -31,8 +31,6 @@ from fedbus.data.wording import Note
 log = logging.getLogger(__name__)
 OTHER_OPTION = re.compile(r"(?<!\S)--(?!without|min-count|allow|map\b)[a-z]")
 """Finds advice of the readers that only `fedbus data prepare` can follow."""
-_MEMORY_PER_BYTE = 3
-"""Least memory for each byte of a table's file: its text, its cells, and their copies while they are parsed."""
 _PLAIN_HINT = "save a table as CSV in UTF-8, with a header, numbers such as 1234.50 and dates such as 2024-05-31"
 
 
@@ -97,7 +95,7 @@ def parsed_data(setup: SiteSetup, note: Note) -> Iterator[SiteSource]:
 
 def _read(setup: SiteSetup, stack: ExitStack, note: Note) -> SiteSource:
     if setup.data.is_file() and setup.data.suffix.lower() in TABLE_ENDINGS:
-        check_memory(setup.data, _MEMORY_PER_BYTE * setup.data.stat().st_size)
+        check_memory(setup.data, bytes_to_parse(setup.data))
     if setup.budget:
         source = read_in_fixed_formats(setup, setup.budget, note)
     else:

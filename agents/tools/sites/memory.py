@@ -7,7 +7,26 @@ from contextlib import contextmanager
 from pathlib import Path
 
 from fedbus.agents.tools.sites.learner import SiteProblemError
-from fedbus.bus.process.free_memory import available_memory
+from fedbus.bus.process.free_memory import available_addresses, available_memory
+
+_COPIES_OF_TEXT = 2
+_BYTES_PER_CELL = 16
+"""A file is in memory as bytes and as text. Each cell takes 8 bytes, and again while the parser joins its pieces."""
+_PEEKED_BYTES = 1 << 16
+_CELL_ENDS = b",;\t\n"
+
+
+def bytes_to_parse(table: Path) -> int:
+    """Return a low estimate of the memory that parsing a table's file takes."""
+    try:
+        with table.open("rb") as file:
+            start = file.read(_PEEKED_BYTES)
+        size = table.stat().st_size
+    except OSError:
+        # The reader reports that.
+        return 0
+    cells = size * sum(map(start.count, _CELL_ENDS)) // max(1, len(start))
+    return _COPIES_OF_TEXT * size + _BYTES_PER_CELL * cells
 
 
 def memory_problem(what: object) -> SiteProblemError:
@@ -19,10 +38,10 @@ def memory_problem(what: object) -> SiteProblemError:
 def check_memory(data: Path, least_bytes: int) -> None:
     """Raise SiteProblemError if so many further bytes are not free.
 
-    A container has no MemoryError: at its limit, the system ends the process without a word.
+    A container has no MemoryError: at its limit, the system ends the process without a word. And some code of pandas
+    crashes if it gets no memory.
     """
-    available = available_memory()
-    if available is not None and available < least_bytes:
+    if any(free is not None and free < least_bytes for free in (available_memory(), available_addresses())):
         raise memory_problem(data)
 
 

@@ -11,6 +11,7 @@ from typing import Any
 from fedbus.data.errors import OtherFormatError, TableError
 from fedbus.data.formats.fixed.rows import FileRows, named_rows, rows_below_header, safe_text
 from fedbus.data.formats.fixed.table_format import JsonLayout, TableFormat
+from fedbus.data.formats.layout import SAMPLE_ROWS
 
 _ENOUGH_RECORDS = 10
 """The names of columns leave the site without noise. So a key must be in this many records, or in most of them."""
@@ -22,7 +23,10 @@ def layout_of(source: str, text: str) -> tuple[JsonLayout, str]:
     """Return the layout of a text, and the key of its list of rows if it has one. Raise TableError."""
     try:
         content = _parsed(text)
-    except (ValueError, RecursionError):
+    except (ValueError, RecursionError) as error:
+        lines = [line for line in text.split("\n", SAMPLE_ROWS)[:SAMPLE_ROWS] if line.strip()]
+        if 2 * sum(isinstance(_line(line), dict | list) for line in lines) <= len(lines):
+            raise _not_json(source, error) from None
         return "lines", ""
     match content:
         case list():
@@ -50,7 +54,7 @@ def items_in(source: str, text: str, layout: JsonLayout, key: str) -> list[Any]:
     try:
         content = _parsed(text)
     except (ValueError, RecursionError) as error:
-        raise TableError(f"{source} is not JSON: {error}", hint="export it again") from None
+        raise _not_json(source, error) from None
     if key and isinstance(content, dict):
         content = content.get(key)
     match layout, content:
@@ -66,6 +70,10 @@ def items_in(source: str, text: str, layout: JsonLayout, key: str) -> list[Any]:
             row_keys = dict.fromkeys(row for cells in content.values() for row in cells)
             return [{name: cells.get(row) for name, cells in content.items()} for row in row_keys]
     raise OtherFormatError(f"{source} no longer has JSON as {layout}")
+
+
+def _not_json(source: str, error: Exception) -> TableError:
+    return TableError(f"{source} is not JSON: {error}", hint="correct it, or export it again")
 
 
 def are_records(items: Sequence[Any]) -> bool:

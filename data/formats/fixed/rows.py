@@ -15,8 +15,7 @@ from fedbus.data.formats.fixed.table_format import TableFormat, header_cells, mi
 from fedbus.data.tables.column_arrays import object_column
 from fedbus.data.tables.marks import is_index
 
-_UNSAFE = re.compile("[\0\ud800-\udfff]")
-"""pandas ends a text at NUL, and so would take two cells for the same. Half a surrogate pair cannot be written."""
+_SURROGATE = re.compile("[\ud800-\udfff]")
 _SEVERAL_VALUES = "(several values)"
 
 
@@ -36,8 +35,9 @@ class FileRows(NamedTuple):
 
 
 def safe_text(text: str) -> str:
-    """Replace the characters that pandas cannot compare."""
-    return _UNSAFE.sub("\ufffd", text)
+    """Remove NUL, at which pandas would end the text, and replace halves of surrogate pairs, which it cannot write."""
+    text = text.replace("\0", "")
+    return text if text.isascii() else _SURROGATE.sub("\ufffd", text)
 
 
 def plain_cell(cell: Any) -> str | float | bool:

@@ -117,6 +117,12 @@ def test_a_folder_without_formats_keeps_its_summary_and_scores_only_the_same_hel
     assert (Asked(site, row_epsilon=2).scores(study.state(ROUNDS)).problem != "kept") == is_scored
 
 
+def test_broken_json_is_refused_with_its_cause() -> None:
+    Path("rows.json").write_text('[\n{"age": 1},\n{"age": 2},\n]')
+    with pytest.raises(SiteProblemError, match=r"rows\.json is not JSON: .* line [34]"):
+        first_summary(SiteSetup(Path("rows.json"), budget=Budget(Path(), 3)))
+
+
 def test_data_that_are_no_plain_table_are_refused() -> None:
     Path("rows.txt").write_text("+1 3:0.5 7:1\n-1 2:1 4:2\n" * 20)
     for data in Path("rows.txt"), Path():

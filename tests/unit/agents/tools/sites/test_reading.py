@@ -2,8 +2,11 @@
 
 from __future__ import annotations
 
+import gzip
 import hashlib
 import json
+import subprocess
+import sys
 from dataclasses import replace
 from datetime import date
 from pathlib import Path
@@ -210,6 +213,25 @@ def test_each_version_of_a_file_is_parsed_once(monkeypatch: pytest.MonkeyPatch) 
         compare_rows(setup, Path())
         assert len(rows_of(setup).rows) == count
         assert opened.call_count == version
+
+
+@pytest.mark.skipif(sys.platform != "linux", reason="only Linux enforces a limit on the address space")
+@pytest.mark.parametrize("ending", [".csv", ".csv.gz"])
+def test_a_file_that_needs_more_than_a_real_memory_limit_gets_one_line(ending: str) -> None:
+    """The site cannot tell beforehand how large a compressed file is."""
+    content = b"age,ill\n" + b"50,1\n" * 20_000_000
+    Path(f"bern{ending}").write_bytes(gzip.compress(content, 1) if ending.endswith(".gz") else content)
+    program = f"""
+import resource, sys, pandas, psutil
+import fedbus.agents.tools.cli.site_start, fedbus.agents.tools.sites.summaries
+limit = psutil.Process().memory_info().vms + 150_000_000
+resource.setrlimit(resource.RLIMIT_AS, (limit, limit))
+sys.argv[1:] = "site join --data bern{ending} --show".split()
+import runpy; runpy.run_module("fedbus.agents.tools.cli", run_name="__main__")
+"""
+    done = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, check=False)
+    (line,) = done.stderr.splitlines()
+    assert f"bern{ending} needs more memory than this site has" in line
 
 
 def test_a_file_that_the_free_memory_cannot_hold_is_refused_before_it_is_read(monkeypatch: pytest.MonkeyPatch) -> None:
