@@ -17,10 +17,11 @@ from numpy.typing import NDArray
 
 from fedbus.data.formats.dialects import BLANKS, Dialect
 from fedbus.data.tables.marks import GAPS
-from fedbus.data.tables.notation import Decimal
+from fedbus.data.tables.notation import Decimal, is_code
 from fedbus.data.tables.table import Cells
 
 Columns = list[NDArray[Any]]
+_PEEKED_ROWS = 1_000
 _MANY_NUMBERS = 50
 """A column with fewer different numbers may have categories or classes, whose spelling matters."""
 _PLAIN_NUMBERS = {sign: re.compile(rf"[-+]?(?:0|[1-9]\d*)(?:[{sign}]\d+)?(?:[eE][-+]?\d+)?") for sign in ".,"}
@@ -89,7 +90,7 @@ def parse_typed(body: Body, numbers: NumberColumns) -> Columns:
     )
     columns = [frame.pop(index).to_numpy() for index in range(body.width)]
     typed = {index for index in numbers.indices if _are_exact(columns[index])}
-    typed -= _with_codes(body, typed)
+    typed -= _with_codes(body, typed, [column for column in columns if column.dtype == object])
     for index in typed:
         columns[index] = columns[index].astype(np.float64, copy=False)
     for index, texts in _some_columns(body, {*numbers.indices} - typed, dtype=object).items():
@@ -102,15 +103,27 @@ def _are_exact(column: NDArray[Any]) -> bool:
     return column.dtype.kind in "if" and not (np.abs(column, dtype=np.float64) > 2**53).any()
 
 
-def _with_codes(body: Body, indices: set[int]) -> set[int]:
-    """Return the columns with a cell such as the postcode 01234, which pandas takes for a number."""
-    border = rf'[\s"{re.escape(body.dialect.separator)}]'
+def _with_codes(body: Body, indices: set[int], text_columns: Columns) -> set[int]:
+    """Return those of the typed columns with a cell such as the postcode 01234, which pandas takes for a number."""
+    if not indices:
+        return set()
+    borders = rf'\s"{re.escape(body.dialect.separator)}'
     # A pattern that begins with the 0 is found much faster.
-    code = re.compile(rf"0(?<={border}0)\d+(?:{border}|\Z)")
-    if not indices or not code.search(body.text, body.start):
+    codes = re.compile(rf"0(?<![^{borders}]0)[0-9]+(?![^{borders}])").finditer(body.text, body.start)
+    # Usually there are none, or all are in a column of ids. The text then need not be parsed again.
+    if sum(1 for _ in codes) == sum(map(_count_codes, text_columns)):
         return set()
     starts = _some_columns(body, indices, dtype="S2", skipinitialspace=True)
     return {index for index, cells in starts.items() if np.isin(cells.astype("S2"), _CODE_STARTS).any()}
+
+
+def _count_codes(column: NDArray[Any]) -> int:
+    """Return the number of cells such as 01234 in a column, or 0 if some rows from all over it have none."""
+
+    def count(cells: NDArray[Any]) -> int:
+        return sum(isinstance(cell, str) and cell.isascii() and is_code(cell) for cell in cells.tolist())
+
+    return count(column) if count(column[:: len(column) // _PEEKED_ROWS + 1]) else 0
 
 
 def _some_columns(body: Body, indices: Iterable[int], **options: Any) -> Mapping[int, NDArray[Any]]:

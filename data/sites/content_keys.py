@@ -14,7 +14,7 @@ its order of day and month.
 from __future__ import annotations
 
 import hashlib
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from functools import cache
 from pathlib import Path
 from typing import Any
@@ -71,12 +71,15 @@ def _bytes_of(image: ImageSource) -> bytes:
         return b""
 
 
-def key_columns(contents: Contents) -> list[str]:
-    """Return the columns that make up the content of a row. Ids do not, because a deletion may renumber them."""
+def key_columns(contents: Contents, keys_of: Callable[[tuple[str, ...]], Keys]) -> list[str]:
+    """Return the columns that make up the content of a row. Ids do not, because a deletion may renumber them.
+
+    `keys_of` returns the `row_keys` of some columns.
+    """
     names = [name for name in contents if not is_id_column(name, contents)]
     # A running number is an id too, whatever its name. Look for it among the distinct rows only, because duplicated
     # rows repeat their number, and the column would then no longer look like a counter.
-    distinct_rows = _distinct_rows(contents, names)
+    distinct_rows = _distinct_rows(keys_of(tuple(names)), contents)
 
     def counts_rows(name: str) -> bool:
         numbers = whole_numbers(contents[name])
@@ -86,10 +89,10 @@ def key_columns(contents: Contents) -> list[str]:
     return names or [*contents]
 
 
-def _distinct_rows(contents: Contents, without_ids: Sequence[str]) -> NDArray[np.intp] | slice:
+def _distinct_rows(keys_without_ids: Keys, contents: Contents) -> NDArray[np.intp] | slice:
     """Choose one of each group of equal rows."""
     # Ids are slow to hash, and the other columns often tell all rows apart.
-    keys = np.sort(row_keys(contents, without_ids))
+    keys = np.sort(keys_without_ids)
     if (keys[1:] != keys[:-1]).all():
         return slice(None)
     _, distinct_rows = np.unique(row_keys(contents, [*contents]), return_index=True)
@@ -122,12 +125,12 @@ def _salted(keys: Keys, name: str, position: int = 0) -> Keys:
     return salted
 
 
-def exact_row_keys(contents: Contents) -> Keys:
-    """Return keys from all columns that, unlike `row_keys`, tell a gap from a zero.
+def exact_row_keys(contents: Contents, keys: Keys) -> Keys:
+    """Return keys that, unlike these `row_keys` of all columns, tell a gap from a zero.
 
     They serve to detect edited rows. Replacing a gap by 0 is such an edit, since it changes the counts a site reports.
     """
-    keys = row_keys(contents, contents)
+    keys = keys.copy()
     for name in contents:
         gaps = _gaps(contents.table.cells(name)).reshape(len(keys), -1)
         if gaps.any():

@@ -68,7 +68,13 @@ class SiteSource:
     @cached_property
     def key_columns(self) -> tuple[str, ...]:
         """The columns that make up the content of a table's row."""
-        return tuple(key_columns(self.contents))
+        return tuple(key_columns(self.contents, self.row_keys))
+
+    def row_keys(self, columns: tuple[str, ...]) -> Keys:
+        """Return the keys of `data`, from these columns if it is a table. Callers share the array."""
+        if columns not in self._row_keys:
+            self._row_keys[columns] = self.keys_of(self.data, Split(columns=columns))
+        return self._row_keys[columns]
 
     def divided(self, split: Split) -> Division:
         """Compute the keys, and complete a new `split` with the columns and positions that later calls must reuse.
@@ -82,9 +88,7 @@ class SiteSource:
         # A new split has no columns yet. Choose those that are hashed once, so that a later column changes no key.
         if isinstance(self.data, Table) and not split.columns:
             split = split.model_copy(update={"columns": self.key_columns})
-        if split.columns not in self._row_keys:
-            self._row_keys[split.columns] = self.keys_of(self.data, split)
-        keys = self._row_keys[split.columns]
+        keys = self.row_keys(split.columns)
         # Earlier versions chose the side by an example's position in the file, and runs that began then keep that
         # division. `first_keys` records which example was at each position.
         if split.by_position and not split.first_keys:

@@ -38,6 +38,7 @@ from fedbus.data.wording import quoted
 
 FEW_VALUES = 20
 """Most distinct numbers in a column whose frequent values are listed, because they may be classes."""
+_PEEKED_ROWS = 1_000
 _MAX_NAME = 200
 """Most characters in the name of a column, or in a unit."""
 _DOUBTFUL_ONE_IN = 3
@@ -243,13 +244,17 @@ def _may_be_categories(name: str, content: Content) -> bool:
     """Return whether to list a column's frequent values: if they are few, recurring words, or a label's classes."""
     if content.kind == "date":
         return False
+    has_label_name = usual_label([name]) is not None
+    # Counting the numbers of a long column is slow, and its first rows usually have too many.
+    first_numbers = content.numbers[:_PEEKED_ROWS]
+    if not has_label_name and len(np.unique(first_numbers[~np.isnan(first_numbers)])) > FEW_VALUES:
+        return False
     if content.distinct <= FEW_VALUES:
         return True
     if content.kind == "words":
         # Words recur if each fills at least two cells on average.
         return content.distinct <= content.filled / 2
     # Many distinct numbers can still be class ids, if the column is named like a label and they are no measurements.
-    has_label_name = usual_label([name]) is not None
     return has_label_name and not is_quantity(content)
 
 

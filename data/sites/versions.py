@@ -13,10 +13,11 @@ from collections.abc import Collection, Mapping, Sequence
 
 import numpy as np
 
-from fedbus.data.sites.content_keys import Keys, exact_row_keys, paired_keys, text_keys
+from fedbus.data.sites.content_keys import Keys, exact_row_keys, paired_keys, row_keys, text_keys
 from fedbus.data.sites.source import SitePart, SiteSource, label_keys
 from fedbus.data.sites.split_rule import Split
 from fedbus.data.tables.content import Contents
+from fedbus.data.tables.spellings import folded
 from fedbus.data.tables.table import Table
 
 
@@ -54,7 +55,11 @@ def _keys_of(part: SitePart | None, source: SiteSource, columns: Sequence[str]) 
     if not columns or any(name not in table.columns for name in columns):
         return len(table)
     table = table.with_columns({name: table.columns[name] for name in columns})
-    return exact_row_keys(Contents(table, source.contents.notation))
+    contents = Contents(table, source.contents.notation)
+    # The split has usually hashed the same columns already. It also takes those whose names differ only in case.
+    has_clear_names = len({*map(folded, part.columns)}) == len(part.columns)
+    is_hashed = part is not source.held_out and tuple(columns) == source.key_columns and has_clear_names
+    return exact_row_keys(contents, source.row_keys(source.key_columns) if is_hashed else row_keys(contents, contents))
 
 
 def differing_rows(before: Keys | int, now: Keys | int) -> int:

@@ -152,7 +152,7 @@ def _content_of(column: NDArray[Any] | Cells, notation: Notation) -> Content:
         return read_as("yes-no", column, notation)
     words = read_as("words", column, notation)
     # Codes are digits with a leading zero, such as the postcode 01234. They are names, and not amounts.
-    has_codes = any(isinstance(value, str) and is_code(value) for value in values)
+    has_codes = any(is_code(value) for value in values if isinstance(value, str) and value[:1] == "0")
     if has_codes or not values:
         return words
     return _as_numbers_or_dates(column, words, notation) or words

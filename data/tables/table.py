@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterable, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from functools import cached_property
 from itertools import compress
@@ -59,13 +60,11 @@ class Cells:
 
     def without(self, gaps: frozenset[str]) -> Cells:
         """Return a copy in which these words, given in lower case, count as gaps too."""
-        # Testing the first character is a fast way to skip numbers, which most cells of long columns are.
-        starts = {word[:1] for word in gaps} | {word[:1].upper() for word in gaps}
-        found = [
-            index
-            for index, value in enumerate(self.values)
-            if isinstance(value, str) and value[:1] in starts and value.lower() in gaps
-        ]
+        # This is several times as fast as the loop, for a long column of ids.
+        with suppress(TypeError):
+            if gaps.isdisjoint(map(str.lower, self.values)):
+                return self
+        found = [index for index, value in enumerate(self.values) if isinstance(value, str) and value.lower() in gaps]
         if not found:
             return self
         kept = np.ones(len(self.values), bool)
@@ -95,7 +94,7 @@ def distinct_cells(column: NDArray[Any]) -> Cells:
         # Lists and objects of JSON have no hash.
         codes, found = pandas.factorize(np.array([None if cell is None else str(cell) for cell in column], object))
     values = found.tolist()
-    stripped = [plain(value) if isinstance(value, str) else value for value in values]
+    stripped = _plain_cells(values)
     if stripped != values:
         # Merge cells that differed only in surrounding blanks or Unicode form. The last -1 keeps gaps as gaps.
         index: dict[Any, int] = {}
@@ -103,9 +102,16 @@ def distinct_cells(column: NDArray[Any]) -> Cells:
         codes = np.array([*merged, -1], np.int64)[codes]
         stripped = list(index)
     cells = Cells(stripped, codes.astype(np.int32))
-    if column.dtype == object and (0 in stripped or 1 in stripped):
+    if column.dtype == object and not {0, 1}.isdisjoint(stripped):
         cells = _with_truth_values_apart(cells, column)
     return cells.without(GAPS)
+
+
+def _plain_cells(values: list[Any]) -> list[Any]:
+    with suppress(TypeError):
+        if all(map(str.isascii, values)):
+            return [*map(str.strip, values)]
+    return [plain(value) if isinstance(value, str) else value for value in values]
 
 
 def _with_truth_values_apart(cells: Cells, column: NDArray[Any]) -> Cells:

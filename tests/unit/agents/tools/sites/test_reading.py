@@ -203,6 +203,14 @@ def test_a_long_table_is_typed_and_has_the_keys_of_released_sites(notation: dict
     assert [path.name[:16] for path in Path(".answered").glob("*.npz")] == ["7d7b321c4303b0dc"]
 
 
+@pytest.mark.parametrize("late_zip", ["01234", "71234"])
+def test_ids_with_leading_zeros_hide_no_late_postcode(late_zip: str) -> None:
+    table = long_table().assign(id=[f"{row:05}" for row in range(2_500)])
+    table.loc[2_400, "zip"] = late_zip
+    kind = source_of(site("bern", table)).contents["zip"].kind
+    assert kind == ("words" if late_zip.startswith("0") else "number")
+
+
 def test_each_version_of_a_file_is_parsed_once(monkeypatch: pytest.MonkeyPatch) -> None:
     agree(site("lyon", patients()))
     monkeypatch.setattr(data_files, "open_source", opened := Mock(wraps=data_files.open_source))
