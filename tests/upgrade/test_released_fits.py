@@ -1,4 +1,4 @@
-"""Sites and recordings of 9026a199, whose rules changed rare values in a linear model, work with today's coordinator."""
+"""Sites and recordings of 9026a199, whose rules changed a linear model's values, work with today's coordinator."""
 
 from __future__ import annotations
 
@@ -31,9 +31,11 @@ from fedbus.agents.tools.sites.learner import SiteSetup
 from fedbus.agents.tools.sites.summaries import summary_of
 
 sites = {file.stem: file for file in Path().glob("*.csv")}
-Path("old.json").write_bytes(merged_schema({name: summary_of(SiteSetup(file)) for name, file in sites.items()}, "ill")[0])
+summaries = {name: summary_of(SiteSetup(file)) for name, file in sites.items()}
+Path("old.json").write_bytes(merged_schema(summaries, "ill")[0])
 for model in ("linear", "additive"):
-    fedbus.simulate(sites=sites, like="old.json", model=model, masked=model == "linear", updates=True).record(f"{model}.jsonl")
+    run = fedbus.simulate(sites=sites, like="old.json", model=model, masked=model == "linear", updates=True)
+    run.record(f"{model}.jsonl")
 """
 
 

@@ -12,8 +12,8 @@ from fedbus.agents.tools.analysis.result_table import as_csv
 from tests.builders import RUN, assigned, config, planned, run_started
 from tests.vectors.view_case import Case, closed, evaluated, published, update
 
-NAMES = ("", "=1+1", "-2.5", "-2+3", "@a", 'a "b", c', "two\nlines")
-"""Texts that need an apostrophe or quotes in a CSV file, and similar ones that do not."""
+NAMES = ("", "=1+1", "-2.5", "-2+3", "@a", 'a "b", c', "two\nlines\x1b\x00\x9b\u202e")
+"""Texts that need an apostrophe, quotes or escapes in a CSV file, and similar ones that do not."""
 ERRORS = (0.25, 1.5e-5, 1e-4, 2e-12, 3.0, 1e16, 123456.789)
 """Numbers in each notation of Python."""
 
@@ -52,7 +52,7 @@ def _result(ratio: str) -> FitResult:
         predicts="",
         description=RowsDescription(rows=0, incomplete=0, lines=()),
         effects=tuple(map(_effect, NAMES, ERRORS)),
-        notes=(),
+        notes=("Warning: Rows, repeated.", "A note.", "The sites' rules may differ.") if ratio else (),
     )
 
 

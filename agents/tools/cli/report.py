@@ -96,11 +96,10 @@ async def make_report(
     compare.
     """
     saved = await save_report(bus, run, out, clients=clients, others=others, users=users, photos=photos)
-    print_warnings(saved.report.warnings)
-    is_fit = saved.view.has.coefficients
-    if is_fit:
+    if saved.view.has.coefficients:
         _print_fit(saved)
     else:
+        print_warnings(saved.report.warnings)
         _print_training(saved, note)
     if agreement := agreement_in_words(saved.report):
         console.print("", *agreement, sep="\n", soft_wrap=True)
@@ -111,6 +110,9 @@ async def make_report(
 def _print_fit(saved: SavedReport) -> None:
     """Print the result of a fit. Its rounds are only steps on the way, so their scores are left out."""
     view = saved.view
+    on_estimates = view.fit_result.warnings if view.fit_result else []
+    on_scores = [warning for warning in saved.report.warnings if warning not in on_estimates]
+    print_warnings(on_estimates if view.fit_result else on_scores)
     reason = f": {view.finished.reason}" if view.finished and view.finished.reason else ""
     console.print(one_line(f"{view.run} {view.status}{reason}"), soft_wrap=True)
     if view.fit_result is None:
@@ -118,6 +120,7 @@ def _print_fit(saved: SavedReport) -> None:
             console.print(line, soft_wrap=True)
         return
     print_estimates(view.fit_result)
+    print_warnings(on_scores)
     last_round = max(view.rounds)
     if scored := view.evaluations.get(last_round):
         # ``images`` counts examples of any type, and ``updated`` is the score of this round's model.

@@ -4,6 +4,7 @@ import { characteristicText } from '../../src/dashboard/fit/characteristics';
 import { coefficientsCsv } from '../../src/dashboard/fit/csv';
 import { blocksOf, comparisonOf, perUsualStep } from '../../src/dashboard/fit/effects';
 import { effectTexts, numberText, pText } from '../../src/dashboard/fit/numbers';
+import { cellsOf } from '../../src/dashboard/fit/small_cells';
 import type { Characteristic } from '../../src/schemas/generated/events';
 import type { Effect, FitResult } from '../../src/schemas/generated/results';
 import { vectors } from '../vectors';
@@ -81,5 +82,44 @@ describe("a site's cell in Table 1", () => {
   it('has the form of the pooled cell', () => {
     expect(cell(count('1', 50), constant)).toBe('10 (100.0%)');
     expect(cell(constant, count('1', 5))).toBe('0.500 (0.527)');
+  });
+});
+
+describe('a small cell of Table 1', () => {
+  const line = (rows: number): Characteristic => ({
+    column: 'diabetes',
+    level: 'yes',
+    rows,
+    mean: null,
+    deviation: null,
+  });
+  const source = (count: number, rows: number, isMerged: boolean) => ({
+    name: '',
+    description: { rows, incomplete: 0, lines: [line(count)] },
+    isMerged,
+  });
+  /** Return the cells of all rows and of sites with 100 rows, without their percentages. */
+  function cells(counts: number[], isMerged = false): string[] {
+    const total = counts.reduce((sum, count) => sum + count);
+    const sources = [
+      source(total, 100 * counts.length, isMerged),
+      ...counts.map((count) => source(count, 100, isMerged)),
+    ];
+    return cellsOf([line(total)], sources, 10)[0]!.map((cell) => cell.replace(/ \(.*/, ''));
+  }
+
+  it('is hidden among enough others', () => {
+    expect(cells([4, 7, 13, 0])).toEqual(['24', '< 10', '< 10', '13', '< 10']);
+    expect(cells([40, 0, 13])).toEqual(['53', '40', '0', '13']);
+  });
+
+  it('does not follow from the total, nor from the rows of its site', () => {
+    expect(cells([4, 20, 13])).toEqual(['37', '< 10', '≥ 10', '≥ 10']);
+    expect(cells([97, 20, 13])).toEqual(['130', '≥ 10', '≥ 10', '≥ 10']);
+    expect(cells([4, 1, 0])).toEqual(['< 10', '< 10', '< 10', '< 10']);
+  });
+
+  it('is never a false 0', () => {
+    expect(cells([0, 0, 13, 0], true)).toEqual(['13', '< 10', '< 10', '13', '< 10']);
   });
 });

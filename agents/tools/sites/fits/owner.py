@@ -10,14 +10,14 @@ import hashlib
 import logging
 import secrets
 from dataclasses import replace
-from functools import lru_cache
+from functools import cached_property, lru_cache
 
 import numpy as np
 from pydantic import BaseModel
 
 from fedbus.agents.core.fits.basis import Basis
 from fedbus.agents.core.fits.derivatives import Derivatives, packed_length
-from fedbus.agents.core.fits.description import Totals
+from fedbus.agents.core.fits.description import Description, Totals
 from fedbus.agents.core.fits.families import family_of
 from fedbus.agents.core.fits.interface import LARGEST_TOTAL, Floats
 from fedbus.agents.core.fits.model import TableModel
@@ -54,6 +54,7 @@ class GuardedOwner(Owner):
             rows.used, rows.incomplete, has_grids=has_grids, merged=rows.merged, unlisted=admission.unlisted
         )
         self.sends_sums = rows.shortage is None
+        self._described = rows.described
         self._merges = rows.merges
         self._guards_steps = admission.guards_steps
         self._started = run.started
@@ -66,6 +67,11 @@ class GuardedOwner(Owner):
         # answering, so all steps are cached.
         self.step = lru_cache(maxsize=MAX_STEPS)(self._step)
         self._projection = lru_cache(maxsize=1)(self._projection_of)
+
+    @cached_property
+    def description(self) -> Description:
+        """The counts and sums of the rows, after the rules."""
+        return self._describe(self._described, Totals())
 
     @property
     def has_refused(self) -> bool:
@@ -91,7 +97,7 @@ class GuardedOwner(Owner):
             log.warning("%s: this site refuses a step: %s", self._started.run, objection)
             self._answered.has_refused = True
             self._save()
-            refusal = self._describe(self.rows, Totals(refusing=1))
+            refusal = self._describe(self._described, Totals(refusing=1))
             return np.append(refusal.packed(), self._spoiled(length))
         projection = self._projection(model.basis)
         totals = self.description.totals._replace(coarsening=projection is not None and projection.is_coarser)

@@ -45,17 +45,18 @@ def merge_rare_values(training: Rows, held_out: Rows, min_count: int) -> Merged:
     return merged
 
 
-def group_few_numbers(training: Rows, held_out: Rows, min_count: int) -> None:
-    """Move the rare numbers of columns with few different ones to their neighbours, in place.
+def with_grouped_numbers(rows: Rows, training: Rows, min_count: int) -> Rows:
+    """Return a copy in which the rare numbers of columns with few different ones have joined their neighbours.
 
-    A curve can treat each such number like a category. Only a fit with noise needs this, as it has no ``Projection``.
+    Such a number is like a category: the column's sum would show how many rows have it.
     """
-    for variable, values, scored in zip(training.study.inputs, training.columns, held_out.columns, strict=False):
-        ranked = np.sort(values[~np.isnan(values)])
+    copy = Rows(rows.study, rows.columns.copy())
+    for variable, values, deciding in zip(rows.study.inputs, copy.columns, training.columns, strict=False):
+        ranked = np.sort(deciding[~np.isnan(deciding)])
         if not variable.levels and 0 < len(np.unique(ranked)) <= FEW_VALUES:
-            for part in (values, scored):
-                is_filled = ~np.isnan(part)
-                part[is_filled] = grouped(part[is_filled], ranked, min_count)
+            is_filled = ~np.isnan(values)
+            values[is_filled] = grouped(values[is_filled], ranked, min_count)
+    return copy
 
 
 def _merge_levels(merged: Merged, index: int, variable: Variable, min_count: int) -> None:

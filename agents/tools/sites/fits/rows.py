@@ -13,7 +13,7 @@ import numpy as np
 from fedbus.agents.core.fits.merging_additive import Merge
 from fedbus.agents.core.fits.study import Rows
 from fedbus.agents.core.fits.table_fit import TableFit
-from fedbus.agents.tools.sites.fits.rare import merge_rare_values
+from fedbus.agents.tools.sites.fits.rare import merge_rare_values, with_grouped_numbers
 from fedbus.agents.tools.sites.fits.reading import ReadRows
 from fedbus.agents.tools.sites.fits.small_cells import Mask, have_rare_word
 from fedbus.data.wording import count_of
@@ -30,7 +30,8 @@ class SiteRows(NamedTuple):
     """A site's rows in a fit.
 
     Attributes:
-        used: the rows that go into the sums.
+        used: the rows that go into the gradient and the Hessian.
+        described: the same rows, as their counts and moments describe them.
         incomplete: the rows that are left out because of a gap.
         merged: the indices of the variables that the rules may have changed. The label follows the last input.
         merges: how the rare categories were merged, by input. None if the rules do not apply.
@@ -38,6 +39,7 @@ class SiteRows(NamedTuple):
     """
 
     used: Rows
+    described: Rows
     training: Rows
     held_out: Rows
     incomplete: Rows
@@ -86,10 +88,15 @@ def guarded_rows(read: ReadRows, fit: TableFit, min_count: int) -> SiteRows:
     has_rare_class = have_rare_class(read, fit, min_count)
     kept = _divided(read, fit, is_usable & ~has_rare_class)
     training, held_out, merges, changed = merge_rare_values(kept.training, kept.held_out, min_count)
+    described = with_grouped_numbers(training, training, min_count)
+    for index in range(len(study.inputs)):
+        if not np.array_equal(described.columns[index], training.columns[index], equal_nan=True):
+            changed.add(index)
     if (is_offered & has_rare_class).any():
         changed.add(len(study.inputs))
     return SiteRows(
         used=training,
+        described=described,
         training=training,
         held_out=held_out,
         incomplete=read.rows[~is_usable & ~has_rare_class],
@@ -108,7 +115,7 @@ def _divided(read: ReadRows, fit: TableFit, is_kept: Mask) -> SiteRows:
     kept = read.rows if is_kept.all() else read.rows[is_kept]
     training = int(np.count_nonzero(is_kept[: read.training]))
     used = kept if fit.is_for_estimates else kept[:training]
-    return SiteRows(used, kept[:training], kept[training:], incomplete=kept[:0])
+    return SiteRows(used, used, kept[:training], kept[training:], incomplete=kept[:0])
 
 
 def _shortage(used: int, offered: int, min_count: int) -> Shortage | None:

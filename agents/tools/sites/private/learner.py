@@ -36,7 +36,7 @@ from fedbus.agents.core.schemas.task_spec import TaskSpec
 from fedbus.agents.runtime.fit_examples import score_sums
 from fedbus.agents.tools.sites.budget import Budget
 from fedbus.agents.tools.sites.fits.learner import checked_model
-from fedbus.agents.tools.sites.fits.rare import group_few_numbers
+from fedbus.agents.tools.sites.fits.rare import with_grouped_numbers
 from fedbus.agents.tools.sites.fits.reading import read_rows
 from fedbus.agents.tools.sites.fits.rows import are_offered, exact_rows, guarded_rows
 from fedbus.agents.tools.sites.fits.small_cells import small_cells
@@ -108,8 +108,8 @@ class NoisyLearner:
         rows = guarded_rows(read, fit, min_count)
         if rows.shortage:
             raise SiteProblemError(rows.shortage.code, rows.shortage.message, hint="join with --epsilon")
-        group_few_numbers(rows.training, rows.held_out, min_count)
-        return DividedRows(rows.training, rows.held_out)
+        # A fit with noise has no projection that would keep a curve from setting rare numbers apart.
+        return DividedRows(rows.described, with_grouped_numbers(rows.held_out, rows.training, min_count))
 
     def model_in(self, parameters: Vector) -> TableModel:
         """Parse the model, which is JSON in these bytes. Raise SiteProblemError if it has other variables."""

@@ -13,7 +13,10 @@ const LARGEST_EXPONENT = 700;
 /** Python writes a float outside these sizes with an exponent. */
 const SMALLEST_PLAIN = 1e-4;
 const LARGEST_PLAIN = 1e16;
-const FORMULA_START = /^[=+\-@\t\r]/;
+const FORMULA_START = /^[=+\-@]/;
+/** Control characters, line separators and marks of direction, as in bus/escapes.py. */
+const CONTROL = /[\p{Cc}\u200e\u200f\u2028-\u202e\u2066-\u2069]/gu;
+const NAMED_ESCAPES: Record<string, string> = { '\n': '\\n', '\r': '\\r', '\t': '\\t' };
 const NUMBER = /^\s*[+-]?(\d+\.?\d*|\.\d+)(e[+-]?\d+)?\s*$/i;
 
 /** Return a header, and a row for each effect, which is a coefficient with its confidence interval. */
@@ -40,8 +43,14 @@ const ratioOf = (logarithm: number): number => (logarithm < LARGEST_EXPONENT ? M
 
 /** Quote a text for CSV. Put an apostrophe before one that a spreadsheet would run as a formula, unlike "-5". */
 function textCell(text: string): string {
-  const safe = FORMULA_START.test(text) && !NUMBER.test(text) ? `'${text}` : text;
-  return /[",\r\n]/.test(safe) ? `"${safe.replaceAll('"', '""')}"` : safe;
+  const shown = text.replace(CONTROL, escapeOf);
+  const safe = FORMULA_START.test(shown) && !NUMBER.test(shown) ? `'${shown}` : shown;
+  return /[",]/.test(safe) ? `"${safe.replaceAll('"', '""')}"` : safe;
+}
+
+function escapeOf(control: string): string {
+  const digits = control.charCodeAt(0).toString(16);
+  return NAMED_ESCAPES[control] ?? (digits.length > 2 ? `\\u${digits}` : `\\x${digits.padStart(2, '0')}`);
 }
 
 /** Format a number as Python writes a float: `inf`, `2.0`, or `1e-05` with at least two digits in the exponent. */

@@ -21,12 +21,12 @@ interface ReportProps {
   readonly run: OpenRun;
   /** Tables with figures for each site (an institution with its own rows) show only this one. By default, all. */
   readonly site?: string;
-  /** Warnings that the page does not show elsewhere. */
-  readonly warnings?: ComponentChildren;
+  /** The page's own parts on the scores, such as doubts about them. */
+  readonly onScores?: ComponentChildren;
 }
 
-/** Show the report once the fit has converged, and until then only the warnings. */
-export function FitReport({ run, site, warnings }: ReportProps): JSX.Element {
+/** Show the report once the fit has converged, and until then only `onScores`. */
+export function FitReport({ run, site, onScores }: ReportProps): JSX.Element {
   const { playback } = run;
   // The reference to the stored result is null until the fit has converged.
   const ref = resultRef(playback);
@@ -41,16 +41,19 @@ export function FitReport({ run, site, warnings }: ReportProps): JSX.Element {
     () => result && <Sections paper={paperOf(playback, result, site)} view={playback.view} />,
     [result, playback, playback.view.sequence],
   );
-  if (ref === null) return <>{warnings}</>;
+  if (ref === null) return <>{onScores}</>;
   if (result !== null) {
+    // A linear model is about its estimates, and an additive one about its predictions.
+    const leadsWithEstimates = result.effects.some(({ p_value }) => p_value !== null);
     return (
       <article class="paper">
         {warningsOf(result).map((text) => (
           <Warning key={text} text={text} />
         ))}
+        {!leadsWithEstimates && onScores}
         <Summary result={result} view={playback.view} />
         {sections}
-        {warnings}
+        {leadsWithEstimates && onScores}
       </article>
     );
   }

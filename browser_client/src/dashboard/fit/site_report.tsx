@@ -26,7 +26,7 @@ export function SiteReport({ run, site }: { run: OpenRun; site: string }): JSX.E
           <h1>{playback.run}</h1>
           <p class="lead">The report of the site “{site}”, with the pooled result and its own figures.</p>
         </div>
-        <FitReport run={run} site={site} warnings={warnings} />
+        <FitReport run={run} site={site} onScores={warnings} />
       </main>
     </RunName.Provider>
   );

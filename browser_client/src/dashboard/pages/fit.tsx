@@ -27,12 +27,16 @@ export function FitPage({ run }: { run: OpenRun }): JSX.Element {
   const isCompleted = view.status === 'completed';
   // Events call sites, such as hospitals, real users. A simulation has none.
   const hasSites = view.real_users.size > 0;
+  const onScores = (
+    <>
+      <Doubts run={run} details={details} />
+      {isCompleted && <Quality run={run} details={details} />}
+    </>
+  );
   return (
     <div class="fit-page">
       <RunStatus run={run} />
-      <Doubts run={run} details={details} />
-      {isCompleted && <Quality run={run} details={details} />}
-      <FitReport run={run} />
+      <FitReport run={run} onScores={onScores} />
       {hasResult && <Downloads run={run} />}
       {!hasResult && view.finished_at === null && <CurrentRound run={run} round={currentRound(view)} />}
       {hasSites && !isCompleted && <Sites run={run} />}

@@ -62,13 +62,19 @@ def with_diagnoses(codes: np.ndarray) -> Rows:
     return Rows(rows.study.model_copy(update={"inputs": inputs}), rows.columns)
 
 
+def hessian_of_rows(owner: GuardedOwner, *terms) -> np.ndarray:
+    """Return the Hessian without the site's penalty, which follows from its histograms."""
+    projection = owner._projection(model_of(owner, *terms).basis)
+    return step(owner, *terms).hessian - (projection.penalty if projection else 0)
+
+
 def rows_apart(owner: GuardedOwner, *terms) -> np.ndarray:
     """Return each row's leverage in the columns that the sums describe. With 1, a combination shows it alone."""
     model = model_of(owner, *terms)
     design = model.basis.design(owner.rows)
     if projection := owner._projection(model.basis):
         design = projection.spread.T @ projection.simplified @ design
-    np.testing.assert_allclose(4 * step(owner, *terms).hessian, design @ design.T, atol=1e-9)
+    np.testing.assert_allclose(4 * hessian_of_rows(owner, *terms), design @ design.T, atol=1e-9)
     return (design * (np.linalg.pinv(design @ design.T, rcond=1e-12) @ design)).sum(axis=0)
 
 
@@ -100,6 +106,18 @@ def test_a_category_of_one_row_sets_that_row_apart_only_without_the_rules(site):
     assert rows_apart(site(rows, "additive"), LINE, DIAGNOSIS).max() < 0.1
 
 
+def test_an_additive_answer_does_not_count_the_few_rows_of_a_flag(site):
+    answers = []
+    for ones in (2, 7):
+        rows = rows_of(0)
+        rows.columns[1] = np.arange(400) < ones
+        owner = site(rows, "additive")
+        answers.append(owner.answer(model_of(owner, LINE, Curve(input=1, knots=(0, 1), median=0, has_flag=False))))
+
+    assert owner.description.inputs[1].merging
+    np.testing.assert_allclose(*answers, atol=1e-10)
+
+
 def test_the_answer_does_not_tell_whether_a_row_lies_at_a_knot(site):
     answers = []
     for value in (0.5, 0.5 + 1e-5):
@@ -121,7 +139,7 @@ def test_a_small_site_sets_at_most_a_third_as_many_parameters_as_it_has_rows(sit
     curves = [Curve(input=index, knots=knots, median=8, has_flag=False) for index in range(3)]
     owner = site(rows_of(0, "quantity", count), "additive", min_count)
 
-    assert 1 < np.linalg.matrix_rank(step(owner, *curves).hessian) <= count // 3
+    assert 1 < np.linalg.matrix_rank(hessian_of_rows(owner, *curves), tol=1e-9) <= count // 3
     assert "1 site sent sums for simpler curves" in solve("additive", [rows_of(1, "quantity"), owner])[1].warnings[0]
 
 
