@@ -28,7 +28,8 @@ class Case(NamedTuple):
     inputs: str = ""
 
 
-_OF_PATIENTS = "age sex dzgroup num.co meanbp hrt ca diabetes crea"
+_OF_PATIENTS = "age sex dzgroup num.co edu scoma race hday diabetes dementia ca meanbp wblc hrt resp temp crea sod"
+"""The columns of support2 that four in five patients have at admission, and that do not follow from others."""
 CASES = (
     Case("support2", "logit", "hospdead", inputs=_OF_PATIENTS),
     Case("taiwan", "logit", "default.payment.next.month"),
@@ -44,9 +45,9 @@ def compare(case: Case, tables: Path, work: Path) -> dict[str, object]:
     for file in sites_in(tables / case.table).values():
         pd.read_csv(file, usecols=columns).to_csv(work / file.name, index=False)
     schema = schema_in(work, case.label, case.event)
-    plain = linear_at_sites(schema)
+    plain = linear_at_sites(schema, approve_small_cells=True)
     # A simulation masks the updates only if it keeps them.
-    masked = linear_at_sites(schema, masked=True, updates=True)
+    masked = linear_at_sites(schema, masked=True, updates=True, approve_small_cells=True)
     reference = pooled(work, case.kind, case.label, case.event)["coefficients"]
     estimates, errors = largest_differences(plain.result, reference)
     return {

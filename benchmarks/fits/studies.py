@@ -50,7 +50,7 @@ def schema_in(folder: Path, label: str, event: str = "") -> Path:
 
 
 def linear_at_sites(schema: Path, **settings: Any) -> Fitted:
-    """Fit the files beside a schema, with the sites' default rules."""
+    """Fit the files beside a schema."""
     return Fitted.of(fedbus.simulate(sites=sites_in(schema.parent), like=schema, model="linear", **settings))
 
 
