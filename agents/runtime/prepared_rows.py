@@ -29,17 +29,27 @@ class PreparedRows:
         self._study = study_of(dataset.table, dataset.scaling)
         self._gaps = _recognisable(encoded_gaps(dataset.table, dataset.scaling), dataset.table)
         """The fill value that marks a gap, by position in an encoded row."""
+        self._fills = encoded_gaps(dataset.table, dataset.scaling)
+
+    def are_exact(self, examples: NDArray[Any]) -> bool:
+        """Return whether no label is rounded, and no value may be a filled gap that ``rows`` takes for a number."""
+        doubtful = {position: fill for position, fill in self._fills.items() if position not in self._gaps}
+        may_be_filled = any(_is_at(examples[:, position], fill).any() for position, fill in doubtful.items())
+        return not may_be_filled and not isinstance(self._label, QuantityLabel)
 
     def rows(self, examples: NDArray[Any], labels: NDArray[np.int64]) -> Rows:
         """Return the rows of encoded examples [n, values] with these indices of classes or levels."""
         values = examples.astype(np.float64)
         for position, gap in self._gaps.items():
-            is_gap = np.abs(examples[:, position] - np.float32(gap)) < GAP_TOLERANCE
-            values[is_gap, position] = np.nan
+            values[_is_at(examples[:, position], gap), position] = np.nan
         if self._scaling is not None:
             values = values * self._scaling.deviation + self._scaling.mean
         outcomes = np.array(self._label.levels)[labels] if isinstance(self._label, QuantityLabel) else labels
         return Rows.of_encoded(self._study, values, outcomes)
+
+
+def _is_at(values: NDArray[Any], fill: float) -> NDArray[np.bool]:
+    return np.less(np.abs(values - np.float32(fill)), GAP_TOLERANCE)
 
 
 def _recognisable(gaps: dict[int, float], table: TableSchema) -> dict[int, float]:

@@ -51,8 +51,15 @@ class Admission(NamedTuple):
 
 
 def admission_of(read: ReadRows, fit: TableFit, setup: SiteSetup, run: SiteRun) -> Admission:
-    """Apply the site's rules to its rows. Raise SiteProblemError if an additive model lacks a frequent class."""
+    """Apply the site's rules to its rows.
+
+    Raises:
+        SiteProblemError: a linear model would get rounded or filled values, or an additive one lacks a frequent class.
+    """
     assert run.dataset.table is not None
+    if fit.is_for_estimates and not read.are_exact:
+        message = f"{setup.data} has rounded labels or may have filled gaps, so a linear model would not be exact"
+        raise SiteProblemError("unfit_data", message, hint="name the table itself, and not the prepared folder")
     is_offered = are_offered(read, fit)
     cells = small_cells(read, is_offered, setup.min_count)
     own_minimum = 1 if run.has_approved_small_cells else setup.min_count

@@ -65,6 +65,7 @@ class ReadRows(NamedTuple):
         misfits: the cells of another type or unit, negative times, events that are neither yes nor no, numbers that are
             too large for the sums, and unlisted classes.
         findings: the warnings of the data checks.
+        are_exact: False for a prepared table that has lost some of its values.
     """
 
     rows: Rows
@@ -72,6 +73,7 @@ class ReadRows(NamedTuple):
     words: dict[int, Words]
     misfits: dict[int, Misfit]
     findings: tuple[Finding, ...]
+    are_exact: bool = True
 
 
 class _Part(NamedTuple):
@@ -199,7 +201,8 @@ def _read_prepared(division: Division, setup: SiteSetup, run: SiteRun, study: St
     indices = np.array([index_of[label] for label in labels], np.int64)
     is_unlisted = indices >= len(run.dataset.classes)
     values = np.concatenate([part.values for part in parts])
-    rows = PreparedRows(run.dataset).rows(values, np.where(is_unlisted, 0, indices))
+    prepared = PreparedRows(run.dataset)
+    rows = prepared.rows(values, np.where(is_unlisted, 0, indices))
     rows.labels[is_unlisted] = np.nan
 
     words = {
@@ -215,4 +218,4 @@ def _read_prepared(division: Division, setup: SiteSetup, run: SiteRun, study: St
         unlisted = Counter(labels[row] for row in np.flatnonzero(is_unlisted).tolist())
         misfits[label_index] = Misfit(is_unlisted, unlisted, str(setup.data))
     findings = checked_findings(parts, division.source, setup, run, note)
-    return ReadRows(rows, len(parts[0]), words, misfits, findings)
+    return ReadRows(rows, len(parts[0]), words, misfits, findings, prepared.are_exact(values))

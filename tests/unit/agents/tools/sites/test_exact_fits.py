@@ -239,3 +239,21 @@ def test_a_site_without_a_budget_does_not_change_values_for_a_linear_model_with_
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr("fedbus.agents.tools.sites.rehearsal._budget_of", lambda *_: None)
         assert re.search(r"site1: small cells: 'exposed': another value than no in \d rows", refusal(row_epsilon=5))
+
+
+@pytest.mark.parametrize(
+    ("label", "fill", "is_exact"), [("ill", 61.23, True), ("ill", 60, False), ("cost", 61.23, False)]
+)
+def test_a_prepared_table_that_has_lost_values_is_refused(label, fill, is_exact):
+    tables = [cohort(seed, label) for seed in range(2)]
+    tables[0].loc[:20, "age"] = np.nan
+    agreed(tables, label)
+    edit("age", gap=fill)
+    command("data prepare site0.csv --like schema.json -o prepared")
+    settings = {"sites": {**sites(), "site0": "prepared"}, "like": "schema.json", "model": "linear"}
+
+    if is_exact:
+        assert_as_pooled(exported(fedbus.simulate(**settings)), tables, label)
+    else:
+        with pytest.raises(FedbusError, match="a linear model would not be exact"):
+            fedbus.simulate(**settings)
