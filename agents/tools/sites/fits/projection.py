@@ -110,8 +110,8 @@ def projection_of(basis: Basis, rows: Rows, merges: Mapping[int, Merge], min_cou
             kept.remove(max(sorted(kept), key=lambda index: terms[index].parameters))
     is_coarser = len(kept) < len(terms) or any(curve.is_coarser for curve in curves)
     simplified, spread = _assembled(basis, rows, terms, kept)
-    detail = _missing_detail(basis, terms, kept)
-    return Projection(simplified, spread, _SHARE_OF_DETAIL * np.kron(_label_weights(rows), detail), is_coarser)
+    detail = np.kron(_label_weights(rows), _missing_detail(basis, terms, kept)).astype(np.float64)
+    return Projection(simplified, spread, _SHARE_OF_DETAIL * detail, is_coarser)
 
 
 def _missing_detail(basis: Basis, terms: Mapping[int, _OwnTerm], kept: set[int]) -> Floats:
