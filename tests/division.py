@@ -55,11 +55,13 @@ NOT_QUICK = (
     "tests/unit/bus/process/test_usage_reports.py",
     "tests/unit/benchmarks",
     # Each of these files takes ten seconds or more.
+    "tests/property/test_added_row.py",
     "tests/unit/agents/core/rounds/test_outliers.py",
     "tests/unit/agents/labeller/test_openai_requests.py",
     "tests/unit/agents/tools/sites/test_exact_fits.py",
     "tests/unit/agents/tools/sites/test_fits.py",
     "tests/unit/agents/tools/sites/test_participant.py",
+    "tests/unit/agents/tools/sites/test_reading.py",
     "tests/unit/agents/tools/sites/test_site_data.py",
     "tests/unit/agents/tools/sites/test_site_guard.py",
     "tests/unit/agents/tools/sites/test_site_split.py",

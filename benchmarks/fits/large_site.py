@@ -57,8 +57,7 @@ class Cost(NamedTuple):
 def write_table(rows: int, digits: int | None) -> None:
     """Write 30 columns: an id, 14 of decimals, 5 of whole numbers, 4 of categories, 5 of yes or no, and the label."""
     random = np.random.default_rng(0)
-    columns = {ID: [f"P{number:07}" for number in random.permutation(rows)]}
-    table = pd.DataFrame(columns)
+    table = pd.DataFrame({ID: [f"P{number:07}" for number in random.permutation(rows)]})
     odds = random.logistic(-1, 1, rows)
     for index in range(14):
         scores = random.normal(0, 1, rows)

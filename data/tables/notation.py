@@ -203,9 +203,7 @@ def _find_decimal(columns: Mapping[str, Cells], *, usual: Decimal | None, commas
         others = [text for index, text in enumerate(texts) if text and index not in shown]
         if any(map(_AMBIGUOUS_NUMBER.fullmatch, others)):
             doubts.append((name, others))
-    # A few cells such as 1,02 must not make all cells such as 1.018 a thousand times as large.
-    in_doubt = (text for _, texts in doubts for text in texts if _AMBIGUOUS_NUMBER.fullmatch(text))
-    if not proofs and not any(sign not in text for text in in_doubt for sign in strays):
+    if not proofs and not _would_multiply(strays, doubts):
         proofs = strays
     if len(proofs) == 2:
         comma_column, comma = proofs[","]
@@ -220,6 +218,12 @@ def _find_decimal(columns: Mapping[str, Cells], *, usual: Decimal | None, commas
         return usual or "."
     name, cells_in_doubt = doubts[0]
     return _guess_decimal(name, cells_in_doubt, commas=commas)
+
+
+def _would_multiply(signs: Iterable[Decimal], doubts: Sequence[tuple[str, Sequence[str]]]) -> bool:
+    """Return whether one of these decimal signs would read cells as thousands, as the comma does with 1.018."""
+    ambiguous = [text for _, texts in doubts for text in filter(_AMBIGUOUS_NUMBER.fullmatch, texts)]
+    return any(sign not in text for sign in signs for text in ambiguous)
 
 
 def _shown_decimal(texts: Sequence[str]) -> tuple[Decimal, list[int]]:

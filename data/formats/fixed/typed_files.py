@@ -74,8 +74,8 @@ def _parquet_cells(column: Any) -> list[Any]:
     if column.dtype.is_decimal():
         column = column.cast(polars.Float64)
     elif column.dtype in (polars.Date, polars.Datetime):
-        # The days since 1970, or finer units, can lie beyond the year 9999. numpy then returns a number.
-        return [cell if hasattr(cell, "year") or cell is None else "(no date)" for cell in _cells_of(column.to_numpy())]
+        # For a date beyond the year 9999, numpy returns a number.
+        return ["(no date)" if isinstance(cell, int) else cell for cell in _cells_of(column.to_numpy())]
     elif column.dtype.is_temporal():
         column = column.to_physical()
     return list(column.to_list())
