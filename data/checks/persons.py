@@ -60,7 +60,7 @@ _ALIKE_IN_SESSIONS = 0.85
 """Typical distance that is enough for blocks of equal length, which hardly arise by chance."""
 _MAX_COUNT_VARIATION = 0.8
 """Largest coefficient of variation of the examples per person. A measurement has frequent values and rare extremes."""
-_PERSON_NAME = re.compile(r"volunteer|respondent|donor|subj|pat|(pid|uid|mrn)( ?(id|no|nr))?")
+_PERSON_NAME = re.compile(r"(volunteer|respondent|donor|subj|pat|pid|uid|mrn)( ?(id|no|nr))?")
 """Column names that count here besides those of `PERSON_COLUMN`. They are too ambiguous to withhold a column."""
 _PERSON = (
     r"(patient(en)?|pat|pt|paciente|paziente|u?subj(ect)?|participant|person|proband|individual|volunteer|respondent|"
@@ -78,7 +78,12 @@ def has_person_number_name(name: str) -> bool:
 
 def has_person_name(name: str) -> bool:
     """Return whether a column is called like a person, or like the number of one."""
-    return bool(PERSON_COLUMN.fullmatch(name) or _PERSON_NAME.fullmatch(words_of(name)) or has_person_number_name(name))
+    return _has_usual_name(name) or has_person_number_name(name)
+
+
+def _has_usual_name(name: str) -> bool:
+    """Return whether the name alone is evidence enough to doubt a split. An `Individual ID` can be a nest's, too."""
+    return bool(PERSON_COLUMN.fullmatch(name) or _PERSON_NAME.fullmatch(words_of(name)))
 
 
 def find_shared_users(survey: Survey) -> Iterator[Finding]:
@@ -138,7 +143,7 @@ def person_column(survey: Survey) -> Column | None:
         # `tally` has the distinct values in the sample, and the size of each one's group of examples.
         counts = column.tally.counts
         evenness = -counts.std() / counts.mean()
-        return has_person_name(column.name), explained, column.content.kind == "words", evenness
+        return _has_usual_name(column.name), explained, column.content.kind == "words", evenness
 
     candidates = [column for column in survey.columns if _names_persons(survey, column)]
     return max(candidates, key=rank, default=None)
@@ -148,7 +153,7 @@ def _names_persons(survey: Survey, column: Column) -> bool:
     """Return whether a column may name persons. Its name is tried first, then its groups' labels, then their inputs."""
     if not _has_recurring_names(survey, column):
         return False
-    if has_person_name(column.name):
+    if _has_usual_name(column.name):
         return True
     counts = column.tally.counts
     if column.distinct < MIN_GROUPS or counts.max() > MAX_GROUP_SHARE * counts.sum():

@@ -7,6 +7,7 @@ relies on this too: its noise hides one row only if that row cannot change how a
 
 from __future__ import annotations
 
+import re
 from collections import Counter, defaultdict
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
@@ -34,9 +35,11 @@ from fedbus.data.tables.table import Cells, Table, as_text, distinct_cells
 Floats = NDArray[np.float64]
 Mask = NDArray[np.bool]
 Declared = Column | ClassLabel | QuantityLabel
+KeyOf = Callable[[str], str]
 Source = Cells | NDArray[Any]
 """The cells of a column: the distinct ones if it has text, or else a typed array."""
 _ZEROS = str.maketrans("123456789", "000000000")
+_WITH_DECIMAL_COMMA = re.compile(r"\s*-?\d+,\d+\s*")
 
 
 @dataclass(frozen=True)
@@ -96,9 +99,9 @@ def _read(column: Declared, source: Source, notation: Notation) -> ReadColumn:
         source = source[:, 0]
     match column:
         case CategoryColumn():
-            return _read_categories(_as_cells(source), column.categories)
+            return _read_categories(_as_cells(source), column.categories, _in_notation(word_key, notation))
         case ClassLabel():
-            return _read_classes(_as_cells(source), column.classes)
+            return _read_classes(_as_cells(source), column.classes, _in_notation(class_key, notation))
         case YesNoColumn():
             values = numbers_of("yes-no", source, notation)
         case DateColumn():
@@ -217,30 +220,37 @@ def class_key(word: str) -> str:
     return bare if len(bare) == 1 else folded(bare)
 
 
-def _read_categories(cells: Cells, categories: Sequence[str]) -> ReadColumn:
+def _in_notation(key_of: KeyOf, notation: Notation) -> KeyOf:
+    """Return keys for which a code such as `1,0` equals `1`, if the file has decimal commas."""
+    if notation.decimal != ",":
+        return key_of
+    return lambda word: key_of(word.replace(",", ".") if _WITH_DECIMAL_COMMA.fullmatch(word) else word)
+
+
+def _read_categories(cells: Cells, categories: Sequence[str], key_of: KeyOf) -> ReadColumn:
     # Only keys are compared. Otherwise a schema could list two spellings, to single out the row that has the rare one.
-    listed = _first_indices(categories, word_key)
-    keys, words = _keyed(cells, word_key)
+    listed = _first_indices(categories, key_of)
+    keys, words = _keyed(cells, key_of)
     indices = [listed.get(key, len(categories)) for key in keys]
     values = np.array([*indices, np.nan])[words]
     return ReadColumn(cells, values, np.zeros(len(values), bool), words)
 
 
-def _read_classes(cells: Cells, classes: Sequence[str]) -> ReadColumn:
-    listed = _first_indices(classes, class_key)
-    keys, words = _keyed(cells, class_key)
+def _read_classes(cells: Cells, classes: Sequence[str], key_of: KeyOf) -> ReadColumn:
+    listed = _first_indices(classes, key_of)
+    keys, words = _keyed(cells, key_of)
     # A single letter also matches the other case, unless both are classes.
     indices = [listed.get(key, listed.get(key.swapcase(), np.nan)) for key in keys]
     values = np.array([*indices, np.nan])[words]
     return ReadColumn(cells, values, np.isnan(values) & (words >= 0), words)
 
 
-def _first_indices(names: Sequence[str], key_of: Callable[[str], str]) -> dict[str, int]:
+def _first_indices(names: Sequence[str], key_of: KeyOf) -> dict[str, int]:
     """Return the index of the first name with each key."""
     return {key_of(name): index for index, name in reversed(list(enumerate(names)))}
 
 
-def _keyed(cells: Cells, key_of: Callable[[str], str]) -> tuple[list[str], NDArray[np.int32]]:
+def _keyed(cells: Cells, key_of: KeyOf) -> tuple[list[str], NDArray[np.int32]]:
     """Return the distinct keys of a column's words, and each row's index among them, which is -1 for a gap."""
     index: dict[str, int] = {}
     indices = [index.setdefault(key_of(as_text(value) or ""), len(index)) for value in cells.values]

@@ -83,8 +83,12 @@ def constant(tallies: Sequence[Tally], description: Description) -> FitFailedErr
     if any(tally.merging for tally in tallies):
         rows += ", once the sites have merged values with fewer than --min-count rows"
     if len(tallies) == 1:
-        return FitFailedError(f"the column {names} is constant in {rows}; leave it out")
-    return FitFailedError(f"the columns {names} are constant in {rows}; leave them out")
+        message = f"the column {names} is constant in {rows}; leave it out"
+    else:
+        message = f"the columns {names} are constant in {rows}; leave them out"
+    if description.totals.incomplete > description.totals.rows:
+        message += f", or the columns with most gaps: the fit leaves out {gaps_in_words(description)}"
+    return FitFailedError(message)
 
 
 def singular(model: TableModel, sums: Derivatives, index: int) -> FitFailedError:

@@ -16,7 +16,7 @@ _SHOWN_NAMES = 20
 
 
 def notes_on(model: TableModel, description: Description) -> Iterator[str]:
-    """Yield a note for each way in which the result differs from a fit of all pooled rows. Warnings come first."""
+    """Yield a note for each way in which the result differs from a fit of all pooled rows."""
     assert model.basis is not None
     totals = description.totals
     if changes := list(_changes_by_rules(description)):
@@ -29,9 +29,12 @@ def notes_on(model: TableModel, description: Description) -> Iterator[str]:
     if empty := list(_empty_categories(description)):
         yield f"No row of the fit has {some_of(empty, _SHOWN_NAMES)}. That is too rare, or the schema misspells it."
     if unlisted := [tally.variable.name for tally in description.inputs if _has_unlisted_values(tally)]:
+        # A site's misspelt treatment would move its rows out of that treatment's estimate.
+        opening = WARNING if model.fit == "linear" else ""
         yield (
-            f"In {some_of(unlisted, _SHOWN_NAMES)}, the values that the schema does not list share the category "
-            '"other". To give one an estimate of its own, list it.'
+            f"{opening}In {some_of(unlisted, _SHOWN_NAMES)}, the values that the schema does not list share the "
+            'category "other". Unless you have merged them on purpose, list them, or have their site correct its '
+            "spelling. A new fedbus site schema shows the frequent ones."
         )
     used = {term.input for term in model.basis.terms}
     unused = [variable.name for index, variable in enumerate(model.study.inputs) if index not in used]

@@ -8,11 +8,11 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from fedbus.agents.core.rounds.protected_settings import Conflict
+from fedbus.agents.core.rounds.protected_settings import Conflict, shared_minimum_conflicts
 from fedbus.agents.core.schemas import fields
 from fedbus.agents.core.schemas.draft import Draft
 from fedbus.agents.core.schemas.fits import MAX_FIT_ROUNDS
-from fedbus.agents.core.schemas.protection import FEWEST_MASKED_SITES, MAX_CLIP_NORM
+from fedbus.agents.core.schemas.protection import MAX_CLIP_NORM
 from fedbus.agents.core.schemas.run_config import LEARNING_RATE, RunConfig
 from fedbus.agents.core.schemas.setting_list import all_settings
 from fedbus.agents.core.schemas.setting_tables import flat
@@ -50,7 +50,7 @@ def fit_conflicts(config: RunConfig) -> Iterator[Conflict]:
             "`row_epsilon` is for the linear and the additive model at sites",
             "add `sites` and `sources.model=additive`",
         )
-    yield from _shared_minimum_conflicts(config)
+    yield from shared_minimum_conflicts(config)
     if config.fit is None:
         return
     model = f"the {config.fit} model"
@@ -71,31 +71,3 @@ def fit_conflicts(config: RunConfig) -> Iterator[Conflict]:
     for path, value in flat(chosen):
         if value != fixed.get(path) and not path.startswith(_DERIVED):
             yield f"{model} comes from sums, so `{all_settings()[path].key}` has no effect", "leave it out"
-
-
-def with_all_sites_in_each_total(config: RunConfig) -> RunConfig:
-    """Return the config whose helpers unmask only totals of all sites, if these share their minimum.
-
-    The difference between a total with a site and one without it would be that site's small cells.
-    """
-    protection = config.protection
-    if config.share_min_count is None or protection is None or protection.min_users >= len(config.sites):
-        return config
-    return config.model_copy(update={"protection": protection.model_copy(update={"min_users": len(config.sites)})})
-
-
-def _shared_minimum_conflicts(config: RunConfig) -> Iterator[Conflict]:
-    if config.share_min_count is None:
-        return
-    if not (config.fit and config.sites and config.protection):
-        yield "`share_min_count` is for a masked linear or additive model at sites", "add `masked`, or leave it out"
-    elif config.row_epsilon:
-        yield "a fit with noise has no minimum to share", "leave `share_min_count` out"
-    elif config.quorum.fraction < 1:
-        yield "with `share_min_count`, each total needs all sites", "leave `quorum.fraction` out"
-    elif len(config.sites) >= FEWEST_MASKED_SITES and config.protection.min_users != len(config.sites):
-        yield (
-            f"this fit needs the total of {config.protection.min_users} sites and has {len(config.sites)}. With "
-            "`share_min_count`, it never starts again with fewer, because the difference would show their small cells",
-            "use all the sites",
-        )

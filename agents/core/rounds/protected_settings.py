@@ -16,6 +16,7 @@ from fedbus.agents.core.schemas.fields import field, field_in
 from fedbus.agents.core.schemas.protection import (
     DEFAULT_MIN_USERS,
     DEFAULT_NOISE,
+    FEWEST_MASKED_SITES,
     MAX_NOISE,
     MIN_CLIP_NORM,
     ProtectionSpec,
@@ -114,6 +115,35 @@ def with_one_participation(config: RunConfig) -> RunConfig:
     if config.protection is None:
         return config
     return config.model_copy(update={"protection": config.protection.model_copy(update={"max_participations": 1})})
+
+
+def with_all_sites_in_each_total(config: RunConfig) -> RunConfig:
+    """Return the config whose helpers unmask only totals of all sites, if these share their minimum.
+
+    The difference between a total with a site and one without it would be that site's small cells.
+    """
+    protection = config.protection
+    if config.share_min_count is None or protection is None or protection.min_users >= len(config.sites):
+        return config
+    return config.model_copy(update={"protection": protection.model_copy(update={"min_users": len(config.sites)})})
+
+
+def shared_minimum_conflicts(config: RunConfig) -> Iterator[Conflict]:
+    """Yield the reason and the remedy if the masks cannot hide the small cells of sites that share their minimum."""
+    if config.share_min_count is None:
+        return
+    if not (config.fit and config.sites and config.protection):
+        yield "`share_min_count` is for a masked linear or additive model at sites", "add `masked`, or leave it out"
+    elif config.row_epsilon:
+        yield "a fit with noise has no minimum to share", "leave `share_min_count` out"
+    elif config.quorum.fraction < 1:
+        yield "with `share_min_count`, each total needs all sites", "leave `quorum.fraction` out"
+    elif len(config.sites) >= FEWEST_MASKED_SITES and config.protection.min_users != len(config.sites):
+        yield (
+            f"this fit needs the total of {config.protection.min_users} sites and has {len(config.sites)}. With "
+            "`share_min_count`, it never starts again with fewer, because the difference would show their small cells",
+            "use all the sites",
+        )
 
 
 def _inexact_sums(config: RunConfig, spec: ProtectionSpec) -> Iterator[Conflict]:

@@ -51,7 +51,15 @@ ON_RULES = "The sites' rules"
 """Begins the warning about the sites' rules. In results of the commit 9026a199, it follows no ``WARNING``."""
 
 RemarkKind = Literal[
-    "rare_values", "rare_class", "few_events", "few_rows", "misfits", "missing_misfits", "codes", "repeated"
+    "rare_values",
+    "rare_class",
+    "few_events",
+    "few_rows",
+    "misfits",
+    "missing_misfits",
+    "mostly_gaps",
+    "codes",
+    "repeated",
 ]
 OBSTACLES: dict[RemarkKind, str] = {
     "rare_values": "{column} has a value with fewer than {minimum} complete rows",
@@ -103,8 +111,8 @@ class Remark(Frozen):
 
     kind: RemarkKind = Field(
         description="rare_values, rare_class, few_events, few_rows: small cells; misfits: cells that do not fit; "
-        "missing_misfits: such cells that count as missing; codes: a number that seems to mean missing; repeated: "
-        "persons with several rows"
+        "missing_misfits: such cells that count as missing; mostly_gaps: most rows have a gap; codes: a number that "
+        "seems to mean missing; repeated: persons with several rows"
     )
     column: str = optional("", "the column of the schema that it concerns", max_length=200)
     rows: Count | None = optional(None, "the rows with cells that do not fit, unless they are below the minimum")

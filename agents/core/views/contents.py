@@ -120,3 +120,8 @@ def contents_of(started: RunStarted) -> RunContents:
         coefficients=is_fit,
         training_steps=not config.sends_sums,
     )
+
+
+def estimates_from_all_rows(started: RunStarted) -> bool:
+    """Return whether the run is for estimates rather than predictions, and so also uses the held-out rows."""
+    return started.config.fit == "linear"

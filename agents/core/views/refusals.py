@@ -14,6 +14,7 @@ from fedbus.agents.core.views.run import RunView
 from fedbus.data.wording import count_of, one_line, quoted, some_of
 
 _SHOWN_SITES = 8
+_SHOWN_COLUMNS = 20
 
 
 class Steps(NamedTuple):
@@ -57,10 +58,10 @@ def refusal_lines(answers: Sequence[UserJoined], config: RunConfig, steps: Steps
         return []
     heading = (
         f"the linear model stops before its first step, because it would not be exact at {len(refusals)} of "
-        f"{count_of(len(config.sites), 'site')}:"
+        f"{count_of(config.users, 'site')}:"
     )
     causes = [f"- {cause}" for cause in _causes(refusals)]
-    ways = [f"- {way}" for way in _ways_on(refusals, config, steps)]
+    ways = [f"- {way}" for way in _ways_on(answers, refusals, config, steps)]
     return [*map(one_line, [heading, *causes, "ways on:", *ways])]
 
 
@@ -77,12 +78,18 @@ def _causes(refusals: Sequence[UserJoined]) -> Iterator[str]:
         yield f"{cause} at {some_of(sites, _SHOWN_SITES)}"
 
 
-def _ways_on(refusals: Sequence[UserJoined], config: RunConfig, steps: Steps) -> Iterator[str]:
+def _ways_on(
+    answers: Sequence[UserJoined], refusals: Sequence[UserJoined], config: RunConfig, steps: Steps
+) -> Iterator[str]:
     said = [answer.fit for answer in refusals if answer.fit]
     kinds = {remark.kind for fit in said for remark in fit.remarks if remark.kind in OBSTACLES}
-    refusing = {answer.user for answer in refusals}
-    others = [site for site in config.sites if site not in refusing]
+    without_rows = {answer.user for answer in answers if answer in refusals or answer.examples == 0}
+    others = [site for site in config.sites if site not in without_rows]
+    sparse = {remark.column: None for fit in said for remark in fit.remarks if remark.kind == "mostly_gaps"}
     values = {"run": refusals[0].run, "minimum": max(fit.min_count for fit in said), "others": ",".join(others)}
+    if sparse:
+        names = some_of([*map(quoted, sparse)], _SHOWN_COLUMNS)
+        yield f"first consider deleting {names} from the schema: most rows of a site have a gap there, and are left out"
     if "misfits" in kinds:
         yield (
             f"for cells that do not fit, {steps.replace}. Or list a missing class in the schema. Or add "
@@ -90,7 +97,7 @@ def _ways_on(refusals: Sequence[UserJoined], config: RunConfig, steps: Steps) ->
         )
     if kinds - {"misfits"}:
         yield f"to approve the small cells for this study, {steps.approve.format_map(values)}"
-        if len(config.sites) >= FEWEST_MASKED_SITES:
+        if config.users >= FEWEST_MASKED_SITES:
             yield f"to apply the minimum to the total under masks, {steps.share.format_map(values)}"
     if "rare_values" in kinds:
         yield (

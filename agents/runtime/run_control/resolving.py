@@ -18,7 +18,7 @@ from pydantic import ValidationError
 
 from fedbus.agents.core.learning.augment import default_augmentation
 from fedbus.agents.core.rounds.class_sum_settings import with_one_pass
-from fedbus.agents.core.rounds.fit_settings import with_all_sites_in_each_total
+from fedbus.agents.core.rounds.protected_settings import with_all_sites_in_each_total
 from fedbus.agents.core.rounds.settings import SettingsConflictError, check_settings
 from fedbus.agents.core.schemas import fields
 from fedbus.agents.core.schemas.draft import Draft, SettingField

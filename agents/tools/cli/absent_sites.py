@@ -10,6 +10,7 @@ from collections.abc import Sequence
 
 from fedbus.agents.core.rounds.plan import quorum_of
 from fedbus.agents.core.rounds.task_specs import learning_rate_of
+from fedbus.agents.core.schemas.protection import OWN_HELPER
 from fedbus.agents.core.schemas.real_users import PROBLEMS
 from fedbus.agents.core.views.refusals import refusal_of
 from fedbus.agents.core.views.run import RunView
@@ -62,6 +63,8 @@ def _why_absent(view: RunView, name: str, state: str) -> str:
         # The site's owner has not approved the run. The site may be disconnected as well.
         away = f", and {PROBLEMS['away']}" if state == "away" else ""
         return f"{joined.reason}{away}; it takes part after its own fedbus site approve {view.run}"
+    if joined and joined.problem == "unprotected" and {*view.has.helpers} <= {OWN_HELPER}:
+        return f"{joined.reason}; its own log says which; if it names a helper, start a run with --masked --helper NAME"
     if joined and joined.problem and joined.problem != "inexact":
         # The site cannot take part, for example because of its data. The details never leave the site.
         return f"{joined.reason}; its own log says what to correct"

@@ -82,6 +82,7 @@ def admission_of(read: ReadRows, fit: TableFit, setup: SiteSetup, run: SiteRun) 
     remarks += _on_misfits(read, fit, stops, own_minimum, setup.min_count)
     remarks.sort(key=lambda remark: remark.kind not in OBSTACLES)
     remarks += _on_findings(read, fit)
+    remarks += _on_gaps(read, setup.min_count) if fit.is_for_estimates else []
     label_index = len(read.rows.study.inputs)
     counts_unlisted = fit.is_for_estimates and label_index in stops
     return Admission(
@@ -138,6 +139,14 @@ def _on_findings(read: ReadRows, fit: TableFit) -> Iterator[Remark]:
             yield Remark(kind="codes", column=finding.column[:LONGEST_NAME])
         elif finding.kind == REPEATED_PERSONS:
             yield Remark(kind="repeated", column=finding.column[:LONGEST_NAME])
+
+
+def _on_gaps(read: ReadRows, min_count: int) -> Iterator[Remark]:
+    """Yield the inputs whose gaps remove most rows. The few complete rows then have small cells everywhere."""
+    for variable, values in zip(read.rows.study.inputs, read.rows.columns, strict=False):
+        gaps = int(np.count_nonzero(np.isnan(values)))
+        if gaps >= min_count and 2 * gaps > len(values):
+            yield Remark(kind="mostly_gaps", column=variable.name[:LONGEST_NAME])
 
 
 def _misfits_in_words(read: ReadRows) -> Iterator[str]:

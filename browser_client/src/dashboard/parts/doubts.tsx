@@ -7,6 +7,7 @@ import type { JSX } from 'preact';
 import { shownModel } from '../../runs/agreement';
 import type { ScoredRound } from '../../runs/best';
 import { measuredClasses } from '../../runs/class_measures';
+import { estimatesFromAllRows } from '../../runs/contents';
 import type { ClassResults } from '../../runs/details';
 import type { RunView } from '../../runs/run_view';
 import { doubtsOfUsers } from '../../runs/site_answers';
@@ -21,9 +22,12 @@ import { Warning } from './elements';
 /** Show a banner for each warning. `details` has the latest evaluation's results by class, or is null without them. */
 export function Doubts({ run, details }: { run: OpenRun; details: ClassResults | null }): JSX.Element[] {
   const { view } = run.playback;
+  const started = run.playback.latestData('fedbus.run.started');
+  // Estimates are right even if their inputs predict nothing, as in a trial of a useless drug.
+  const ofModel = started && estimatesFromAllRows(started) ? [] : doubtsOfModel(view, details);
   const findings = runStartOf(run)?.findings ?? [];
   const ofSites = doubtsOfUsers(view.real_users.values());
-  return [...doubtsOfModel(view, details), ...findings, ...ofSites].map((text) => <Warning key={text} text={text} />);
+  return [...ofModel, ...findings, ...ofSites].map((text) => <Warning key={text} text={text} />);
 }
 
 /** Return a sentence if the run has ended with a model that is no better than a guess. */

@@ -488,8 +488,8 @@ export type UserEvaluated = Checked<typeof UserEvaluated>;
 
 /** What a site tells the analyst about its rows. */
 export const Remark = record({
-  kind: literal('rare_values', 'rare_class', 'few_events', 'few_rows', 'misfits', 'missing_misfits', 'codes',
-    'repeated'),
+  kind: literal('rare_values', 'rare_class', 'few_events', 'few_rows', 'misfits', 'missing_misfits', 'mostly_gaps',
+    'codes', 'repeated'),
   column: withDefault(text(), ''),
   rows: optional(integer(0)),
 });

@@ -132,9 +132,8 @@ def test_nothing_tells_a_right_guess_from_a_wrong_one(column, rare, others, mode
 def test_rare_words_that_are_many_together_need_no_approval():
     agreed(with_words("ward", 3, 30), "grade")
 
-    assert 'In ward, the values that the schema does not list share the category "other"' in str(
-        fit().report().fit.notes
-    )
+    (warning,) = fit().report().fit.warnings
+    assert warning.startswith('In ward, the values that the schema does not list share the category "other"')
 
 
 def test_a_total_with_small_cells_stops_after_a_round_of_counts():
@@ -257,3 +256,32 @@ def test_a_prepared_table_that_has_lost_values_is_refused(label, fill, is_exact)
     else:
         with pytest.raises(FedbusError, match="a linear model would not be exact"):
             fedbus.simulate(**settings)
+
+
+def test_codes_with_decimal_commas_are_the_listed_categories():
+    tables = [cohort(seed) for seed in range(2)]
+    for rows in tables:
+        rows["ward"] = rows.ward.map({"east": 1, "north": 2, "west": 3})
+    agreed(tables)
+    schema = json.loads(Path("schema.json").read_text())
+    schema["columns"][-1] = {"type": "category", "name": "ward", "categories": ["1", "2", "3"]}
+    Path("schema.json").write_text(json.dumps(schema))
+    tables[0].astype({"ward": float, "ill": float}).to_csv("site0.csv", sep=";", decimal=",", index=False)
+
+    assert_as_pooled(exported(fit()), [rows.astype({"ward": str}) for rows in tables], "ill")
+
+
+def test_a_refusal_names_the_column_whose_gaps_leave_few_rows():
+    tables = [cohort(seed) for seed in range(3)]
+    agreed(tables)
+    for number, filled in enumerate([12, 0, 300]):
+        tables[number].loc[filled:, "dose"] = np.nan
+        tables[number].to_csv(f"site{number}.csv", index=False)
+
+    assert re.search("(?s)ways on:\n- first consider deleting 'dose'.*only the sites site2$", refusal())
+
+
+def test_estimates_without_any_effect_get_no_warning():
+    agreed([exposed_rows((15, 85, 15, 85), seed) for seed in range(3)])
+
+    assert fit().report().warnings == ()
