@@ -110,7 +110,7 @@ def find_codes_by_column(survey: Survey) -> Iterator[Finding]:
         name = column.name.rpartition("[")[0] if column.is_in_array else column.name
         entry = described[name]
         if not isinstance(entry, NumberColumn | QuantityLabel):
-            # The schema lists the values of categories and classes, so a code among them is no surprise.
+            # The schema lists the values of categories and classes, so a code among them is intended.
             continue
         declared = entry.gap_codes if isinstance(entry, NumberColumn) else ()
         codes = {code.value for code in frequent_codes if code.column is column}

@@ -16,7 +16,7 @@ _DIGIT_CODES = (7, 8, 9)
 """The codes of a column whose answers have one digit."""
 _NEGATIVE_CODES = (-1, -7, -8, -9)
 _FAR_FACTOR = 2
-"""A usual code is more than twice as large as any other value, so that an age of 99 is none."""
+"""A usual code is more than twice as large as any other value, so an age of 99 is not one."""
 _MANY_ROWS = 30
 """Other rows that show the range of a column by themselves. With fewer, a code must also be unusual in the schema."""
 _SHORT_SCALE = 2

@@ -71,7 +71,7 @@ def find_layout(rows: Sequence[Sequence[str]]) -> TableLayout | None:
         notes.append(f"row {index + 1} is a title and was skipped: {quoted(title)}")
         if len(cells[index]) > 1 and sum(map(bool, cells[index])) >= len(cells[filled_rows[0]]):
             message = f"the header may be row {index + 1} or row {filled_rows[0] + 1}"
-            doubts.append(Doubt(message, "delete the row that is no header, or move it to the end if it has data"))
+            doubts.append(Doubt(message, "delete the row that is not a header, or move it to the end if it has data"))
     header = cells[filled_rows[0]]
     below = [cells[index] for index in filled_rows[1:]]
     widths = Counter(map(len, below or [header]))

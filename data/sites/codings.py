@@ -70,7 +70,7 @@ def _are_shifted(first: Shares, second: Shares) -> bool:
 
 
 def _shares_of(column: SiteColumn) -> Shares:
-    """Return the values of nearly all cells of a site, or none if its summary does not tell, or they are no codes."""
+    """Return the values of nearly all cells of a site, or none if its summary hides them, or they are not codes."""
     if column.count < _FEWEST_FOR_CODES:
         return {}
     shares: Shares = {category_key(word): count / column.count for word, count in (column.frequent or {}).items()}

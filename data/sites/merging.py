@@ -44,7 +44,7 @@ _SHOWN_COLUMNS = 20
 
 
 class LabelChoice(NamedTuple):
-    """What the analyst says about the label. The summaries decide the rest.
+    """The analyst's choices for the label. The summaries decide the rest.
 
     Attributes:
         name: the column to predict. By default, it is one with a usual name such as "target".

@@ -243,7 +243,7 @@ def _shown_decimal(texts: Sequence[str]) -> tuple[Decimal, list[int]]:
 def _guess_decimal(name: str, cells_in_doubt: Sequence[str], *, commas: bool) -> Decimal:
     """Return the decimal sign of a column with numbers such as 1.234 if that is safe, or raise QuestionError."""
     example = next(text for text in cells_in_doubt if _AMBIGUOUS_NUMBER.fullmatch(text))
-    # Words such as "pending" are no evidence.
+    # Words such as "pending" do not count as evidence.
     numbers = filter(_is_number, cells_in_doubt)
     beside = next((text for text in numbers if not _AMBIGUOUS_NUMBER.fullmatch(text)), None)
     if commas and (beside is None or "," in example):

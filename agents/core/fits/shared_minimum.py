@@ -37,7 +37,7 @@ class SharedMinimumFit(Fit[Owner]):
         return self._exact.start(study)._replace(sums=counts_length(study))
 
     def sums(self, examples: Owner, model: bytes) -> Floats:
-        """Return only counts, until the model says that their total is large enough."""
+        """Return only counts, until their total has passed the check."""
         if read_model(model).is_counted:
             return self._exact.sums(examples, model)
         return TotalCounts.of(examples.rows, examples.unlisted).packed()

@@ -1,4 +1,4 @@
-"""Add to a fit's result what its sites have said about their rows.
+"""Add the sites' remarks on their rows to a fit's result.
 
 All sites get the result, so a note on data counts the sites instead of naming them.
 """
@@ -62,7 +62,7 @@ def _on_remarks(remarks: Mapping[RemarkKind, list[Remark]]) -> Iterator[str]:
 
 
 def _columns(remarks: list[Remark]) -> str:
-    """List the columns, each with its number of sites, and with the rows if these have told them."""
+    """List the columns, each with its number of sites, and with its rows if the sites have counted them."""
     by_column = defaultdict[str, list[Remark]](list)
     for remark in remarks:
         by_column[remark.column].append(remark)

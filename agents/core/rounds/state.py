@@ -95,7 +95,7 @@ class RoundState:
         has_progress: whether a client made progress since the last deadline. The caller sets it, because messages about
             progress are not in the stream. The next extension resets it.
         quorum_at: when the quorum was reached.
-        fit_answers: what each site has said on joining the run. All rounds of a run share the dictionary.
+        fit_answers: each site's answer on joining the run. All rounds of a run share the dictionary.
         last_sequence, last_time: stream sequence and time of the last event while the round was open.
     """
 

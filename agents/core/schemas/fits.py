@@ -107,7 +107,7 @@ class RowsDescription(Frozen):
 
 
 class Remark(Frozen):
-    """What a site tells the analyst about its rows. It quotes no cell."""
+    """A site's remark on its rows, for the analyst. It quotes no cell."""
 
     kind: RemarkKind = Field(
         description="rare_values, rare_class, few_events, few_rows: small cells; misfits: cells that do not fit; "
@@ -119,7 +119,7 @@ class Remark(Frozen):
 
 
 class FitAnswer(Frozen):
-    """What a site says when it answers a fit without noise. Sites of the commit 9026a199 do not send it."""
+    """A site's answer to a fit without noise. Sites of the commit 9026a199 do not send it."""
 
     min_count: Count = Field(description="the site's --min-count")
     remarks: tuple[Remark, ...] = Field(default=(), max_length=MAX_REMARKS, description="those that stop it come first")
@@ -164,7 +164,7 @@ class FitResult(Frozen):
 
     @property
     def other_notes(self) -> list[str]:
-        """The notes that are no warnings."""
+        """The notes other than the warnings."""
         return [note for note in self.notes if not note.startswith((WARNING, ON_RULES))]
 
     def numbers(self) -> tuple[RowsDescription, list[tuple[float, float]]]:

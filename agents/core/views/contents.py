@@ -122,6 +122,6 @@ def contents_of(started: RunStarted) -> RunContents:
     )
 
 
-def estimates_from_all_rows(started: RunStarted) -> bool:
-    """Return whether the run is for estimates rather than predictions, and so also uses the held-out rows."""
+def is_for_estimates(started: RunStarted) -> bool:
+    """Return whether the run is a linear fit, which is for estimates rather than predictions."""
     return started.config.fit == "linear"

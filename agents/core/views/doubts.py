@@ -13,7 +13,7 @@ from fedbus.agents.core.learning.evaluation import EvaluationDetails
 from fedbus.agents.core.schemas.events import ModelEvaluated, RunStarted
 from fedbus.agents.core.schemas.measures import ACCURACY, R2
 from fedbus.agents.core.views.agreement import agreement_of
-from fedbus.agents.core.views.contents import contents_of, estimates_from_all_rows
+from fedbus.agents.core.views.contents import contents_of, is_for_estimates
 from fedbus.agents.core.views.real_user import doubts_of_users
 from fedbus.agents.core.views.run import RunView
 
@@ -60,7 +60,7 @@ def model_doubts(
 ) -> tuple[str, ...]:
     """Return a sentence if a trained model is no better than a guess, and then the findings of its data."""
     # Estimates are right even if their inputs predict nothing, as in a trial of a useless drug.
-    if evaluation is None or evaluation.round == 0 or estimates_from_all_rows(started):
+    if evaluation is None or evaluation.round == 0 or is_for_estimates(started):
         return started.findings
     has_coefficients = contents_of(started).coefficients
     if has_coefficients and (evaluation.updated.auc or 0) > GUESSED_AUC:

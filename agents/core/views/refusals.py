@@ -82,10 +82,12 @@ def _ways_on(
     answers: Sequence[UserJoined], refusals: Sequence[UserJoined], config: RunConfig, steps: Steps
 ) -> Iterator[str]:
     said = [answer.fit for answer in refusals if answer.fit]
-    kinds = {remark.kind for fit in said for remark in fit.remarks if remark.kind in OBSTACLES}
-    without_rows = {answer.user for answer in answers if answer in refusals or answer.examples == 0}
+    remarks = [remark for fit in said for remark in fit.remarks]
+    kinds = {remark.kind for remark in remarks} & {*OBSTACLES}
+    without_rows = {answer.user for answer in refusals}
+    without_rows |= {answer.user for answer in answers if answer.examples == 0}
     others = [site for site in config.sites if site not in without_rows]
-    sparse = {remark.column: None for fit in said for remark in fit.remarks if remark.kind == "mostly_gaps"}
+    sparse = dict.fromkeys(remark.column for remark in remarks if remark.kind == "mostly_gaps")
     values = {"run": refusals[0].run, "minimum": max(fit.min_count for fit in said), "others": ",".join(others)}
     if sparse:
         names = some_of([*map(quoted, sparse)], _SHOWN_COLUMNS)

@@ -57,7 +57,8 @@ def _frequency(name: str, summaries: Sequence[Summary], is_modelled: Callable[[s
     filled = sum(column.count for column in columns)
     if not filled:
         return ""
-    shown = sum(count for column in columns for word, count in (column.frequent or {}).items() if is_modelled(word))
+    counts = [pair for column in columns for pair in (column.frequent or {}).items()]
+    shown = sum(count for word, count in counts if is_modelled(word))
     if not shown:
         return ", which is too rare for any site's summary"
     return f", which the summaries show in at least {shown:,} of {count_of(filled, 'row')} ({shown / filled:.1%})"

@@ -64,7 +64,7 @@ def _why_absent(view: RunView, name: str, state: str) -> str:
         away = f", and {PROBLEMS['away']}" if state == "away" else ""
         return f"{joined.reason}{away}; it takes part after its own fedbus site approve {view.run}"
     if joined and joined.problem == "unprotected" and {*view.has.helpers} <= {OWN_HELPER}:
-        return f"{joined.reason}; its own log says which; if it names a helper, start a run with --masked --helper NAME"
+        return f"{joined.reason}; if its own log names a helper, start a run with --masked --helper NAME"
     if joined and joined.problem and joined.problem != "inexact":
         # The site cannot take part, for example because of its data. The details never leave the site.
         return f"{joined.reason}; its own log says what to correct"

@@ -66,7 +66,7 @@ def read_in_fixed_formats(setup: SiteSetup, budget: Budget, note: Note) -> SiteS
     """Read the site's files, and fix the format of each that has none yet.
 
     Raises:
-        SiteProblemError: the data are no plain table.
+        SiteProblemError: the data are not a plain table.
         TableError: a file cannot be read, or has another format than before.
     """
     stored = read_formats(budget)

@@ -529,7 +529,7 @@ class FollowedRun:
         """Keep the first error as the run's problem, and wake ``_score_models`` so that it ends.
 
         Raises:
-            DiskFullError: the error is no problem of the run. The whole site waits, and then goes on with the run.
+            DiskFullError: the run is not at fault. The whole site waits, and then goes on with the run.
         """
         if is_from_full_disk(error, self._site.folder):
             raise DiskFullError from error

@@ -143,7 +143,7 @@ class Protections:
             _check_name(name)
         given = {protection.name: protection for protection in self}
         for name in sorted(set(forget) - {protection.name for protection in remembered}):
-            # This is no error, because a service repeats its options at each start.
+            # This is not an error, because a service repeats its options at each start.
             log.warning("--forget %s has no effect, because the site does not remember that", name)
         kept = []
         for earlier in remembered:

@@ -77,7 +77,7 @@ def _find_structure(path: Path) -> TableFormat:
 
 def _no_plain_table(path: Path) -> NoPlainTableError:
     return NoPlainTableError(
-        f"{path} is no file with a plain table", hint="name a table, such as a CSV or an Excel file"
+        f"{path} is not a file with a plain table", hint="name a table, such as a CSV or an Excel file"
     )
 
 

@@ -1,7 +1,7 @@
 """Read delimited text with one row in each line.
 
 CSV lets a quoted cell span lines. But then a stray quote in one row swallows the next rows, and no reader can tell that
-from a note with line breaks. So here a quote ends with its line, and a line that is no whole row is left out.
+from a note with line breaks. So here a quote ends with its line, and an incomplete row is left out.
 """
 
 from __future__ import annotations
@@ -62,7 +62,7 @@ def _header(source: str, rows: Iterator[list[str]], table_format: TableFormat) -
 
 
 def _cells(line: str, dialect: Dialect, width: int) -> list[str] | None:
-    """Return the `width` cells of a line, or None if it is no whole row."""
+    """Return the `width` cells of a line, or None if it is not a whole row."""
     if dialect.separator == BLANKS:
         line = " ".join(line.split())
     cells = next(csv.reader([line], delimiter=dialect.separator))

@@ -25,7 +25,7 @@ class FileRows(NamedTuple):
     Attributes:
         columns: arrays of objects by name.
         numbers: the number of each row in the file.
-        broken: the numbers of the lines that are no whole rows, and were left out.
+        broken: the numbers of the lines that are not whole rows, and were left out.
     """
 
     columns: dict[str, NDArray[Any]]
@@ -64,7 +64,7 @@ def plain_cell(cell: Any) -> str | float | bool:
 def named_rows(names: Sequence[str], rows: Iterable[tuple[int, Sequence[Any] | None]]) -> FileRows:
     """Return numbered rows without the empty ones. Missing cells are gaps, and surplus ones are ignored.
 
-    None stands for a line that is no row.
+    None stands for a line that is not a row.
     """
     kept = {}
     broken = []
@@ -80,7 +80,7 @@ def named_rows(names: Sequence[str], rows: Iterable[tuple[int, Sequence[Any] | N
 
 
 def rows_below_header(source: str, rows: Sequence[Any], table_format: TableFormat) -> FileRows:
-    """Return the table in a grid of cells, such as a sheet. An item that is no list is no row."""
+    """Return the table in a grid of cells, such as a sheet. Only items that are lists count as rows."""
     numbered = [(number, row if isinstance(row, list) else None) for number, row in enumerate(rows, 1)]
     if not table_format.header:
         return named_rows(table_format.names, numbered[table_format.skipped :])

@@ -33,7 +33,7 @@ def read_array_rows(path: Path) -> FileRows:
     """Return the rows of a file with one array for each column. Raise TableError for other arrays."""
     arrays = read_arrays(path)
     if {array.ndim for array in arrays.values()} != {1} or len({*map(len, arrays.values())}) != 1:
-        raise TableError(f"{path} is no plain table", hint="save one array for each column, or a CSV file")
+        raise TableError(f"{path} is not a plain table", hint="save one array for each column, or a CSV file")
     return _rows_of({name: _cells_of(array) for name, array in arrays.items()})
 
 

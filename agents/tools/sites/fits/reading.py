@@ -191,7 +191,7 @@ def _misfit(columns: Sequence[ReadColumn], parts: Sequence[_Part]) -> Misfit:
 
 
 def _read_prepared(division: Division, setup: SiteSetup, run: SiteRun, study: Study, note: Note) -> ReadRows:
-    """Restore the rows of ``fedbus data prepare``, whose cells are gone."""
+    """Restore the rows of ``fedbus data prepare``, which no longer has the original cells."""
     encoder = Encoder(setup, run, division.source, note)
     parts = [encoder.examples(part) for part in division.parts()]
     if study.event:

@@ -114,7 +114,7 @@ def _of_numbers(variable: Variable, values: Floats, min_count: int) -> tuple[int
     # A value that nearly all rows have is the median of any 2 * min_count + 1 of them.
     usual = float(np.quantile(values[: 2 * min_count + 1], 0.5, method="higher"))
     differing = int(np.count_nonzero(values != usual))
-    # If most rows differ, the site has too few rows in all, which is a cell of its own.
+    # If most rows differ, the site has too few rows in all, which is reported separately.
     is_nearly_constant = 0 < differing < min_count and 2 * differing <= len(values)
     if not is_nearly_constant:
         return min(1, differing), ""

@@ -98,7 +98,7 @@ def _columns(table: Table, schema: TableSchema, setup: SiteSetup) -> Floats:
 
 
 def misfits(setup: SiteSetup, schema: TableSchema | None) -> list[str]:
-    """Return sentences on lines that are no rows, and on cells that a schema does not expect.
+    """Return sentences on lines that are not rows, and on cells that a schema does not expect.
 
     They stay at the site, and decide nothing.
     """

@@ -486,7 +486,7 @@ export const UserEvaluated = record({
 });
 export type UserEvaluated = Checked<typeof UserEvaluated>;
 
-/** What a site tells the analyst about its rows. */
+/** A site's remark on its rows, for the analyst. */
 export const Remark = record({
   kind: literal('rare_values', 'rare_class', 'few_events', 'few_rows', 'misfits', 'missing_misfits', 'mostly_gaps',
     'codes', 'repeated'),
@@ -495,7 +495,7 @@ export const Remark = record({
 });
 export type Remark = Checked<typeof Remark>;
 
-/** What a site says when it answers a fit without noise. */
+/** A site's answer to a fit without noise. */
 export const FitAnswer = record({ min_count: integer(0), remarks: withDefault(list(Remark), []) });
 export type FitAnswer = Checked<typeof FitAnswer>;
 
