@@ -14,6 +14,8 @@ MAX_FINDINGS = 5
 """Most findings of a dataset. People skip a longer list, and fixing the worst problems often fixes others too."""
 CODES = "codes"
 """Kind of the finding that a column has a number, such as 999, which seems to stand for a gap."""
+POOR_INPUTS = "empty"
+"""Kind of the finding that the inputs explain little of the label, and that others might explain more."""
 REPEATED_PERSONS = "repeated"
 """Kind of the finding that persons have several rows of a site's table, so that these are not independent."""
 

@@ -22,7 +22,7 @@ from fedbus.data.checks.survey import (
     Survey,
     words_of,
 )
-from fedbus.data.findings import Finding
+from fedbus.data.findings import POOR_INPUTS, Finding
 from fedbus.data.tables.columns import NOT_CHOSEN, NOT_WANTED
 from fedbus.data.tables.useless_columns import (
     ID,
@@ -79,7 +79,6 @@ def find_poor_inputs(survey: Survey, persons: Column | None) -> Iterator[Finding
     texts = [column for column in unused if has_sentences(column.content.cells)]
     if pairs := _pairs_of_sentences(survey, texts):
         yield pairs
-    # The remaining checks yield findings of the kind "empty", which means that the inputs carry little information.
     # Texts and images have no input columns. With `--column`, the user has chosen the inputs, so nothing was guessed.
     if not survey.inputs or survey.options.column:
         return
@@ -152,7 +151,7 @@ def _unused_texts(
     else:
         return None
     evidence = f"the texts of {texts[0].name} are left out, and {weakness}"
-    return finding("empty", evidence, "to classify them, add", "--text", texts[0].name, "--label", survey.label)
+    return finding(POOR_INPUTS, evidence, "to classify them, add", "--text", texts[0].name, "--label", survey.label)
 
 
 def _only_ids_and_times(measured: _Measured, unused: Sequence[Column]) -> Finding | None:
@@ -165,7 +164,7 @@ def _only_ids_and_times(measured: _Measured, unused: Sequence[Column]) -> Findin
         return None
     has_items = any(column.left_out == ID for column in unused)
     task = "ratings of items by users" if has_items else "values to forecast from earlier ones"
-    return finding("empty", f"{measured.weakness} as inputs", f"if these are {task}, see {OTHER_DATA}")
+    return finding(POOR_INPUTS, f"{measured.weakness} as inputs", f"if these are {task}, see {OTHER_DATA}")
 
 
 def _daily_rhythm(survey: Survey, measured: _Measured) -> Finding | None:
@@ -186,7 +185,7 @@ def _daily_rhythm(survey: Survey, measured: _Measured) -> Finding | None:
                 f"the hour of {column.name} explains {hour.explained:.0%}, but a date is one number, and "
                 f"{measured.weakness}"
             )
-            return finding("empty", evidence, f"add columns for hour and weekday, as in {OTHER_DATA}")
+            return finding(POOR_INPUTS, evidence, f"add columns for hour and weekday, as in {OTHER_DATA}")
     return None
 
 
@@ -208,8 +207,8 @@ def _better_column(
     # --column replaces the guessed inputs, so the advice must repeat them.
     names = [best.name, *(column.name for column in survey.schema.columns)] if survey.schema else []
     if len(names) > MAX_NAMED:
-        return finding("empty", evidence, "to use it, name it and each other input with --column")
-    return finding("empty", evidence, "to use it, add", *repeated("--column", names))
+        return finding(POOR_INPUTS, evidence, "to use it, name it and each other input with --column")
+    return finding(POOR_INPUTS, evidence, "to use it, add", *repeated("--column", names))
 
 
 def _could_be_input(column: Column, persons: Column | None) -> bool:

@@ -26,7 +26,7 @@ from fedbus.agents.tools.sites.site_data import checked_findings, keep_findings
 from fedbus.agents.tools.sites.split_history import keep_split, read_split
 from fedbus.data.class_names import as_classes
 from fedbus.data.errors import PreparationError
-from fedbus.data.findings import Finding
+from fedbus.data.findings import POOR_INPUTS, Finding
 from fedbus.data.sites.single_cells import ReadColumn, class_key, word_key
 from fedbus.data.sites.source import Division
 from fedbus.data.tables.table import Cells, Table, as_text
@@ -93,7 +93,11 @@ def read_rows(setup: SiteSetup, run: SiteRun, study: Study) -> ReadRows:
         division = source.divided(read_split(run))
         are_tables = isinstance(source.data, Table) and isinstance(source.held_out, Table | None)
         read = (_read_tables if are_tables else _read_prepared)(division, setup, run, study, note)
-        keep_findings(run, read.findings, division.fingerprint(), trains=True)
+        findings = read.findings
+        if run.started.config.uses_all_rows:
+            # The study's question chooses the inputs for estimates, so a better predictor beside them is expected.
+            findings = tuple(finding for finding in findings if finding.kind != POOR_INPUTS)
+        keep_findings(run, findings, division.fingerprint(), trains=True)
     keep_split(run, division.split)
     return read
 

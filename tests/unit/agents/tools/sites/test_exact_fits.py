@@ -281,7 +281,10 @@ def test_a_refusal_names_the_column_whose_gaps_leave_few_rows():
     assert re.search("(?s)ways on:\n- first consider deleting 'dose'.*only the sites site2$", refusal())
 
 
-def test_estimates_without_any_effect_get_no_warning():
-    agreed([exposed_rows((15, 85, 15, 85), seed) for seed in range(3)])
+def test_estimates_get_no_warning_for_inputs_that_predict_nothing():
+    tables = [exposed_rows((15, 85, 15, 85), seed) for seed in range(3)]
+    agreed(tables)
+    for file, rows in zip(sites().values(), tables, strict=True):
+        rows.assign(fever=37 + rows.ill + rows.age / 50).to_csv(file, index=False)
 
     assert fit().report().warnings == ()
