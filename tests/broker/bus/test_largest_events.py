@@ -85,6 +85,7 @@ METRICS = results.UpdateMetrics(
     platform="browser",
 )
 LINE = fits.Characteristic(column=TEXT[:200], level=TEXT[:200], rows=results.LARGEST_COUNT, mean=LARGE, deviation=LARGE)
+REMARK = fits.Remark(kind="missing_misfits", column=TEXT[:200], rows=results.LARGEST_COUNT)
 GROUP = fits.CalibrationGroup(outcome=49, rows=results.LARGEST_COUNT, predicted=LARGE, observed=LARGE)
 HEAD = dict.fromkeys(("answers", "trusted", "doubted"), results.LARGEST_COUNT) | {"first_removable": 1_000_000}
 FIRST_HEAD = class_sums.FirstHead(**HEAD, classes=results.LARGEST_COUNT, features=results.LARGEST_COUNT)
@@ -185,7 +186,8 @@ SPECIAL: dict[str, dict[str, Any]] = {
     "model.published": {"model": REF},
     "model.evaluated": {"model": "f" * 64, "users": (NAME,) * events.MAX_SITES},
     "user.joined": REAL_USER
-    | {"attempt": events.MAX_JOINS, "held_out": results.LARGEST_COUNT, "column": TEXT[:200], "doubts": tuple(DOUBTS)},
+    | {"attempt": events.MAX_JOINS, "held_out": results.LARGEST_COUNT, "column": TEXT[:200], "doubts": tuple(DOUBTS)}
+    | {"fit": fits.FitAnswer(min_count=results.LARGEST_COUNT, remarks=(REMARK,) * fits.MAX_REMARKS)},
     "user.evaluated": REAL_USER | {"model": "f" * 64, "score": SCORE, "alone": SCORE, "sums": REF},
     "evaluation.failed": {"model": "f" * 64},
     "round.closed": {"reason": "deadline"},
