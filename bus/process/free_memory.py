@@ -18,8 +18,8 @@ _ADDRESSES = re.compile(r"^VmSize:\s+(\d+) kB$", re.MULTILINE)
 def available_addresses() -> int | None:
     """Return the bytes that `ulimit -v` leaves this process, or None if there is no such limit."""
     with contextlib.suppress(OSError):
-        limit = _ADDRESS_LIMIT.search(Path("/proc/self/limits").read_text())
-        used = _ADDRESSES.search(Path("/proc/self/status").read_text())
+        limit = _ADDRESS_LIMIT.search(Path("/proc/self/limits").read_text("latin-1"))
+        used = _ADDRESSES.search(Path("/proc/self/status").read_text("latin-1"))
         if limit and used:
             return int(limit[1]) - int(used[1]) * 1024
     return None
@@ -34,13 +34,13 @@ def available_memory(proc: Path = Path("/proc/meminfo"), group: Path = Path("/sy
     """
     found = []
     with contextlib.suppress(OSError):
-        if match := _AVAILABLE.search(proc.read_text()):
+        if match := _AVAILABLE.search(proc.read_text("latin-1")):
             found.append(int(match[1]) * 1024)
     # Without a limit, memory.max has the text "max", which raises the ValueError. Cached files count as available,
     # because the system frees them when needed.
     with contextlib.suppress(OSError, ValueError):
-        limit = int((group / "memory.max").read_text())
-        used = int((group / "memory.current").read_text())
-        cached = sum(map(int, _FILE_CACHE.findall((group / "memory.stat").read_text())))
+        limit = int((group / "memory.max").read_text("latin-1"))
+        used = int((group / "memory.current").read_text("latin-1"))
+        cached = sum(map(int, _FILE_CACHE.findall((group / "memory.stat").read_text("latin-1"))))
         found.append(limit - used + cached)
     return min(found, default=None)

@@ -107,6 +107,8 @@ def source_of(commit: str, folder: Path) -> Path:
     page = folder / "browser_client" / "dist" / "index.html"
     page.parent.mkdir(parents=True)
     page.write_text("<!doctype html><title>an earlier page</title>")
+    # Releases read HEIC photos with pi-heif. Today's packages have pillow-heif, with the same functions.
+    (folder / "pi_heif.py").write_text("from pillow_heif import register_heif_opener\n")
     if commit in EARLY:
         # Most users have no torch. These commits would import it in each process, which takes seconds.
         (folder / "torch.py").write_text("raise ModuleNotFoundError('No module named torch', name='torch')\n")

@@ -32,7 +32,7 @@ FINDINGS = (
     Finding(kind="codes", evidence="harmless", advice="look", doubtful=False),
     *(Finding(kind="long", evidence=letter * 5_000, advice="look") for letter in "列行値"),
 )
-LEAK = "<b>kind decides; --without kind helps (in fedbus data prepare)"
+LEAK = r"<b>kind\ndecides; --without kind helps (in fedbus data prepare)"
 GUESS = "the model of round 1 is no better than always guessing the "
 SMALL = ("--users", "2", "--examples", "4", "--rounds", "1", "--workers", "1")
 

@@ -33,7 +33,7 @@ def test_every_import_in_the_manual_of_a_release_works(commit: str) -> None:
     names = set(re.findall(r"\bfedbus\.(?:agents|artifacts|bus|data)(?:\.\w+)+", manual))
     for module, imported in re.findall(r"from (fedbus[\w.]*) import (\w+(?:, \w+)*)", manual):
         names.update(f"{module}.{name}" for name in imported.split(", "))
-    names.discard("fedbus.agents.NAME")  # A placeholder.
+    names -= {"fedbus.agents.NAME", "fedbus.agents.x"}  # Placeholders.
     assert names
     assert [name for name in sorted(names) if not is_importable(name)] == []
 

@@ -20,6 +20,7 @@ from fedbus.agents.labeller.convnext import ConvNext, float32_graph
 from fedbus.agents.labeller.image_classifier import ImageClassifier
 from fedbus.agents.tools.starting.labeller_ahead import preparing_labeller
 from tests.dask_cluster import until
+from tests.hub import hub_model
 
 pytestmark = pytest.mark.large
 
@@ -36,6 +37,12 @@ NAMES_IN_TRANSFORMERS = {
     r"mlp\.fc": "pwconv",
     "gamma": "layer_scale_parameter",
 }
+
+
+@pytest.fixture(autouse=True)
+def weights_on_the_hub():
+    with hub_model(CONVNEXT):
+        yield
 
 
 @pytest.fixture
