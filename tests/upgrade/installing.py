@@ -14,16 +14,19 @@ from packaging.requirements import Requirement
 from packaging.utils import canonicalize_name
 
 from tests.pypi import installer_variables
-from tests.upgrade.releases import Version, source_of
+from tests.upgrade.releases import Version, source_of, unpack
 
 WITHOUT_WHEEL = "6a2ee15"
 """The wheel of this commit lacks the data files, so users installed it from a checkout, as its `make demo` did."""
+BUILD_INPUTS = ("release", "docs", "CHANGELOG.md", "SECURITY.md")
+"""Paths that the setup.py of later releases reads, besides the packages."""
 PACKAGES = Path(sysconfig.get_path("purelib"))
 
 
 def installed(commit: str, folder: Path) -> Version:
     """Install the commit and its pinned dependencies into a new environment."""
     source = source_of(commit, folder / "source")
+    unpack(commit, source, "README.md", *BUILD_INPUTS)
     venv.create(folder / "venv")
     version = Version(folder / "venv" / "bin" / "python")
     dependencies = tomllib.loads((source / "pyproject.toml").read_text())["project"]["dependencies"]
