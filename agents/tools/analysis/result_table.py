@@ -9,8 +9,8 @@ from collections.abc import Sequence
 from datetime import datetime
 from typing import TYPE_CHECKING, Any, NamedTuple, cast
 
-from fedbus.bus.escapes import escaped_lines
 from fedbus.bus.process.installation import PackageMissingError, import_package, install_command
+from fedbus.bus.process.logs import escaped
 
 if TYPE_CHECKING:
     from pandas import DataFrame
@@ -61,8 +61,7 @@ def as_polars(table: ResultTable) -> Any:
 def as_csv(table: ResultTable) -> str:
     """Return the table as CSV with a header. Missing values are empty, and times are UTC in ISO 8601.
 
-    An apostrophe precedes texts that a spreadsheet would read as a formula. Control characters other than line
-    breaks become escapes.
+    An apostrophe precedes texts that a spreadsheet would read as a formula. Control characters become escapes.
     """
     text = io.StringIO(newline="")
     writer = csv.writer(text, lineterminator="\n")
@@ -75,7 +74,7 @@ def _csv_cell(cell: Any) -> Any:
         return cell.isoformat()
     if not isinstance(cell, str):
         return cell
-    cell = escaped_lines(cell)
+    cell = escaped(cell)
     if cell.startswith(_FORMULA_STARTS):
         # A number such as "-1.5" also starts like a formula, but is harmless.
         try:

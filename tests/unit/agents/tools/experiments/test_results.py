@@ -118,7 +118,7 @@ def test_texts_stay_text_in_every_format():
     assert row == expected
     assert as_markdown(table).splitlines()[2].startswith(r"| =1+1 50% a\_b \| \<b\> \\x{} \$y\$ |")
     rows = list(csv.reader(io.StringIO(as_csv(made.table()))))
-    assert rows[1][0] == f"'{name}"
+    assert rows[1][0] == r"'=1+1 50% a_b | <b> \x{}\n$y$"
 
 
 def test_a_row_in_latex_does_not_begin_with_an_option_of_the_previous_one():
