@@ -48,7 +48,7 @@ class Merge(NamedTuple):
 
 
 class MergingAdditiveFit(AdditiveFit):
-    """Gives no value with fewer than ``minimum`` rows in the total a coefficient or a count of its own."""
+    """An additive fit that merges values with fewer than ``minimum`` rows across all sites."""
 
     def __init__(self, minimum: int) -> None:
         self._minimum = minimum
@@ -113,7 +113,7 @@ def _level_counts(tally: Tally, rows: int) -> Floats:
 
 
 def _in_groups(counts: Floats, minimum: int) -> Floats:
-    """Merge neighbouring points of a histogram until each has ``minimum`` rows. A group lies at its median."""
+    """Merge neighbouring points of a histogram until each has ``minimum`` rows. Put each group at its median."""
     ranks = counts.cumsum()
     grouped = np.zeros_like(counts)
     before = 0.0

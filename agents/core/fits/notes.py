@@ -28,7 +28,8 @@ def notes_on(model: TableModel, description: Description) -> Iterator[str]:
         yield f"Of {all_rows}, the fit uses {totals.rows:,}, and leaves out {gaps_in_words(description)}."
     if empty := list(_empty_categories(description)):
         yield f"No row of the fit has {some_of(empty, _SHOWN_NAMES)}. That is too rare, or the schema misspells it."
-    if unlisted := [tally.variable.name for tally in description.inputs if _has_unlisted_values(tally)]:
+    unlisted = [tally.variable.name for tally in description.inputs if _has_unlisted_values(tally)]
+    if unlisted:
         # A site's misspelt treatment would move its rows out of that treatment's estimate.
         opening = WARNING if model.fit == "linear" else ""
         yield (
@@ -62,7 +63,8 @@ def _changes_by_rules(description: Description) -> Iterator[str]:
         yield f"{count_of(totals.abstaining, 'site')} sent no sums, for lack of rows, of events or of rows in a class"
     if sites := round(description.label.merging):
         yield f"{count_of(sites, 'site')} left out the rows of a class with fewer than --min-count rows"
-    if merged := [tally.variable.name for tally in description.inputs if tally.merging]:
+    merged = [tally.variable.name for tally in description.inputs if tally.merging]
+    if merged:
         yield f"in {some_of(merged, _SHOWN_NAMES)}, values with fewer than --min-count rows have joined others"
     if totals.coarsening:
         yield f"{count_of(totals.coarsening, 'site')} sent sums for simpler curves, for lack of rows"

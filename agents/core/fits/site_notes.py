@@ -69,7 +69,8 @@ def _columns(remarks: list[Remark]) -> str:
     texts = []
     for column, of_column in by_column.items():
         where = f"at {count_of(len(of_column), 'site')}"
-        if rows := sum(remark.rows or 0 for remark in of_column):
+        rows = sum(remark.rows or 0 for remark in of_column)
+        if rows:
             are_all_counted = all(remark.rows for remark in of_column)
             where = f"{'' if are_all_counted else 'over '}{count_of(rows, 'row')} {where}"
         texts.append(f"{quoted(column)} ({where})" if column else f"a column {where}")

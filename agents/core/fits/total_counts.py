@@ -71,7 +71,7 @@ class TotalCounts:
             yield f"{name} has a class that the schema does not list"
 
     def small_inputs(self, minimum: int) -> Iterator[str]:
-        """Yield a clause for each input with a small cell. No clause tells an empty category from a rare one."""
+        """Yield a clause for each input with a small cell. Empty and rare categories get the same words."""
         for variable, counts in zip(self.study.inputs, self.of_variables, strict=False):
             name = quoted(variable.name)
             if not variable.levels:

@@ -53,7 +53,8 @@ def _on_outcome(study: Study, summaries: Sequence[Summary]) -> Iterator[str]:
 
 def _frequency(name: str, summaries: Sequence[Summary], is_modelled: Callable[[str], bool]) -> str:
     """Return a clause with a lower limit, because a summary hides rare values. Return "" without a summary."""
-    columns = [column for summary in summaries for column in summary.columns if folded(column.name) == folded(name)]
+    all_columns = [column for summary in summaries for column in summary.columns]
+    columns = [column for column in all_columns if folded(column.name) == folded(name)]
     filled = sum(column.count for column in columns)
     if not filled:
         return ""

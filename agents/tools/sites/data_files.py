@@ -85,7 +85,7 @@ def parsed_data(setup: SiteSetup, note: Note) -> Iterator[SiteSource]:
                 # Free the memory of the earlier version first.
                 parsed.source = None
             source = parsed.source or _read(setup, stack, note)
-            # Photos may lie in a temporary folder, or change without their table.
+            # Keep only tables: photos may be in a temporary folder, or change while their table stays the same.
             are_tables = isinstance(source.data, Table) and isinstance(source.held_out, Table | None)
             if are_tables and stamp == stamp_of(paths):
                 parsed.key = key

@@ -38,7 +38,8 @@ def layout_of(source: str, text: str) -> tuple[JsonLayout, str]:
             return "index" if has_numbered_rows else "columns", ""
         case dict():
             lists = {key: value for key, value in content.items() if isinstance(value, list)}
-            if of_records := [key for key, value in lists.items() if are_records(value)]:
+            of_records = [key for key, value in lists.items() if are_records(value)]
+            if of_records:
                 return "list", max(of_records, key=lambda key: len(lists[key]))
             return "columns" if len(lists) == len(content) else "lines", ""
     raise TableError(f"{source} has no table", hint="write a list of records, or one record per line")
@@ -86,7 +87,9 @@ def usual_keys(items: Sequence[Any]) -> tuple[str, ...]:
     """Return the keys that are not peculiar to a few records."""
     records = [_flat(item) for item in items if isinstance(item, dict)]
     counts = Counter(key for record in records for key in record)
-    return tuple(key for key, count in counts.items() if count >= _ENOUGH_RECORDS or 2 * count > len(records))
+    majority = len(records) // 2 + 1
+    needed = min(_ENOUGH_RECORDS, majority)
+    return tuple(key for key, count in counts.items() if count >= needed)
 
 
 def read_items(source: str, items: Sequence[Any], table_format: TableFormat) -> FileRows:

@@ -1,4 +1,4 @@
-"""Decide with which rows a site takes part in a fit without noise, and what it tells the analyst about them.
+"""Choose the rows that a site uses in a fit without noise, and its remarks for the analyst.
 
 A linear fit is exact or refused. Small cells stop it, unless the operator has approved them for this study, or the
 site's minimum applies to the masked total. Cells that do not fit stop it, unless the schema counts them as missing.
@@ -30,7 +30,7 @@ class Admission(NamedTuple):
 
     Attributes:
         for_scores: the rows behind its scores, also behind those of its model alone.
-        guards_steps: whether a step must rest on ``--min-count`` of its own rows.
+        guards_steps: whether each step's sums must come from at least ``--min-count`` of the site's rows.
         unlisted: the rows whose class the schema lacks, if only the masked total may tell of them.
         answer: what the coordinator learns.
         small_cells, misfits: sentences with exact counts, for the site's operator.
@@ -78,7 +78,8 @@ def admission_of(read: ReadRows, fit: TableFit, setup: SiteSetup, run: SiteRun) 
         for_scores = rows._replace(held_out=rows.held_out[:0])
 
     stops = _stopping_variables(run.dataset.table)
-    remarks = [cell.remark for cell in cells] if applies_rules and fit.is_for_estimates else []
+    refuses_small_cells = applies_rules and fit.is_for_estimates
+    remarks = [cell.remark for cell in cells] if refuses_small_cells else []
     remarks += _on_misfits(read, fit, stops, own_minimum, setup.min_count)
     remarks.sort(key=lambda remark: remark.kind not in OBSTACLES)
     remarks += _on_findings(read, fit)
