@@ -5,6 +5,7 @@ A class's *id* is its position in the list of classes. A *label* is the text by 
 
 from __future__ import annotations
 
+import re
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Sequence
 from typing import Annotated, Protocol
@@ -15,6 +16,11 @@ from fedbus.bus.schemas.values import MAX_CLASS_NAME, ClassName
 from fedbus.data.errors import ClassNamesError, PreparationError
 from fedbus.data.tables.spellings import folded, plain_label, without_stop
 from fedbus.data.wording import listed
+
+_JOINER = re.compile(r"(?<=[^\W\d_])[-_]+(?=[^\W\d_])")
+"""Hyphens or underscores between two letters. Elsewhere they have a meaning, as in `-1`, `1-2` and `A-`."""
+_SYNONYM_SEPARATOR = re.compile(r",(?!\d)")
+"""A comma, except within a number such as `1,000`."""
 
 
 def make_unique(names: Iterable[str]) -> tuple[str, ...]:
@@ -104,6 +110,37 @@ class ClassLookup:
         if label in self._classes:
             return (label,)
         return tuple(self._by_plain_name.get(label) or self._by_folded_name.get(lookup_key(label)) or ())
+
+
+class FolderLookup(ClassLookup):
+    """Finds the classes that a folder of images may stand for, also by their synonyms.
+
+    Tables have no such lookup, because their commas rarely separate synonyms: "married, spouse absent".
+    """
+
+    def __init__(self, classes: Sequence[str]) -> None:
+        super().__init__(classes)
+        self._by_synonym: defaultdict[str, list[str]] = defaultdict(list)
+        for name, plain_name in zip(classes, as_given(classes), strict=True):
+            for key in {_folder_key(synonym) for synonym in (plain_name, *synonyms_of(plain_name))}:
+                self._by_synonym[key].append(name)
+
+    def find(self, label: str) -> tuple[str, ...]:
+        """Return the classes with this name, or else those with this synonym. Hyphens may stand for blanks.
+
+        A part of a name or a similar spelling would be a guess: `pepper` does not find `bell pepper`.
+        """
+        return super().find(label) or tuple(self._by_synonym.get(_folder_key(label), ()))
+
+
+def synonyms_of(name: str) -> list[str]:
+    """Return the names that a class such as `cucumber, cuke` lists. There is at least one."""
+    parts = [part.strip() for part in _SYNONYM_SEPARATOR.split(name)]
+    return [part for part in parts if part] or [name]
+
+
+def _folder_key(name: str) -> str:
+    return lookup_key(_JOINER.sub(" ", plain_label(name)))
 
 
 def lookup_key(name: str) -> str:

@@ -8,7 +8,7 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import IO
 
-from fedbus.data.class_names import ClassLookup
+from fedbus.data.class_names import FolderLookup
 from fedbus.data.dataset import (
     DatasetManifest,
 )
@@ -48,12 +48,12 @@ def origin_of(sources: Sequence[ImageSource], written: DatasetManifest | None = 
 def labelled_as(
     sources: Iterable[ImageSource], classes: Sequence[str]
 ) -> tuple[list[ImageSource], dict[str, tuple[str, ...]]]:
-    """Replace the labels of the sources by the matching names in `classes`, ignoring case if necessary.
+    """Replace the labels of the sources by the matching names in `classes`, as `FolderLookup` finds them.
 
     Return the sources, and the labels that match no class or several, each with its matches. Sources with such a label
     become unlabelled.
     """
-    lookup = ClassLookup(classes)
+    lookup = FolderLookup(classes)
     labelled = []
     unclear = {}
     for source in sources:

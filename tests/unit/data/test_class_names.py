@@ -10,7 +10,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from fedbus.data.class_name_files import read_class_names
-from fedbus.data.class_names import ClassLookup, as_classes, as_given, make_unique, sorted_names
+from fedbus.data.class_names import ClassLookup, FolderLookup, as_classes, as_given, make_unique, sorted_names
 from fedbus.data.errors import ClassNamesError
 from tests.imagenet_names import CRANES, imagenet_like_names
 
@@ -44,6 +44,32 @@ def test_a_shared_name_finds_all_its_classes_and_a_name_with_id_one():
     assert lookup.find("crane (517)") == lookup.find("Crane (517)") == ("crane (517)",)
     assert lookup.find("Sunglass") == ("sunglass",)
     assert lookup.find("cran") == ()
+
+
+SHOP = ("cucumber, cuke", "pineapple, ananas", "Granny Smith", "bell pepper", "acorn", "sea cucumber")
+
+
+@pytest.mark.parametrize(
+    ("folder", "index"),
+    [("cucumber", 0), ("Pineapple", 1), ("ananas", 1), ("Granny-Smith", 2), ("bell_pepper", 3), ("Sea-Cucumber", 5)],
+)
+def test_a_folder_finds_its_class_through_synonyms_case_and_hyphens(folder: str, index: int):
+    assert FolderLookup(SHOP).find(folder) == (SHOP[index],)
+
+
+@pytest.mark.parametrize("folder", ["Pepper", "apple", "cucumbre", "1", "12", "000", "A", ""])
+def test_a_folder_finds_no_class_by_a_guess(folder: str):
+    assert FolderLookup((*SHOP, "-1", "1-2", "1,000", "A-")).find(folder) == ()
+
+
+def test_a_whole_name_has_priority_over_a_synonym_and_a_shared_synonym_finds_all_its_classes():
+    lookup = FolderLookup(("missile", "projectile, missile", "apple, red", "apple, green"))
+    assert lookup.find("Missile") == ("missile",)
+    assert lookup.find("apple") == ("apple, red", "apple, green")
+
+
+def test_labels_of_tables_do_not_match_the_part_before_a_comma():
+    assert as_classes(["married"], ("married, spouse absent", "single")) == ["married"]
 
 
 def test_accents_match_in_both_forms_of_unicode():
