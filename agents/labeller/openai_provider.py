@@ -12,9 +12,10 @@ import contextlib
 import hashlib
 import json
 import logging
-from collections.abc import AsyncIterator, Collection, Iterable, Sequence
+from collections.abc import AsyncIterator, Collection, Iterable, Mapping, Sequence
 from dataclasses import replace
 from itertools import islice
+from types import MappingProxyType
 from typing import Literal, NamedTuple
 
 import numpy as np
@@ -45,6 +46,7 @@ _CHECK_EVERY_S = 0.1
 _FIRST_REPLIES = 4
 """Minimum number of unreadable replies before a model without a readable one counts as unsuitable. A few replies can be
 bad by chance, and each costs money."""
+_NO_DESCRIPTIONS: Mapping[str, str] = MappingProxyType({})
 log = logging.getLogger(__name__)
 
 
@@ -267,14 +269,19 @@ def prompt_version(prompt: Prompt, settings: LabellerSettings) -> str:
 
 @contextlib.asynccontextmanager
 async def batch_labeller(
-    classes: Sequence[str], spec: LabellingSpec, settings: LabellerSettings, command: CommandContext
+    classes: Sequence[str],
+    spec: LabellingSpec,
+    settings: LabellerSettings,
+    command: CommandContext,
+    *,
+    descriptions: Mapping[str, str] = _NO_DESCRIPTIONS,
 ) -> AsyncIterator[BatchLabeller]:
     """Yield a labeller for these classes, and close its connections and its cache at the end.
 
     Raises:
         LabellingError: the API key is missing, or the cache or the price file cannot be used.
     """
-    prompt = Prompt(tuple(classes), spec.detail)
+    prompt = Prompt(tuple(classes), spec.detail, descriptions)
     async with label_api(
         settings, model=spec.model, prompt=prompt, concurrency=spec.concurrency, command=command
     ) as api:
@@ -299,13 +306,15 @@ async def openai_provider(
     settings: LabellerSettings,
     load: LoadImages,
     command: CommandContext = FOR_RUNS,
+    *,
+    descriptions: Mapping[str, str] = _NO_DESCRIPTIONS,
 ) -> AsyncIterator[Provider]:
     """Yield the provider for one run, and close its connections and its cache at the end.
 
     Raises:
         LabellingError: the API key is missing, or the cache cannot be used.
     """
-    async with batch_labeller(classes, spec, settings, command) as labeller:
+    async with batch_labeller(classes, spec, settings, command, descriptions=descriptions) as labeller:
 
         async def check_cost(users: Sequence[UserShard]) -> None:
             if settings.max_cost is not None:

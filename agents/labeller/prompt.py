@@ -7,8 +7,8 @@ import hashlib
 import io
 import json
 import math
-from collections.abc import Sequence
-from dataclasses import dataclass
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field
 from functools import cached_property
 from typing import Any, Literal
 
@@ -45,6 +45,7 @@ class Prompt:
 
     classes: tuple[str, ...]
     detail: Literal["low", "high"] = "low"
+    descriptions: Mapping[str, str] = field(default_factory=dict)
 
     @cached_property
     def system(self) -> str:

@@ -12,14 +12,14 @@ from pydantic import BeforeValidator, Field, SecretStr, ValidationError, WrapVal
 from pydantic_settings import BaseSettings, NoDecode, SettingsConfigDict
 
 from fedbus.agents.core.labels.errors import ApiAddressError, ApiKeyMissingError, ApiKeyUnusableError
-from fedbus.agents.core.schemas.run_config import EXAMPLE_MODEL
+from fedbus.agents.core.schemas.run_config import CONVNEXT, SIGLIP
 from fedbus.agents.labeller.known_models import CONVNEXT_MIN_PROBABILITY, traits_of
 from fedbus.agents.runtime.machine import cache_folder
 from fedbus.bus.process.logs import without_login
 
 OTHER_LABELLER = (
     " where you start fedbus up, fedbus demo or fedbus agent labeller, or use a labeller without a key: "
-    f"--labeller model:{EXAMPLE_MODEL}"
+    f"--labeller model:{CONVNEXT}, or model:{SIGLIP} for your own classes"
 )
 """End of the hint for a missing API key of a run."""
 _RESERVED = ("messages", "model", "n", "stream")

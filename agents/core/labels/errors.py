@@ -44,7 +44,8 @@ class LabelModelError(LabellingError):
 class ApiKeyMissingError(LabellingError):
     """Set `OPENAI_API_KEY` where you start `fedbus up`, `fedbus demo` or `fedbus agent labeller`, and restart it.
 
-    A labeller without a key is `--labeller model:microsoft/resnet-50`.
+    A labeller without a key is `--labeller model:timm/convnext_tiny.fb_in22k_ft_in1k`, or
+    `--labeller model:google/siglip2-base-patch16-224` for your own classes.
     """
 
     code = "openai_key_missing"

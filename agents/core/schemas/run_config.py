@@ -62,8 +62,10 @@ DEFAULT_LABEL_MODEL = "gpt-6-luna"
 run."""
 CONVNEXT = "timm/convnext_tiny.fb_in22k_ft_in1k"
 """The image classifier that labels the photos of the main job."""
+SIGLIP = "google/siglip2-base-patch16-224"
+"""The model of images and texts that labels photos with the user's own classes."""
 EXAMPLE_MODEL = "microsoft/resnet-50"
-"""Image classifier that messages suggest. It has 26 million parameters and knows the classes of ImageNet."""
+"""An ordinary classifier of ImageNet. Messages do not suggest it, because it is worse than ViT-base."""
 MAX_LABEL_MODEL = 1_000
 """Maximum characters of the name of a model that labels. It can be the path of a folder."""
 UNCLIPPED = "Every client can ruin the model of a run, unless the run has --clip-to-median 1.5 or a robust strategy."
@@ -82,7 +84,7 @@ def noun_for_examples(kind: str) -> str:
 class LabellingSpec(Frozen):
     """Source of the labels, and settings of the model that labels.
 
-    The provider ``model`` can be written together with its model, as in ``model:microsoft/resnet-50``.
+    The provider ``model`` can be written together with its model, as ``model:NAME``.
     """
 
     # ``_is_classifier`` has to see the default of ``model`` too.
@@ -90,8 +92,8 @@ class LabellingSpec(Frozen):
 
     provider: LabelSource = setting(
         "truth",
-        "Source of the labels: truth (the dataset's labels), model or model:NAME (an image classifier on the "
-        "labeller's machine), recorded (a file) or openai (a vision model behind an API).",
+        "Source of the labels: truth (the dataset's labels), model or model:NAME (an image classifier, or a model of "
+        "images and texts, on the labeller's machine), recorded (a file) or openai (a vision model behind an API).",
         option="--labeller",
         is_main=True,
         always_stored=True,
@@ -99,7 +101,8 @@ class LabellingSpec(Frozen):
     model: str = setting(
         DEFAULT_LABEL_MODEL,
         "With the labeller openai: the name of a vision model. With the labeller model: a name on the Hugging Face "
-        f"hub, such as {EXAMPLE_MODEL}, or a folder written by save_pretrained.",
+        f"hub, such as {CONVNEXT} for ImageNet's classes or {SIGLIP} for your own, or a folder written by "
+        "save_pretrained.",
         max_length=MAX_LABEL_MODEL,
         option="--label-model",
         label="Model that labels",
@@ -151,7 +154,10 @@ class LabellingSpec(Frozen):
     def _is_classifier(cls, model: str, info: ValidationInfo) -> str:
         """Reject the default of the provider ``openai`` for the provider ``model``, which has none."""
         if info.data.get("provider") == "model" and model in ("", DEFAULT_LABEL_MODEL):
-            raise ValueError(f"the labeller 'model' needs the name of an image classifier, such as {EXAMPLE_MODEL}")
+            raise ValueError(
+                f"the labeller 'model' needs the name of an image classifier, such as {CONVNEXT}, or {SIGLIP} for your "
+                "own classes"
+            )
         return model
 
 

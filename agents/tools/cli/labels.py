@@ -24,7 +24,7 @@ from fedbus.agents.core.labels.errors import LabelsFileError, NothingLabelledErr
 from fedbus.agents.core.labels.label_file import LabelFile, answers_about, match_answers
 from fedbus.agents.core.labels.matching import DEFAULT_THRESHOLD
 from fedbus.agents.core.labels.sources import image_digest
-from fedbus.agents.core.schemas.run_config import EXAMPLE_MODEL, LabellingSpec
+from fedbus.agents.core.schemas.run_config import CONVNEXT, SIGLIP, LabellingSpec
 from fedbus.agents.labeller.costs import read_models, shutdown_notice, written
 from fedbus.agents.labeller.label_file import (
     check_label_output,
@@ -160,8 +160,8 @@ def run(
         str,
         typer.Option(
             "--model",
-            help="Vision model behind the API, or model:NAME for an image classifier on this machine, which needs no "
-            f"key, such as model:{EXAMPLE_MODEL}.",
+            help="Vision model behind the API, or model:NAME for a model on this machine, which needs no key: "
+            f"model:{CONVNEXT} for ImageNet's classes, or model:{SIGLIP} for your own.",
         ),
     ] = _DEFAULTS.model,
     detail: Annotated[str, typer.Option("--detail", help="Image resolution for the model: low or high.")] = "low",
