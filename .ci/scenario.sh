@@ -77,5 +77,5 @@ echo "  time on two cores: about $((1 + (served * 5 + 99) / 100)) minutes, after
 sh .ci/needs.sh demo "$options"
 # MAKEFLAGS would pass the variables on, and this make would expand them.
 MAKEFLAGS= "${MAKE:-make}" --silent setup-dev
-exec .venv/bin/python -m benchmarks.scenario.run --from-folder="$photos" --labeller="$labeller" --users="$users" \
+exec .venv/bin/python -m fedbus.agents.tools.scenario --from-folder="$photos" --labeller="$labeller" --users="$users" \
     --options="$options" "$@"

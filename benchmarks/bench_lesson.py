@@ -1,6 +1,6 @@
 """Measure the model of a lesson: its download, its time in Chromium, its accuracy, and what saboteurs do to it.
 
-The photos are those of ``benchmarks.scenario.things``, five of each thing on each phone. The lesson's artifacts, recipe
+The photos are those of ``benchmarks.phone_photos``, five of each thing on each phone. The lesson's artifacts, recipe
 and strategies run in this process, without a broker. Each accuracy is the mean over lessons with random things and
 phones, on the photos of ten phones that never train. The model is prepared first if its folder lacks it.
 """
@@ -23,7 +23,7 @@ from rich.table import Table
 
 from benchmarks.bench_reduced import write_case
 from benchmarks.common import report, write
-from benchmarks.scenario.things import KINDS, photos_of
+from benchmarks.phone_photos import KINDS, photos_of
 from benchmarks.steps.browser import tab
 from fedbus.agents.core.learning.local_method import NO_VECTORS, LocalMethod
 from fedbus.agents.core.learning.task_types import open_task_type

@@ -8,8 +8,8 @@ from pathlib import Path
 
 from playwright.async_api import Page
 
+from benchmarks.phone_photos import KINDS, photos_of
 from benchmarks.rehearsal.steps import give_lesson
-from benchmarks.scenario.things import KINDS, photos_of
 from fedbus.agents.tools.lesson.model_folder import default_folder
 
 

@@ -33,7 +33,6 @@ from scipy.special import softmax
 import fedbus
 from benchmarks.common import write
 from benchmarks.scenario.judge import GROUPS, OWN, Judge, Labels
-from benchmarks.scenario.photos import example_photos
 from fedbus.agents.core.schemas import fields
 from fedbus.agents.core.schemas.draft import Draft
 from fedbus.agents.core.schemas.run_config import CONVNEXT, EXAMPLE_MODEL, LEARNING_RATE_DECAY, LabellingSpec
@@ -43,6 +42,7 @@ from fedbus.agents.labeller.label_images import label_dataset
 from fedbus.agents.labeller.settings import LabellerSettings
 from fedbus.agents.runtime.run_control.data_preparation import prepare_data
 from fedbus.agents.runtime.run_control.pretrained_artifacts import DEFAULT_MODEL, LEARNING_RATE, build_pretrained
+from fedbus.agents.tools.scenario.photos import example_photos
 from fedbus.agents.tools.starting.recommended import recommended_settings
 from fedbus.data.dataset import HELD_OUT, USERS
 from fedbus.data.preparing.options import Preparation

@@ -33,13 +33,13 @@ from rich.table import Table
 from transformers import AutoImageProcessor, ViTConfig, ViTForImageClassification
 
 from benchmarks.common import OUT, write
-from benchmarks.scenario.photos import example_photos
 from benchmarks.steps.browser import PROGRAMS, tab
 from fedbus.agents.core.schemas.run_config import CONVNEXT, LabellingSpec
 from fedbus.agents.labeller.providers import model_labeller
 from fedbus.agents.labeller.settings import LabellerSettings
 from fedbus.agents.runtime.machine import available_cores
 from fedbus.agents.runtime.run_control.pretrained_artifacts import DEFAULT_MODEL, build_pretrained
+from fedbus.agents.tools.scenario.photos import example_photos
 from fedbus.artifacts.engines.step import StepEngine
 from fedbus.artifacts.manifest import artifact_paths, load_manifest
 

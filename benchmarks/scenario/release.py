@@ -24,9 +24,9 @@ from rich.table import Table
 
 import fedbus
 from benchmarks.common import OUT, write
-from benchmarks.scenario.things import things
 from fedbus.agents.core.schemas.run_config import CONVNEXT, EXAMPLE_MODEL
 from fedbus.agents.runtime.run_control.pretrained_artifacts import DEFAULT_MODEL
+from fedbus.agents.tools.scenario.pictures import things
 
 ROOT = Path(__file__).parents[2]
 RESULTS = OUT / "release"

@@ -8,8 +8,9 @@ from pathlib import Path
 
 import numpy as np
 
-from benchmarks.scenario.things import photo, things, wallpapers
+from benchmarks.phone_photos import photo, wallpapers
 from benchmarks.visitors.rounds import Labelled
+from fedbus.agents.tools.scenario.pictures import STAMPS, pictures_root
 from fedbus.artifacts.manifest import load_manifest
 from fedbus.artifacts.model_input import input_of
 from fedbus.data.images.decoding import read_image
@@ -43,7 +44,7 @@ def bird_photos(count: int, seed: int) -> list[tuple[bytes, int]]:
     """Return JPEG files with their classes."""
     random = np.random.default_rng(seed)
     photos = []
-    all_birds = [path for path in things() if path.parent.name == "birds"]
+    all_birds = sorted((pictures_root() / STAMPS).glob("animals/birds/*.png"))
     birds = [path for path in all_birds if path.stem in CLASSES]
     for number in random.permutation(count):
         bird = birds[number % len(birds)]

@@ -9,7 +9,7 @@ import pytest
 import torch
 from PIL import Image
 
-from benchmarks.scenario import things
+from fedbus.agents.tools.scenario.pictures import STAMPS
 from fedbus.artifacts.errors import ExportError
 from fedbus.artifacts.options import FEW_PHOTOS_MODEL
 from fedbus.artifacts.sources.mobilenet import IMAGE_SIDE, MobileNetV3, load_mobilenet, load_weights
@@ -23,7 +23,7 @@ IMAGENET_CLASSES = {
     "sports/basketball": 430,
 }
 
-THINGS = Path("/", things.THINGS)
+THINGS = Path("/", STAMPS)
 
 
 @pytest.mark.large

@@ -16,13 +16,13 @@ from collections import Counter
 from itertools import islice
 from pathlib import Path
 
-from benchmarks.scenario.photos import example_photos
 from fedbus.agents.core.schemas.counting import number_of
 from fedbus.agents.core.schemas.run_config import CONVNEXT
 from fedbus.agents.labeller.providers import check_provider
 from fedbus.agents.labeller.settings import LabellerSettings
 from fedbus.agents.runtime.machine import cache_folder
 from fedbus.agents.runtime.run_control.pretrained_artifacts import DEFAULT_MODEL
+from fedbus.agents.tools.scenario.photos import example_photos
 from fedbus.bus.errors import FedbusError
 from fedbus.data.formats.part_names import TEST, TRAIN
 from fedbus.data.images.decoding import read_shape

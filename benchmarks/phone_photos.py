@@ -1,30 +1,20 @@
-"""Make photos of the things that Tux Paint shows, in front of Debian's wallpapers.
+"""Make photos as pupils and visitors take them, from Tux Paint's things and all of Debian's wallpapers.
 
-The first call downloads the ``PACKAGES``, unless they are installed. Each ``photo`` shows its thing at another place,
-size and angle. ``photos_of`` returns photos as pupils take them in a lesson.
+The documented figures of lessons and visitors depend on these pixels, so they do not follow the main job's example.
 """
 
 from __future__ import annotations
 
 import io
-import subprocess
-import tempfile
 from functools import cache
 from pathlib import Path
 
 import numpy as np
 from PIL import Image, ImageEnhance, ImageFilter
 
-from benchmarks.common import OUT
-from fedbus.agents.tools.cli.progress_bar import busy_with
+from fedbus.agents.tools.scenario.pictures import STAMPS, pictures_root
 
-PACKAGES = ("tuxpaint-stamps-default", "gnome-backgrounds", "mate-backgrounds", "plasma-workspace-wallpapers")
-THINGS = "usr/share/tuxpaint/stamps"
 WALLPAPERS = ("usr/share/backgrounds", "usr/share/wallpapers")
-SHOWN = ("animals", "clothes", "food", "hobbies", "household", "sports", "vehicles")
-"""Folders of things of which a model of everyday things knows many."""
-DRAWN = {"cartoon", "dinosaur", "toys"}
-"""Folders of drawings."""
 BLUR = 4
 """Radius in pixels by which wallpapers are out of focus."""
 SIDE = 320
@@ -45,22 +35,16 @@ KINDS = {
 """Things of which Tux Paint has at least three photographed objects, with the patterns of their files."""
 
 
-def things() -> list[Path]:
-    """Return the photographed things, each as a picture with a transparent background."""
-    found = (path for folder in SHOWN for path in (_root() / THINGS / folder).rglob("*.png"))
-    return sorted(path for path in found if not DRAWN & set(path.relative_to(_root()).parts))
-
-
 def objects_of(kind: str) -> list[Path]:
     """Return the different objects of one of the ``KINDS``."""
-    found = (path for pattern in KINDS[kind].split() for path in (_root() / THINGS).glob(f"{pattern}.png"))
+    found = (path for pattern in KINDS[kind].split() for path in (pictures_root() / STAMPS).glob(f"{pattern}.png"))
     return sorted(path for path in found if not path.stem.endswith("_mirror"))
 
 
 @cache
 def wallpapers() -> list[Path]:
     """Return the wallpapers that are large enough."""
-    paths = (path for folder in WALLPAPERS for path in (_root() / folder).rglob("*"))
+    paths = (path for folder in WALLPAPERS for path in (pictures_root() / folder).rglob("*"))
     return sorted({path.resolve() for path in paths if _is_large_picture(path)})
 
 
@@ -71,30 +55,6 @@ def _is_large_picture(path: Path) -> bool:
 def _shorter_side(path: Path) -> int:
     with Image.open(path) as picture:
         return min(picture.size)
-
-
-@cache
-def _root() -> Path:
-    """Return the folder with the files of the ``PACKAGES``. Download them if necessary, which needs no root."""
-    unpacked = OUT / "debian"
-    if all(Path("/usr/share/doc", package).exists() for package in PACKAGES):
-        return Path("/")
-    if unpacked.exists():
-        return unpacked
-    OUT.mkdir(exist_ok=True)
-    with tempfile.TemporaryDirectory(dir=OUT) as folder, busy_with("downloading pictures from Debian, 335 MB"):
-        Path(folder, "lists", "partial").mkdir(parents=True)
-        apt = ["apt-get", "-q", "-o", f"Dir::State::Lists={folder}/lists", "-o", f"Dir::Cache={folder}"]
-        try:
-            for command in (["update"], ["download", *PACKAGES]):
-                subprocess.run([*apt, *command], cwd=folder, check=True, capture_output=True, text=True)
-            for package in Path(folder).glob("*.deb"):
-                subprocess.run(["dpkg-deb", "--extract", package, "files"], cwd=folder, check=True)
-        except (OSError, subprocess.CalledProcessError) as error:
-            reason = getattr(error, "stderr", None) or error
-            advice = "Use your own photos: make scenario PHOTOS=folder"
-            raise SystemExit(f"apt-get cannot download the pictures for example photos: {reason}\n{advice}") from None
-        return Path(folder, "files").rename(unpacked)
 
 
 @cache
