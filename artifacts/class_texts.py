@@ -22,8 +22,15 @@ def class_texts(manifest: ArtifactManifest) -> tuple[str, ...]:
     """Return a text for each class, in the order of the logits. Return none unless the model classifies texts."""
     if not isinstance(manifest.model, TextClassifierSpec):
         return ()
+    return texts_for(manifest.model.classes, class_descriptions(manifest))
+
+
+def class_descriptions(manifest: ArtifactManifest) -> dict[str, str]:
+    """Return the operator's descriptions by class name. A model for photos carries them for its labeller."""
     descriptions = manifest.base.get(DESCRIPTIONS_KEY)
-    return texts_for(manifest.model.classes, descriptions if isinstance(descriptions, dict) else {})
+    if not isinstance(descriptions, dict):
+        return {}
+    return {name: str(text) for name, text in descriptions.items() if text}
 
 
 def texts_for(classes: Sequence[str], descriptions: Mapping[str, object]) -> tuple[str, ...]:

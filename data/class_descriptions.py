@@ -35,7 +35,7 @@ class DescribedClasses:
     """Class names in their order, and the descriptions that some of them have."""
 
     names: tuple[str, ...]
-    descriptions: Mapping[str, str] = field(default_factory=dict)
+    descriptions: Mapping[str, str] = field(default_factory=dict, hash=False)
 
 
 def read_classes(path: Path) -> DescribedClasses:

@@ -12,7 +12,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import math
-from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Mapping, Sequence
 from dataclasses import dataclass
 from importlib.util import find_spec
 from itertools import chain
@@ -49,7 +49,7 @@ def check_provider(name: str, settings: LabellerSettings, *, model: str = "") ->
     """Check that this machine has the key, the file or the model that a provider needs, before a run starts.
 
     Args:
-        name: the provider. ``model`` can be followed by its model, as in ``model:microsoft/resnet-50``.
+        name: the provider. ``model`` can be followed by its model, as in ``model:OWNER/NAME``.
         settings: the labeller's settings on this machine.
         model: the model of the provider ``model`` if ``name`` does not have it.
 
@@ -198,12 +198,15 @@ async def model_labeller(
     spec: LabellingSpec,
     settings: LabellerSettings,
     on_answers: Callable[[int], None] = lambda _: None,
+    *,
+    descriptions: Mapping[str, str] | None = None,
 ) -> AsyncIterator[ModelLabeller]:
     """Load the model, and yield a labeller for these classes.
 
     Args:
         on_answers: called with the number of images in a batch when they are classified, and with that of all images
             that the cache knows.
+        descriptions: what some classes look like, by name. Only a model that reads texts uses them.
 
     Raises:
         LabelModelError: a package is missing, or the model cannot be loaded or knows none of the classes.
@@ -214,7 +217,7 @@ async def model_labeller(
         check_provider(spec.provider, settings, model=spec.model)
         from fedbus.agents.labeller.image_classifier import ImageClassifier
 
-        return ImageClassifier(spec.model, classes, settings.min_probability_of(spec.model))
+        return ImageClassifier(spec.model, classes, settings.min_probability_of(spec.model), descriptions)
 
     # Loading takes long. In a thread, it does not block the agent's heartbeats.
     classifier = await asyncio.to_thread(load)

@@ -44,6 +44,8 @@ from fedbus.agents.runtime.heartbeats import is_delayed, report_delay, report_si
 from fedbus.agents.runtime.location import TRUTH_FILE, Location
 from fedbus.agents.runtime.metric_values import age_s
 from fedbus.agents.runtime.start_position import find_start_position
+from fedbus.artifacts.class_texts import class_descriptions
+from fedbus.artifacts.manifest import ArtifactManifest
 from fedbus.bus.client import Bus
 from fedbus.bus.errors import ConflictingEventError, FedbusError, ObjectCorruptError, ObjectMissingError
 from fedbus.bus.interface import CaughtUp, EventBus
@@ -223,7 +225,8 @@ class Labeller:
         elif spec.provider == "model":
             # A vision model on this machine answers for each image.
             matcher = LabelMatcher(dataset.classes, threshold=self._settings.match_threshold)
-            async with model_labeller(dataset.classes, spec, self._settings) as labeller:
+            descriptions = await self._descriptions(started)
+            async with model_labeller(dataset.classes, spec, self._settings, descriptions=descriptions) as labeller:
                 # Users share the cores, so labelling several at once is not faster.
                 yield Provider(
                     labels_from(labeller.answers, self._images, matcher), users_at_once=1, notice=labeller.notice
@@ -242,8 +245,19 @@ class Labeller:
             command = CommandContext(
                 on_delay=partial(report_delay, started.run), on_silence=partial(report_silence, started.run)
             )
-            async with openai_provider(dataset.classes, spec, self._settings, self._images, command) as provider:
+            descriptions = await self._descriptions(started)
+            async with openai_provider(
+                dataset.classes, spec, self._settings, self._images, command, descriptions=descriptions
+            ) as provider:
                 yield provider
+
+    async def _descriptions(self, started: RunStarted) -> dict[str, str]:
+        """Return what the operator has written about the run's classes."""
+        try:
+            manifest = ArtifactManifest.model_validate_json(await self._bus.objects.get(started.artifacts))
+        except ValidationError as error:
+            raise LabellingError(f"the manifest of the run's model is malformed: {describe_error(error)}") from None
+        return class_descriptions(manifest)
 
     async def _truth(self, dataset: RunDataset) -> bytes:
         """Return the file with the true labels of this location's users."""

@@ -20,7 +20,7 @@ from fedbus.data.formats.part_names import WHOLE
 from fedbus.data.formats.table_files import read_table
 from fedbus.data.images.image_sources import ImageSource, image_file
 from fedbus.data.preparing.boxes import check_boxes, find_boxes
-from fedbus.data.preparing.folder_layout import find_parts, folder_roles
+from fedbus.data.preparing.folder_layout import find_parts, folder_roles, roles_for_classes
 from fedbus.data.preparing.options import SourceOptions
 from fedbus.data.preparing.table_images import file_column, table_of
 from fedbus.data.preparing.table_use import find_use, possible_labels
@@ -56,7 +56,12 @@ def read_image_parts(
     boxes = find_boxes(files)
     try:
         images = folder_sources(
-            folder, leave_out=leave_out, classes_from=options.classes_from, without=options.without, note=note
+            folder,
+            leave_out=leave_out,
+            classes_from=options.classes_from,
+            without=options.without,
+            known_classes=options.known_classes,
+            note=note,
         )
     except QuestionError:
         # It is unclear which folders are classes. If there are bounding boxes, refuse the dataset instead of asking.
@@ -65,7 +70,7 @@ def read_image_parts(
         raise
 
     labels = {image.label for image in images} - {None}
-    has_classes = len(labels) >= 2
+    has_classes = len(labels) >= 2 or bool(options.known_classes)
     # The folders of Pascal VOC look like classes, but separate the photos (JPEGImages) from their masks.
     is_voc = "JPEGImages" in labels and options.classes_from is None
     if not has_classes or is_voc:
@@ -91,6 +96,7 @@ def folder_sources(
     leave_out: Path | None = None,
     classes_from: int | str | None = None,
     without: Collection[str] = (),
+    known_classes: Sequence[str] = (),
     note: Note = lambda text: None,
 ) -> list[ImageSource]:
     """Return the files below a folder as sources, sorted by name, with the class and the user that their folders name.
@@ -102,6 +108,7 @@ def folder_sources(
         leave_out: another folder to skip, because a dataset may be written into `folder` itself.
         classes_from: level of the folders that are the classes. 1 is the level directly below `folder`.
         without: names of folders to skip, such as "masks", or patterns of files, such as "*_mask*".
+        known_classes: the only names of folders that are classes, unless `classes_from` is given.
         note: called with a sentence about skipped files, and about the classes and users if there was a choice.
 
     Raises PreparationError if the folder does not exist, or contains no folder with a name in `without`. Raises
@@ -120,7 +127,11 @@ def folder_sources(
     for name in without:
         files = _without(folder, files, name)
 
-    roles = folder_roles([file.relative for file in files], classes_from, note)
+    paths = [file.relative for file in files]
+    if known_classes and classes_from is None:
+        roles = roles_for_classes(paths, known_classes)
+    else:
+        roles = folder_roles(paths, classes_from, note)
     sources = []
     for relative, path, problem in files:
         label, user = roles[relative.parts[:-1]]

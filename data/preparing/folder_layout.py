@@ -24,6 +24,7 @@ from functools import cached_property
 from pathlib import Path
 from typing import NamedTuple
 
+from fedbus.data.class_names import FolderLookup
 from fedbus.data.errors import PreparationError, QuestionError
 from fedbus.data.formats.part_names import TRAIN, WHOLE, group_by_part, part_name
 from fedbus.data.images.recognising import image_suffixes
@@ -132,6 +133,32 @@ def folder_roles(files: Sequence[Path], classes_from: int | str | None, note: No
     if layout.note:
         note(layout.note)
     return layout.roles
+
+
+def roles_for_classes(files: Sequence[Path], classes: Sequence[str]) -> Mapping[Folders, Roles]:
+    """Return the roles of the files' folders if the classes are known, which needs no guess of a level.
+
+    The class is that of the innermost folder that names one: Fruit/Apple/Pink-Lady has apples. Only folders with names
+    such as user1 are users, because any other may be a variety or an album.
+    """
+    lookup = FolderLookup(classes)
+    folders = {file.parts[:-1] for file in files}
+    parts = find_parts(folders)
+    roles = {}
+    for folder in folders:
+        names = list(folder)
+        if parts.get(folder) == TRAIN:
+            # The part for training must not pass for a class of vehicles.
+            start = next((index for index, name in enumerate(names) if _is_training_part(name)), len(names))
+            del names[start : start + 1]
+        matches = [found[0] for found in map(lookup.find, names) if len(found) == 1]
+        users = [name for name in names if _USER_NAME.fullmatch(name) and not lookup.find(name)]
+        roles[folder] = Roles(label=matches[-1] if matches else None, user=users[0] if users else None)
+    return roles
+
+
+def _is_training_part(name: str) -> bool:
+    return name.lower() == _USERS or part_name(name).part == TRAIN
 
 
 def find_folder_layout(images: Mapping[Folders, int], *, classes_from: int | str | None = None) -> FolderLayout:

@@ -180,6 +180,8 @@ class SourceOptions:
         name="user_pattern",
         metavar="REGEX",
     )
+    known_classes: tuple[str, ...] = ()
+    """The classes among which a labeller will choose. Only folders with their names are classes, on any level."""
 
     @property
     def day_first(self) -> bool | None:

@@ -21,7 +21,6 @@ from pathlib import Path
 from typing import Any
 
 from fedbus.agents.core.schemas.setting import Group, setting
-from fedbus.agents.core.schemas.visitors import NO_FORM
 from fedbus.bus.schemas.values import Frozen
 
 SITE_SOURCES = ("like", "code", "initial", "python")
@@ -88,13 +87,12 @@ class SourcesSpec(Frozen):
     python: Path | None = _file("Interpreter that calls the code here, if not that of fedbus.")
     classes: tuple[str, ...] = setting(
         (),
-        "With visitors: classes for a new head of the pretrained model, which can also be a text encoder. Give names "
-        "with commas between them, or a file with one on each line. A head for texts starts from the names; to "
-        "describe them, give a CSV file with the header name,description.",
+        "Your own classes, for a new head of the pretrained model. A labeller finds them in the photos, or visitors "
+        "choose among them. Give names with commas between them, or a file with one on each line. To describe them to "
+        "the labeller or to a text encoder, give a CSV file with the header name,description.",
         default_text="those of the model",
         metavar="NAMES",
-        group="Visitors",
-        why_no_form=NO_FORM,
+        why_no_form="the dashboard asks for them with the upload, or in the form for visitors",
         is_main=True,
     )
     trusted: Path | None = setting(

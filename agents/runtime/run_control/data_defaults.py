@@ -13,7 +13,7 @@ from typing import Any, NamedTuple
 from fedbus.agents.core.schemas.counting import number_of
 from fedbus.agents.core.schemas.setting_list import all_settings
 from fedbus.agents.runtime.run_control.run_sources import RunSources
-from fedbus.bus.schemas.values import MAX_IMAGES_PER_USER
+from fedbus.bus.schemas.values import MAX_IMAGES_PER_USER, MAX_USERS
 from fedbus.data.dataset import MANIFEST_NAME, DatasetManifest, read_manifest
 
 PARTITION_PATHS = ("users", "images_per_user", "sources.partition")
@@ -22,6 +22,8 @@ DEFAULT_USERS, DEFAULT_EXAMPLES = (all_settings()[path].default for path in PART
 """Number of users and examples per user if the dataset is large enough."""
 FEW_USERS = 10
 """Smallest number of users for a small dataset. With fewer, a run would hardly show how federated learning works."""
+_MOST_LARGE_USERS = 20
+"""Up to so many users with more than the default examples send class sums that give exactly the pooled head."""
 BY_USER = "by-user"
 
 
@@ -61,6 +63,19 @@ def partition_for(
     examples = examples or min(DEFAULT_EXAMPLES, max(1, total // (users or FEW_USERS)))
     users = users or min(DEFAULT_USERS, max(1, total // examples))
     return UserExamples(users, examples, partition or RunSources.partition)
+
+
+def partition_of_all(dataset: DatasetManifest, partition: str | None = None) -> UserExamples:
+    """Return a partition that uses nearly all examples, as a new head needs. Only a remainder is left over."""
+    usual = partition_for(dataset, partition=partition)
+    if usual.partition == BY_USER and (owners := users_in(dataset)):
+        return usual._replace(users=min(len(owners), MAX_USERS))
+    total = len(dataset.images)
+    large_users = total // (DEFAULT_EXAMPLES + 1)
+    most = min(max(large_users, FEW_USERS), _MOST_LARGE_USERS, total)
+    # All users get equally many examples. Of equal remainders, the first wins, which has the most users.
+    users = min(range(most, most // 2, -1), key=lambda count: total % count)
+    return usual._replace(users=users, examples=min(total // users, MAX_IMAGES_PER_USER))
 
 
 def users_in(dataset: DatasetManifest) -> set[str]:

@@ -18,6 +18,7 @@ from fedbus.artifacts.manifest import FROM_NAMES_KEY, MANIFEST_NAME, POOLING_KEY
 from fedbus.artifacts.missing_packages import missing_package_error
 from fedbus.artifacts.model_input import pixels_warning
 from fedbus.artifacts.options import FEW_PHOTOS_MODEL, BuildOptions
+from fedbus.bus.process.files import write_atomically
 from fedbus.data.class_descriptions import DescribedClasses
 
 DEFAULT_MODEL = "google/vit-base-patch16-224"
@@ -58,6 +59,7 @@ def build_pretrained(
         classes = classes.names
     folder = cache_folder() / "models" / _name(model, classes, descriptions)
     if _is_built(folder):
+        _record_descriptions(folder, descriptions)
         return folder
     report(f"building {model} for the training, once on this machine: {folder}")
     try:
@@ -84,12 +86,19 @@ def build_pretrained(
             base = load_text_classifier(source, classes=classes, descriptions=descriptions, remedy=remedy)
         else:
             base = load_base(source, classes=classes, stage=stage)
-    if descriptions and DESCRIPTIONS_KEY not in base.about:
-        report(f"{model} does not read texts, so the descriptions of the classes have no effect")
     manifest = build_artifacts(base, options, folder, command=command, stage=stage)
     if warning := pixels_warning(manifest):
         report(warning)
+    _record_descriptions(folder, descriptions)
     return folder
+
+
+def _record_descriptions(folder: Path, descriptions: Mapping[str, str]) -> None:
+    """Add the descriptions to the manifest, where labellers find them. The build does so only for text encoders."""
+    manifest = load_manifest(folder, verify=False)
+    if descriptions and DESCRIPTIONS_KEY not in manifest.base:
+        described = manifest.model_copy(update={"base": {**manifest.base, DESCRIPTIONS_KEY: dict(descriptions)}})
+        write_atomically(folder / MANIFEST_NAME, described.model_dump_json(indent=1).encode())
 
 
 def all_pretrained() -> list[Path]:

@@ -3,20 +3,25 @@
 from __future__ import annotations
 
 import contextlib
+import json
 import os
 import re
 import shutil
 from collections.abc import Iterator
+from dataclasses import asdict
 from pathlib import Path
 from typing import NamedTuple
 
 import typer
 from pydantic import BaseModel, ConfigDict, ValidationError
 
+from fedbus.agents.core.schemas import fields
+from fedbus.agents.core.schemas.draft import Draft
 from fedbus.agents.core.schemas.setting_tables import Settings, flat
 from fedbus.agents.runtime.run_control.run_commands import new_run_name
 from fedbus.agents.tools.cli.console import print_notice
 from fedbus.agents.tools.cli.run_source import RECORDING
+from fedbus.agents.tools.starting.given_classes import given_classes
 from fedbus.agents.tools.system import AGENTS
 from fedbus.bus.process.files import write_atomically
 
@@ -72,6 +77,9 @@ def demo_folder(out: Path | None, settings: Settings) -> Iterator[DemoFolder]:
         settings: the options that determine the run. A demo continues only with the same ones.
     """
     options = {name: str(value) for name, value in flat(settings)}
+    if entries := Draft(settings).get(fields.CLASSES):
+        # The file of the classes may have been edited, so its content counts instead of its name.
+        options[fields.CLASSES.path] = json.dumps(asdict(given_classes(entries, Path())))
     demo = _new_or_interrupted(out, options)
     state = demo.out / STATE_FOLDER
     state.mkdir(parents=True, exist_ok=True)

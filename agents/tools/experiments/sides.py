@@ -7,6 +7,7 @@ models (linear and additive). An *entry* of a sweep is one combination of its se
 
 from __future__ import annotations
 
+import os
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, field
 from difflib import get_close_matches
@@ -138,7 +139,13 @@ def _with_absolute_paths(settings: Settings, folder: Path) -> Settings:
     sources = settings.get("sources", {})
     if not isinstance(sources, Mapping):
         return settings
-    paths = {name: (folder / value).absolute() for name, value in sources.items() if _is_path(name, value, folder)}
+    paths: dict[str, object] = {
+        name: (folder / value).absolute() for name, value in sources.items() if _is_path(name, value, folder)
+    }
+    match sources.get("classes"):
+        # A single entry is a file, or else names with commas.
+        case [entry] | entry if isinstance(entry, str | Path) and os.path.isfile(folder / entry):
+            paths["classes"] = [str((folder / entry).absolute())]
     return {**settings, "sources": {**sources, **paths}} if paths else settings
 
 

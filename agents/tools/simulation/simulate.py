@@ -190,7 +190,9 @@ def _check_options(
     if config.fit and options.train:
         raise SimulationRefusedError(f"the {config.fit} model comes from sums", hint="omit train, or the model")
     if config.has_class_sums and (options.train or device):
-        raise SimulationRefusedError("class sums train nothing", hint="omit train, engine and device")
+        raise SimulationRefusedError(
+            "class sums train nothing", hint="omit train, engine and device, or add `strategy=fedavg`"
+        )
     # Sites have their own copies of the code. Any other run with the digest of own code needs its file here.
     if config.code_digest and not (code or config.sites):
         raise SimulationRefusedError("the settings have the digest of own code, but no file", hint="add `sources.code`")

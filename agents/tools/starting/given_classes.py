@@ -1,8 +1,4 @@
-"""Read the setting `sources.classes`, which names the classes of a pretrained model's new classification head.
-
-If the visitors of a website train the model, the server has no data that could name its classes. So the operator lists
-them.
-"""
+"""Read the setting `sources.classes`, which names the classes of a pretrained model's new classification head."""
 
 from __future__ import annotations
 
@@ -13,6 +9,9 @@ from pathlib import Path
 from fedbus.agents.runtime.errors import WrongUsageError
 from fedbus.bus.schemas.values import MAX_CLASS_NAME, MAX_CLASSES
 from fedbus.data.class_descriptions import DescribedClasses, classes_in_json, read_classes
+
+_FILE_ENDINGS = (".txt", ".csv", ".tsv", ".json")
+_HINT = "write `sources.classes=robin,wren`, or name a file with one on each line"
 
 
 def given_classes(entries: Sequence[str], folder: Path) -> DescribedClasses:
@@ -27,8 +26,15 @@ def given_classes(entries: Sequence[str], folder: Path) -> DescribedClasses:
     if len(entries) != 1:
         return _listed(entries)
     (text,) = entries
-    if "," not in text and os.path.isfile(folder / text):
+    if os.path.isfile(folder / text):
         return read_classes(folder / text)
+    if "," not in text and text.lower().endswith(_FILE_ENDINGS):
+        raise WrongUsageError(f"`sources.classes={text}` does not exist", hint=_HINT)
+    return classes_in_text(text)
+
+
+def classes_in_text(text: str) -> DescribedClasses:
+    """Return the classes in a JSON object or in names with commas between them, without opening any file."""
     return classes_in_json(text, "`sources.classes`") or _listed(text.split(","))
 
 
@@ -39,6 +45,6 @@ def _listed(entries: Sequence[str]) -> DescribedClasses:
     if not (are_different and 2 <= len(names) <= MAX_CLASSES and max(map(len, names)) <= MAX_CLASS_NAME):
         raise WrongUsageError(
             f"`sources.classes` takes 2 to {MAX_CLASSES:,} different names of at most {MAX_CLASS_NAME} characters",
-            hint="write `sources.classes=robin,wren`, or name a file with one on each line",
+            hint=_HINT,
         )
     return DescribedClasses(names)

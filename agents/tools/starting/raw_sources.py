@@ -6,6 +6,7 @@ for evaluation. Artifacts are the files of a trainable model. A ``listener`` sho
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from dataclasses import replace
 from difflib import get_close_matches
 from pathlib import Path
@@ -16,10 +17,12 @@ from fedbus.agents.runtime.run_control.prepared_data import PreparedData
 from fedbus.agents.runtime.run_control.pretrained_artifacts import build_pretrained
 from fedbus.agents.runtime.run_control.pretrained_input import check_input
 from fedbus.agents.tools.starting.listener import PreparationListener
+from fedbus.artifacts.manifest import load_manifest
 from fedbus.bus.process.temporary_folders import temporary_folder
+from fedbus.data.class_descriptions import DescribedClasses
 from fedbus.data.class_names import labels_in, sorted_names
 from fedbus.data.dataset import JOURNAL_NAME, MANIFEST_NAME, USERS
-from fedbus.data.errors import PreparationError
+from fedbus.data.errors import PreparationError, QuestionError
 from fedbus.data.formats.archives import is_archive, unpack
 from fedbus.data.images.recognising import image_suffixes
 from fedbus.data.preparing.options import HELD_OUT_SHARE, Preparation, SourceOptions
@@ -45,25 +48,43 @@ def photo_classes(source: Path, options: SourceOptions) -> tuple[str, ...] | Non
 
 
 def prepare_raw(
-    preparation: Preparation, model: str | None, listener: PreparationListener, *, has_labels: bool
+    preparation: Preparation,
+    model: str | None,
+    listener: PreparationListener,
+    *,
+    has_labels: bool,
+    classes: DescribedClasses | None = None,
 ) -> tuple[PreparedData, Path | None]:
     """Write the datasets of the users and of the evaluation. Return them, and the artifacts of ``model``.
 
     Args:
         model: name of an image classifier or a text encoder on the Hugging Face hub, or a folder with one.
         has_labels: whether the labels are those of the source, such as the names of the photos' folders. The model then
-            gets a new head for them. Otherwise a labeller finds them among the model's own classes.
+            gets a new head for them. Otherwise a labeller finds them among the model's classes.
+        classes: the classes of a new head for photos that a labeller labels.
 
     Raises:
         ExportError: the model cannot be loaded or built.
         FedbusError: the source cannot be read, or does not fit the model.
     """
-    artifacts = None if model is None else _build_for(preparation, model, listener, has_labels=has_labels)
+    artifacts = None
+    if model is not None and classes is not None:
+        artifacts = _build(model, classes, listener, has_texts=False)
+        preparation = replace(preparation, known_classes=classes.names)
+    elif model is not None:
+        artifacts = _build_for(preparation, model, listener, has_labels=has_labels)
     # Without a pretrained model, one will be built to suit the data. `for_new_model` then keeps the photos' colours,
     # instead of reducing them to the small grey images of the bundled model.
     preparation = replace(preparation, model=artifacts, default_share=HELD_OUT_SHARE, for_new_model=model is None)
     with listener.reading(preparation) as progress:
-        data = prepare_data(preparation, progress=progress)
+        try:
+            data = prepare_data(preparation, progress=progress)
+        except QuestionError as question:
+            if has_labels or artifacts is None or question.option != "classes-from":
+                raise
+            # The model's classes answer which folders are classes.
+            known_classes = load_manifest(artifacts, verify=False).model.classes
+            data = prepare_data(replace(preparation, known_classes=known_classes), progress=progress)
     listener.prepared(preparation, data, has_labels=has_labels)
     return data, artifacts
 
@@ -82,9 +103,15 @@ def _build_for(preparation: Preparation, model: str, listener: PreparationListen
         if source.is_dir() and not has_texts:
             hint = "leave out `sources.model` for other data"
             raise PreparationError(f"{source} has no photos, and no texts with labels", hint=hint)
-    # Without classes, the model keeps its own head.
+    return _build(model, classes or None, listener, has_texts=has_texts)
+
+
+def _build(
+    model: str, classes: Sequence[str] | DescribedClasses | None, listener: PreparationListener, *, has_texts: bool
+) -> Path:
+    """Return the artifacts of a pretrained model. Without classes, it keeps its own head."""
     with listener.building() as stage:
-        artifacts = build_pretrained(model, classes or None, report=listener.note, stage=stage, takes_texts=has_texts)
+        artifacts = build_pretrained(model, classes, report=listener.note, stage=stage, takes_texts=has_texts)
     check_input(model, artifacts, has_texts=has_texts)
     return artifacts
 
@@ -95,6 +122,11 @@ def _refuse_misspelt_fit(model: str) -> None:
         return
     if near := get_close_matches(model.lower(), FITS, n=1):
         raise PreparationError(f"there is no model {model!r} for these data", hint=f"did you mean {near[0]}?")
+
+
+def may_have_photos(source: Path) -> bool:
+    """Return whether a source is a folder with photos, or an archive, which only unpacking could rule out."""
+    return _has_photos(source) or is_archive(source)
 
 
 def _has_photos(source: Path) -> bool:

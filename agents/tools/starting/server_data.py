@@ -12,6 +12,7 @@ A request is immutable, and its ``draft`` has the settings as they were written,
 from __future__ import annotations
 
 import math
+from collections.abc import Mapping
 from contextlib import suppress
 from dataclasses import replace
 from numbers import Real
@@ -36,6 +37,7 @@ from fedbus.agents.runtime.run_control.data_defaults import (
     DEFAULT_USERS,
     UserExamples,
     partition_for,
+    partition_of_all,
     users_in,
     without_held_out,
 )
@@ -44,11 +46,13 @@ from fedbus.agents.runtime.run_control.manifest_cache import manifest_in
 from fedbus.agents.runtime.run_control.resolving import resolve
 from fedbus.agents.runtime.run_control.run_sources import RunSources
 from fedbus.agents.runtime.run_control.unused_examples import unused_in
+from fedbus.agents.tools.starting.own_classes import own_classes
 from fedbus.agents.tools.starting.photo_labels import check_labels, label_held_out
 from fedbus.agents.tools.starting.raw_sources import is_raw, prepare_raw
 from fedbus.agents.tools.starting.request import RunRequest
 from fedbus.agents.tools.starting.workspace import Workspace
 from fedbus.artifacts.task_type_names import OWN_CODE
+from fedbus.data.class_descriptions import DescribedClasses
 from fedbus.data.dataset import MANIFEST_NAME, load_dataset
 from fedbus.data.errors import PreparationError
 from fedbus.data.preparing.options import Preparation
@@ -61,6 +65,7 @@ class _Conversion(NamedTuple):
     data: Path
     held_out: Path | None
     model: str | None
+    classes: DescribedClasses | None
     seed: int
     labelling: LabellingSpec | None
 
@@ -83,7 +88,8 @@ class ServerData:
         self._listener = workspace.listener
         self._converted: dict[_Conversion, _Converted] = {}
         self._artifacts_by_data: dict[Path, Path] = {}
-        self._unlabelled: set[Path] = set()
+        self._unlabelled: dict[Path, Mapping[str, str]] = {}
+        """The held-out datasets that still need labels, each with the descriptions of its classes."""
 
     def with_datasets(self, request: RunRequest) -> RunRequest:
         """Return the request with datasets and artifacts in place of raw data and a pretrained model."""
@@ -92,7 +98,7 @@ class ServerData:
             return request
         config = _trial_config(request)
         held_out = _raw_held_out(request)
-        converted = self._convert_once(data, held_out, request.pretrained_model, config)
+        converted = self._convert_once(data, held_out, request.pretrained_model, own_classes(request), config)
 
         request = request.without(fields.MODEL).changed(fields.DATA.to(converted.users))
         if held_out:
@@ -138,10 +144,12 @@ class ServerData:
     def label_once(self, held_out: Path, labelling: LabellingSpec) -> None:
         """Label a held-out dataset, if ``with_datasets`` has left it without labels."""
         if held_out in self._unlabelled:
-            label_held_out(held_out, labelling, self._listener)
-            self._unlabelled.remove(held_out)
+            label_held_out(held_out, labelling, self._listener, descriptions=self._unlabelled[held_out])
+            del self._unlabelled[held_out]
 
-    def _convert_once(self, data: Path, held_out: Path | None, model: str | None, config: RunConfig) -> _Converted:
+    def _convert_once(
+        self, data: Path, held_out: Path | None, model: str | None, classes: DescribedClasses | None, config: RunConfig
+    ) -> _Converted:
         """Convert raw data, or reuse an equal conversion. Record held-out data that ``label_once`` must label."""
         labelling = config.labelling
         # The provider "truth" stands for the labels in the files.
@@ -150,18 +158,21 @@ class ServerData:
             data=data.resolve(),
             held_out=held_out.resolve() if held_out else None,
             model=model,
+            classes=classes,
             seed=config.seed,
             labelling=None if has_labels else labelling,
         )
         if conversion not in self._converted:
             check_provider(labelling.provider, LabellerSettings(), model=labelling.model)
             preparation = Preparation(data, self._workspace.new_folder(), held_out=held_out, seed=config.seed)
-            prepared, artifacts = prepare_raw(preparation, model, self._listener, has_labels=has_labels)
+            prepared, artifacts = prepare_raw(
+                preparation, model, self._listener, has_labels=has_labels, classes=classes
+            )
             # The first prepared dataset is that of the users, and the second one is held out.
             check_labels(prepared.manifests[0], labelling)
             self._converted[conversion] = _Converted(prepared.folders[0], artifacts)
             if not has_labels:
-                self._unlabelled.add(prepared.folders[1])
+                self._unlabelled[prepared.folders[1]] = classes.descriptions if classes else {}
         return self._converted[conversion]
 
     def _is_converted(self, data: Path) -> bool:
@@ -194,7 +205,10 @@ class ServerData:
         scheme = None if written_scheme is None else str(written_scheme or "")
 
         dataset = manifest_in(data)
-        chosen = partition_for(dataset, users=users, examples=examples, partition=scheme)
+        if fields.CLASSES in draft and users is None and examples is None:
+            chosen = partition_of_all(dataset, scheme)
+        else:
+            chosen = partition_for(dataset, users=users, examples=examples, partition=scheme)
         # In these schemes, each person in the data is a user. With ``converts_counts``, the requested number of users
         # may include the persons who were held out, and who therefore cannot train.
         if request.conventions.converts_counts and chosen.partition in (BY_USER, "by-folder"):

@@ -21,6 +21,7 @@ from fedbus.agents.runtime.run_control.resolving import PreparedRun, resolve, re
 from fedbus.agents.runtime.run_control.run_sources import RunSources
 from fedbus.agents.tools.starting.code_run import read_code, with_code
 from fedbus.agents.tools.starting.fit_run import names_fit, with_task_type
+from fedbus.agents.tools.starting.own_classes import check_own_classes, with_strategy
 from fedbus.agents.tools.starting.raw_sources import is_raw
 from fedbus.agents.tools.starting.recommended import recommended_settings
 from fedbus.agents.tools.starting.request import RunRequest
@@ -47,6 +48,7 @@ class RunOnServer(RunKind):
         check_sources(request)
         # Read this now, because ``_with_data`` replaces ``sources.model`` by the artifacts that it builds.
         is_pretrained = request.source(fields.MODEL) is not None
+        has_own_classes = fields.CLASSES in request.draft
 
         if code and code.data:
             # The requester's code loads the data itself, so no dataset has to be prepared. Only a quorum that is a
@@ -59,6 +61,8 @@ class RunOnServer(RunKind):
             # The training dataset (``users``) decides the task type of a fit, such as classification or regression.
             training_folder = sources_in(request.draft, request.folder).users
             request = with_task_type(request, manifest_in(training_folder))
+        elif has_own_classes:
+            request = with_strategy(request, self._workspace.note_once)
         elif is_pretrained or request.conventions.always_recommends:
             # Recommended training settings are defaults for a pretrained model, and in the demo for every model.
             request = self._with_recommendations(request)
@@ -134,6 +138,7 @@ def check_sources(request: RunRequest) -> None:
             raise WrongUsageError(f"`{field.key}` is only for runs at sites", hint="name them with `sites`")
         if request.source(fields.CODE) is None:
             raise WrongUsageError(f"`{field.key}` is for own code", hint="add `sources.code`")
+    check_own_classes(request)
     if request.source(fields.MODEL) and not names_fit(request):
         _check_pretrained(request)
 

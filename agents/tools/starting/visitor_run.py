@@ -34,6 +34,7 @@ from fedbus.agents.tools.starting.recommended import recommended_settings
 from fedbus.agents.tools.starting.request import RunRequest
 from fedbus.agents.tools.starting.run_kind import RunKind
 from fedbus.agents.tools.starting.site_model import artifacts_for, dataset_fields
+from fedbus.artifacts.class_texts import class_texts
 from fedbus.artifacts.manifest import load_manifest
 from fedbus.data.dataset import HELD_OUT, SCHEMA_NAME, Dataset, load_dataset
 from fedbus.data.preparing.options import Preparation
@@ -113,8 +114,11 @@ class RunWithVisitors(RunKind):
 
 def check_visitor_sources(request: RunRequest) -> None:
     """Raise WrongUsageError if a request of any kind has sources that only make sense with visitors."""
-    if fields.CLASSES in request.draft and fields.VISITORS not in request.draft:
-        raise WrongUsageError("`sources.classes` needs `visitors.places`; the data of other runs name the classes")
+    if request.knows_sites and fields.CLASSES in request.draft and fields.VISITORS not in request.draft:
+        raise WrongUsageError(
+            "`sources.classes` needs `visitors.places`, or photos to label; the schema names the classes of sites",
+            hint="leave it out",
+        )
     if request.source(fields.TRUSTED) and not (request.is_for_visitors and _has_class_sums(request)):
         raise WrongUsageError(f"`sources.trusted` needs `visitors.places` and `strategy={CLASS_SUMS}`")
 
@@ -236,4 +240,7 @@ def _artifacts(request: RunRequest, listener: PreparationListener) -> Path:
     classes = None if class_entries is None else given_classes(class_entries, request.folder)
     with listener.building() as stage:
         # ``takes_texts`` allows a text encoder as well as an image model.
-        return build_pretrained(model, classes, report=listener.note, stage=stage, takes_texts=True)
+        built = build_pretrained(model, classes, report=listener.note, stage=stage, takes_texts=True)
+    if classes and classes.descriptions and not class_texts(load_manifest(built, verify=False)):
+        listener.note(f"{model} does not read texts, so the descriptions of the classes have no effect")
+    return built

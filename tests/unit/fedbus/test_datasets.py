@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import inspect
-from dataclasses import fields
 from pathlib import Path
 
 import numpy as np
@@ -14,7 +13,7 @@ import pytest
 import fedbus
 from fedbus.data.dataset import load_dataset
 from fedbus.data.errors import QuestionError, TableError
-from fedbus.data.preparing.options import SourceOptions
+from fedbus.data.preparing.options import SourceOptions, options_of
 
 ROWS = 60
 
@@ -96,7 +95,7 @@ def test_a_question_names_the_argument() -> None:
 
 
 def test_prepare_has_every_option_for_reading_a_source() -> None:
-    options = {"user_pattern" if field.name == "speaker" else field.name for field in fields(SourceOptions)}
+    options = {option.name for option in options_of(SourceOptions).values()}
     assert options <= set(inspect.signature(fedbus.prepare).parameters)
 
 
