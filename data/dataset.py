@@ -32,6 +32,7 @@ from fedbus.bus.schemas.values import ClassName, Frozen, Sha256
 from fedbus.data.errors import DatasetError, DatasetIntegrityError, reading
 from fedbus.data.findings import Finding
 from fedbus.data.image_format import GreyRange, ImageFormat, Resizing, is_none
+from fedbus.data.labeller_score import LabellerScore
 from fedbus.data.tables.schema import QuantityLabel, Scaling, TableSchema, schema_file
 from fedbus.data.user_dataset import FORMS, TENSOR_ERRORS, form_name
 
@@ -126,6 +127,7 @@ class DatasetManifest(Frozen):
 
     `table` is the schema of the table from which vectors were made. `grey_range` is set if images had more than 8 bits
     per pixel. `findings` are those of the check of all datasets that were prepared together, worst first.
+    `labeller_score` is set if held-out photos have their true classes, and a labeller was measured against them.
     """
 
     version: Literal[1] = 1
@@ -141,6 +143,7 @@ class DatasetManifest(Frozen):
     scaling: Scaling | None = Field(default=None, exclude_if=is_none)
     table: TableSchema | None = Field(default=None, exclude_if=is_none)
     findings: tuple[Finding, ...] = Field(default=(), exclude_if=lambda findings: not findings)
+    labeller_score: LabellerScore | None = Field(default=None, exclude_if=is_none)
     classes: tuple[ClassName, ...]
     images: tuple[ImageEntry, ...] = ()
     skipped: tuple[SkippedEntry, ...] = ()
@@ -390,7 +393,12 @@ def _verify(path: Path, sha256: str) -> None:
 
 
 def write_labels(
-    dataset: Dataset, labels: Mapping[str, str], classes: Sequence[str], *, drop_unlabelled: bool = False
+    dataset: Dataset,
+    labels: Mapping[str, str],
+    classes: Sequence[str],
+    *,
+    drop_unlabelled: bool = False,
+    labeller_score: LabellerScore | None = None,
 ) -> None:
     """Replace all labels in a dataset's folder. A reader sees the old dataset or the new one, also after a crash.
 
@@ -399,6 +407,7 @@ def write_labels(
         labels: the new labels by id. The other examples have none.
         classes: the classes of a dataset that has none yet. Other datasets keep theirs.
         drop_unlabelled: remove the examples without a label.
+        labeller_score: how a labeller does against the new labels, if these are the true classes.
 
     Raises:
         DatasetError: a label is not one of the dataset's classes.
@@ -419,7 +428,12 @@ def write_labels(
         # Their numbers continue after the highest one in names such as images-00003.safetensors.
         number = 1 + max(int(part.path.split("-")[1].split(".")[0]) for part in before.parts)
         parts = write_parts(dataset.directory, before.form, dataset.examples[np.array(kept)], number=number)
-    changed = {"classes": class_names, "images": tuple(entries[index] for index in kept), "parts": parts}
+    changed = {
+        "classes": class_names,
+        "images": tuple(entries[index] for index in kept),
+        "parts": parts,
+        "labeller_score": labeller_score,
+    }
     write_manifest(dataset.directory / MANIFEST_NAME, DatasetManifest.model_validate({**dict(before), **changed}))
     for part in set(before.parts) - set(parts):
         (dataset.directory / part.path).unlink()

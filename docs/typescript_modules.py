@@ -323,7 +323,7 @@ ONLY = {
     "OptimizerFacts": "stateless learning_rate learning_rate_initializer weight_decay clip_norm",
     "ProtectionSpec": "helpers min_users",
     "Ref": "size sha256",
-    "Resizing": "shortest_edge whole",
+    "Resizing": "shortest_edge whole rounded",
     "RunConfig": "rounds labelling training kind asynchronous held_back attack protection strategy "
     "best_by stop_after stop_at sites visitors images_per_user fit",
     "RunDataset": "scaling table",
@@ -357,6 +357,7 @@ UNUSED = {
     "RoundStarted": "while_labelling",
     "RunFinished": "rounds final_model",
     "RunLine": "best_accuracy best_is_independent",
+    "ClassScores": "predicted",
     "RunStarted": "config_digest classes batch_norms findings",
     "Score": "negative_r2",
     "SiteState": "summary budget",

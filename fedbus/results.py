@@ -13,6 +13,7 @@ from fedbus.agents.core.views.run import RunView
 from fedbus.agents.core.views.user_results import NoUserResultsError, user_results
 from fedbus.agents.tools.analysis import report
 from fedbus.agents.tools.analysis.fit_tables import effects_table, result_in_words
+from fedbus.agents.tools.analysis.report.agreement_text import true_accuracies_in_a_line
 from fedbus.agents.tools.analysis.report.real_text import pooled_table, real_users_table
 from fedbus.agents.tools.analysis.report.rounds_text import model_headings, model_rows
 from fedbus.agents.tools.analysis.report.text import best_in_words
@@ -70,13 +71,16 @@ class Report(report.RunReport):
         metric = self.metric
         value = self.metric.of(self.final)
         warnings = "".join(f"warning: {escaped(with_local_pages(line))}\n" for line in self.warnings)
-        return f"{warnings}<Report of {self.run}: {self.status}, {metric.name} {metric.text(value, NONE)}>"
+        result = true_accuracies_in_a_line(self) or f"{metric.name} {metric.text(value, NONE)}"
+        return f"{warnings}<Report of {self.run}: {self.status}, {result}>"
 
     def _caption(self) -> str:
         """Return the line above the table: warnings, how the run has ended, its best round and its privacy."""
         warnings = "".join(f"Warning: {with_local_pages(line)}. " for line in self.warnings)
         reason = f" ({self.reason})" if self.reason else ""
         parts = [f"{warnings}{self.run}: {self.status}{reason}, {self.wall_seconds:.1f} s in all"]
+        if accuracies := true_accuracies_in_a_line(self):
+            parts.append(accuracies)
         if best := best_in_words(self):
             parts.append(best)
         if self.privacy is not None:

@@ -18,7 +18,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from fedbus.agents.core.learning.interfaces import Engine, Tensor
-from fedbus.agents.core.learning.scores import ModelScores, tally
+from fedbus.agents.core.learning.scores import ModelScores, predicted_classes, tally
 from fedbus.agents.core.learning.task_type import TaskType
 from fedbus.agents.core.rounds.attacks.backdoor_patch import with_patch
 
@@ -36,6 +36,7 @@ class HeldOutScorer:
         backdoor: the target class of a simulated backdoor attack. The scores then also tell how often the model takes
             images of other classes for this one once they carry the attack's trigger, a patch of pixels.
         unseen: the indices of the photos of things that no user has. The scores also count these separately.
+        keeps_predictions: whether the scores include the predicted class of each example.
         values: the most input values, such as pixels, in one batch.
 
     Attributes:
@@ -53,11 +54,13 @@ class HeldOutScorer:
         classes: tuple[str, ...],
         backdoor: int | None = None,
         unseen: Sequence[int] = (),
+        keeps_predictions: bool = False,
         values: int = BATCH_VALUES,
     ) -> None:
         self.classes = classes
         self._batch_values = values
         self._engine = engine
+        self._keeps_predictions = keeps_predictions
         self._task_type = task_type
         self._examples = examples
         self._is_unseen = np.isin(np.arange(len(labels)), unseen)
@@ -102,6 +105,8 @@ class HeldOutScorer:
 
     def _scores_of(self, outputs: NDArray[np.float32]) -> ModelScores:
         scores = self._task_type.scores(outputs, self.labels)
+        if self._keeps_predictions:
+            scores = scores.with_predictions(predicted_classes(outputs).tolist())
         if not self._is_unseen.any():
             return scores
         return replace(scores, unseen=tally(outputs[self._is_unseen], self.labels[self._is_unseen]))

@@ -270,6 +270,7 @@ class Evaluator:
             classes=dataset.classes,
             backdoor=dataset.backdoor,
             unseen=dataset.unseen,
+            keeps_predictions=dataset.keeps_predictions,
         )
 
 

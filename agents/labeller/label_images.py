@@ -7,7 +7,8 @@ own labels. Otherwise, a language model's paid API answers, and a cache keeps it
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import contextmanager
 from dataclasses import replace
 from pathlib import Path
 
@@ -17,32 +18,14 @@ from numpy.typing import NDArray
 from fedbus.agents.core.labels.errors import LabelsFileError, NothingLabelledError
 from fedbus.agents.core.labels.label_file import LabelFile, SetAside, match_answers
 from fedbus.agents.core.labels.labels import Answer
+from fedbus.agents.core.labels.scoring import score_labeller
 from fedbus.agents.core.labels.sources import Images, image_digest
 from fedbus.agents.core.schemas.run_config import LabellingSpec
-from fedbus.agents.labeller.cache import open_cache
 from fedbus.agents.labeller.command_context import FOR_DATA_LABELS
-from fedbus.agents.labeller.costs import Estimate, read_models
-from fedbus.agents.labeller.openai_provider import batch_labeller, check_limit, estimate_new, prompt_version
-from fedbus.agents.labeller.prompt import Prompt
+from fedbus.agents.labeller.openai_provider import batch_labeller
 from fedbus.agents.labeller.providers import model_labeller, read_recorded
 from fedbus.agents.labeller.settings import LabellerSettings
 from fedbus.data.dataset import load_dataset, write_labels
-
-
-def estimate_images(
-    images: Images, classes: Sequence[str], spec: LabellingSpec, settings: LabellerSettings
-) -> Estimate:
-    """Estimate the cost of labelling the images that are not in the cache. This needs no key and sends nothing.
-
-    Raises:
-        CostLimitError: the estimate is above ``settings.max_cost``, or there is such a limit but the price is unknown.
-        LabellingError: the cache or the price file cannot be used.
-    """
-    prompt = Prompt(tuple(classes), spec.detail)
-    with open_cache(settings.cache, model=spec.model, prompt=prompt_version(prompt, settings)) as cache:
-        total = estimate_new(images, set(), cache, prompt, spec, read_models(settings.prices).facts(spec.model))
-    check_limit(total, settings.max_cost, spec.model, FOR_DATA_LABELS)
-    return total
 
 
 async def label_images(
@@ -52,18 +35,19 @@ async def label_images(
     settings: LabellerSettings,
     *,
     on_answers: Callable[[int], None] = lambda _: None,
+    descriptions: Mapping[str, str] | None = None,
 ) -> LabelFile:
     """Get the labels of images, given by id, from the provider, and match them to the classes.
 
     Images without a usable answer are in ``LabelFile.rejected``. ``on_answers`` is called with the number of images
-    in a request or batch when their answers are final.
+    in a request or batch when their answers are final. ``descriptions`` explains some of the classes, by name.
 
     Raises:
         LabellingError: the provider lacks its key, model or file, or does not fit the images, or the cost reaches its
             limit.
         ApiUnavailableError: the API does not answer. The cache keeps all answers so far.
     """
-    answers_in_order = await _answers(list(images.values()), classes, spec, settings, on_answers)
+    answers_in_order = await _answers(list(images.values()), classes, spec, settings, on_answers, descriptions or {})
     answers = dict(zip(images, answers_in_order, strict=True))
     texts = {id_: answer.text for id_, answer in answers.items() if not answer.failure}
     file = match_answers(texts, classes, threshold=settings.match_threshold)
@@ -80,14 +64,16 @@ async def _answers(
     spec: LabellingSpec,
     settings: LabellerSettings,
     on_answers: Callable[[int], None],
+    descriptions: Mapping[str, str],
 ) -> list[Answer]:
     """Return the provider's answer for each image, in the order of the images."""
     if spec.provider == "recorded":
         return read_recorded(settings.labels_file).about(images, f"the {len(images)} images")
     if spec.provider == "model":
-        async with model_labeller(classes, spec, settings, on_answers) as classifier:
+        async with model_labeller(classes, spec, settings, on_answers, descriptions=descriptions) as classifier:
             return await classifier.answers(images)
-    async with batch_labeller(classes, spec, settings, replace(FOR_DATA_LABELS, on_answers=on_answers)) as labeller:
+    command = replace(FOR_DATA_LABELS, on_answers=on_answers)
+    async with batch_labeller(classes, spec, settings, command, descriptions=descriptions) as labeller:
         return await labeller.answers(images)
 
 
@@ -98,6 +84,7 @@ async def label_dataset(
     *,
     progress: Callable[[int, int], None] = lambda done, total: None,
     drop_unlabelled: bool = False,
+    descriptions: Mapping[str, str] | None = None,
 ) -> int:
     """Label all images of a dataset, write the labels into its manifest, and return how many images got one.
 
@@ -107,6 +94,7 @@ async def label_dataset(
         settings: the labeller's settings on this machine.
         progress: called with the number of finished images, and that of all.
         drop_unlabelled: remove the images without a label from the dataset. An evaluation needs labels for all.
+        descriptions: see ``label_images``.
 
     Raises:
         DatasetError: the dataset is missing or damaged, or has no images.
@@ -118,30 +106,68 @@ async def label_dataset(
     dataset = load_dataset(folder)
     if not dataset.classes:
         raise LabelsFileError(f"{folder} has no classes", hint="prepare it with --artifacts, which have class names")
+    entries = dataset.manifest.images
+    with _counting(len(entries), spec, progress) as advance:
+        if spec.provider == "truth":
+            labels = {entry.id: entry.label for entry in entries if entry.label is not None}
+        else:
+            images = {entry.id: image for entry, image in zip(entries, dataset.images, strict=True)}
+            file = await label_images(
+                images, dataset.classes, spec, settings, on_answers=advance, descriptions=descriptions
+            )
+            labels = file.matched
+    if not labels:
+        raise NothingLabelledError(f"no image of {folder} got a label", hint=why_unlabelled(spec, settings))
+    write_labels(dataset, labels, dataset.classes, drop_unlabelled=drop_unlabelled)
+    return len(labels)
+
+
+async def measure_labeller(
+    folder: Path,
+    truth: Mapping[str, str],
+    spec: LabellingSpec,
+    settings: LabellerSettings,
+    *,
+    progress: Callable[[int, int], None] = lambda done, total: None,
+    descriptions: Mapping[str, str] | None = None,
+) -> None:
+    """Give a dataset's images their true classes, by id, and store how well the labeller finds these.
+
+    Images without a true class are removed, and the labeller does not see them. Raise as ``label_dataset``.
+    """
+    dataset = load_dataset(folder)
+    photos = zip(dataset.manifest.images, dataset.images, strict=True)
+    images = {entry.id: image for entry, image in photos if entry.id in truth}
+    with _counting(len(images), spec, progress) as advance:
+        in_order = await _answers(list(images.values()), dataset.classes, spec, settings, advance, descriptions or {})
+    answers = dict(zip(images, in_order, strict=True))
+    # An unsure classifier fails with "unknown", but still names its best guess.
+    texts = {id_: answer.text for id_, answer in answers.items() if answer.failure in ("", "unknown")}
+    guesses = match_answers(texts, dataset.classes, threshold=settings.match_threshold).matched
+    labels = {id_: guess for id_, guess in guesses.items() if not answers[id_].failure}
+    if not labels:
+        raise NothingLabelledError(f"no image of {folder} got a label", hint=why_unlabelled(spec, settings))
+    score = score_labeller(spec, truth, guesses=guesses, labels=labels)
+    write_labels(dataset, truth, dataset.classes, drop_unlabelled=True, labeller_score=score)
+
+
+@contextmanager
+def _counting(total: int, spec: LabellingSpec, progress: Callable[[int, int], None]) -> Iterator[Callable[[int], None]]:
+    """Yield a function that adds a number of answers to the progress."""
     done = 0
-    total = len(dataset)
 
     def advance(answered: int) -> None:
         nonlocal done
         done += answered
         progress(done, total)
 
-    entries = dataset.manifest.images
-    if spec.provider == "truth":
-        labels = {entry.id: entry.label for entry in entries if entry.label is not None}
-    else:
-        if spec.provider == "openai":
-            # Show the progress bar at once, because the API's first answer can take long.
-            progress(0, total)
-        images = {entry.id: image for entry, image in zip(entries, dataset.images, strict=True)}
-        labels = (await label_images(images, dataset.classes, spec, settings, on_answers=advance)).matched
-    if not labels:
-        raise NothingLabelledError(f"no image of {folder} got a label", hint=why_unlabelled(spec, settings))
-    write_labels(dataset, labels, dataset.classes, drop_unlabelled=drop_unlabelled)
+    if spec.provider == "openai":
+        # Show the progress bar at once, because the API's first answer can take long.
+        progress(0, total)
+    yield advance
     # Not every provider reports its answers, so complete the progress here.
     if done < total:
         progress(total, total)
-    return len(labels)
 
 
 def why_unlabelled(spec: LabellingSpec, settings: LabellerSettings) -> str:

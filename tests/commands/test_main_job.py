@@ -156,24 +156,25 @@ async def test_a_browser_corrects_a_vit_in_int8_up_to_the_report_and_a_replay(sh
     assert 'type="application/fedbus-photos">' in (out / "report.html").read_text()
     assert list(out.rglob("*.onnx")) == [out / "inference.onnx"]
 
-    # The summary is short, and describes the model that was written.
-    summary, (first, _) = demo.said[demo.said.index(f"{started.run}: completed") :], report["rounds"]
+    # The summary is short, and describes the best model, which was written. It is the last, which no user has tried.
+    summary, (_, last) = demo.said[demo.said.index(f"{started.run}: completed") :], report["rounds"]
     assert len(summary.splitlines()) <= 20
-    assert re.findall(r"round \d+", summary) == ["round 1"]
-    assert first["model_sha256"] in (out / "README.md").read_text()
+    assert re.findall(r"round \d+", summary) == ["round 2"]
+    assert report["best"]["model_sha256"] == last["model_sha256"]
+    assert last["model_sha256"] in (out / "README.md").read_text()
     groups = report["agreement"]["groups"]
-    assert groups["own"] == {"images": 24, "base": report["base_own_accuracy"], "trained": first["own_accuracy"]}
+    assert "own" not in groups
     assert groups["seen"] == {"images": 4, "base": 0.75, "trained": 1}
     assert groups["unseen"] == {"images": 2, "base": 0.5, "trained": 1}
     rows = [(str(group["images"]), f"{group['base']:.1%}", f"{group['trained']:.1%}") for group in groups.values()]
     assert re.findall(r"(\d+) +([\d.]+%) +([\d.]+%)", summary) == rows
     assert not re.search(r"\b(accuracy|right|wrong|warning)\b", demo.said)
     assert "mistakes of teacher" in (out / "README.md").read_text()
-    assert "of the users' photos" in summary
+    assert "2 held-out photos and 1 of the users' photos" in summary
 
     # The page describes the same model, in the same words.
     shown = await text_of(out / "report.html")
-    assert set(re.findall(r"(?:model after |of |--)round (\d)", shown)) == {"1"}
+    assert set(re.findall(r"(?:model after |of |--)round (\d)", shown)) == {"2"}
     assert re.findall(r"of (\d+) photos; base model: ([\d.]+%)", shown) == [row[:2] for row in rows]
     assert not re.search(r"\b(accuracy|right|wrong)\b", shown, re.IGNORECASE)
 

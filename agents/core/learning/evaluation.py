@@ -127,5 +127,5 @@ def _restored(by_class: ClassScores, score: Score, halves: Halves | None) -> Mod
     # Only a quantity has a mean absolute error. ``score.value`` is then R² instead of the accuracy.
     error = score.mean_absolute_error
     fit = None if error is None else GoodnessOfFit(score.value, error)
-    restored = scores_of_counts(confusion, score.loss, fit, auc=by_class.auc)
+    restored = scores_of_counts(confusion, score.loss, fit, auc=by_class.auc).with_predictions(by_class.predicted)
     return replace(restored, backdoor=score.backdoor, halves=halves)

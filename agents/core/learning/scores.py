@@ -81,11 +81,13 @@ class ClassScores(Frozen):
         per_class: the accuracy of each class, which is its recall, 0 to 1, or None for a class without examples.
         confusion: numbers of examples, ``confusion[true][predicted]``.
         auc: the AUC of each class. It is empty for a quantity, and in evaluations of earlier versions.
+        predicted: the class that the model gives each example, if the run's dataset ``keeps_predictions``.
     """
 
     per_class: tuple[Annotated[float, Field(ge=0, le=1)] | None, ...]
     confusion: ConfusionCounts
     auc: tuple[Annotated[float, Field(ge=0, le=1)] | None, ...] = optional((), "AUC of each class")
+    predicted: tuple[Annotated[int, Field(ge=0)], ...] = optional((), "predicted class of each example")
 
     @property
     def examples(self) -> list[int]:
@@ -167,6 +169,14 @@ class ModelScores:
             return self.fit.score(self.loss)
         counts = self.by_class.counts
         return _classifier_score(counts, measures_of(counts, self.by_class.auc), self.loss, self.backdoor)
+
+    def with_predictions(self, predicted: Sequence[int]) -> ModelScores:
+        """Return these scores with the predicted class of each example."""
+        return replace(
+            self,
+            by_class=self.by_class.model_copy(update={"predicted": tuple(predicted)}),
+            by_probability=self.by_probability and self.by_probability.with_predictions(predicted),
+        )
 
     def for_criterion(self, criterion: Criterion, classes: Sequence[str]) -> tuple[Score, Halves | None]:
         """Return the scores on all examples and on the halves, with the value for the criterion's class if it has one.
@@ -255,10 +265,15 @@ def scores_of_counts(
     return ModelScores(by_class, loss, fit)
 
 
+def predicted_classes(logits: NDArray[np.float32]) -> Indices:
+    """Return the classes [n] that ``scores`` takes as the predictions of logits [n, classes]."""
+    predicted: Indices = np.where(np.isfinite(logits), logits, -np.inf).argmax(axis=1)
+    return predicted
+
+
 def tally(logits: NDArray[np.float32], labels: NDArray[np.int64]) -> Tally:
     """Count the predictions of logits [n, classes] that agree with labels [n], as ``scores`` does."""
-    predicted, _, _ = _softmax(logits, labels)
-    return Tally(len(labels), int((predicted == labels).sum()))
+    return Tally(len(labels), int((predicted_classes(logits) == labels).sum()))
 
 
 def losses(logits: NDArray[np.float32], labels: NDArray[np.int64]) -> NDArray[np.float64]:

@@ -77,6 +77,7 @@ from fedbus.bus.schemas.values import (
     ShortText,
     optional,
 )
+from fedbus.data.labeller_score import LabellerScore
 
 LABELLER, DISPATCHER, AGGREGATOR, EVALUATOR = map(new_role, ("labeller", "dispatcher", "aggregator", "evaluator"))
 MAX_OPEN_RUNS = 400
@@ -152,6 +153,8 @@ class RunStarted(Payload):
         "variances of each, which are only averaged; runs of earlier versions list none, and treat them as weights",
     )
     findings: Findings = optional((), "sentences on what makes the run's figures doubtful; a copy from the dataset")
+    true_classes: bool = optional(False, "only with a labeller: the held-out photos have the classes of their folders")
+    labeller_score: LabellerScore | None = optional(None, "how the run's labeller does against these true classes")
     fit: FitProgress | None = optional(None, "only in fits and with class sums: what round 1 needs")
     head: FirstHead | None = optional(None, "only with class sums: what the base model rests on")
     server_state: Ref | None = optional(None, "only with class sums: those of the class names and trusted examples")

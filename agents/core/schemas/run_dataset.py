@@ -23,6 +23,7 @@ from fedbus.bus.schemas.payload import BULK
 from fedbus.bus.schemas.values import MAX_USERS, ClassName, Frozen, Name, Ref, RefWithin, optional
 from fedbus.data.example_schema import ExampleSchema
 from fedbus.data.findings import MAX_FINDINGS
+from fedbus.data.labeller_score import LabellerScore
 from fedbus.data.tables.schema import Scaling, TableSchema
 
 PartitionName = Annotated[str, Field(max_length=128)]
@@ -85,6 +86,9 @@ class RunDataset(Frozen):
     unseen: tuple[Annotated[int, Field(ge=0)], ...] = optional(
         (), "only with a labeller: indices of the held-out photos of things that no user has"
     )
+    true_classes: bool = optional(False, "only with a labeller: the held-out photos have the classes of their folders")
+    labeller_score: LabellerScore | None = optional(None, "how a labeller does against these true classes")
+    keeps_predictions: bool = optional(False, "whether evaluations store the predicted class of each held-out photo")
     truth: Ref | None = Field(
         default=None, description="JSON object: true class indices by user, for the labelling provider truth"
     )

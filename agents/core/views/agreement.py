@@ -1,27 +1,29 @@
 """Say what a model has learned from a labeller, which is another model that labels the users' photos.
 
-A labeller makes mistakes, so a prediction *agrees* with a label or *differs* from it. The result of such a run is one
-trained model, which is compared with the base model on up to three groups of photos. Summary, report and download all
-name this model.
+A labeller makes mistakes, so a prediction *agrees* with a label or *differs* from it. Only if the held-out photos have
+true classes are their figures accuracies. The result of such a run is its best trained model, which is compared with
+the base model on several groups of photos. Summary, report and download all name this model.
 
 ``browser_client/src/runs/agreement.ts`` does the same for the dashboard.
 """
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from typing import Literal
 
 from pydantic import Field
 
-from fedbus.agents.core.schemas.events import ModelEvaluated
-from fedbus.agents.core.views.best import best_round
-from fedbus.agents.core.views.predictions import predicted_rounds
+from fedbus.agents.core.schemas.events import ModelEvaluated, RunStarted
+from fedbus.agents.core.views.best import ScoredRound, best_round
+from fedbus.agents.core.views.contents import contents_of
 from fedbus.agents.core.views.run import RunView
 from fedbus.bus.schemas.values import Frozen
 
 Group = Literal["own", "held_out", "seen", "unseen"]
 """The users' own photos, and the held-out ones. If the run knows which things these show, ``held_out`` is divided into
-new photos of things that the users have ``seen``, and photos of ``unseen`` things."""
+new photos of things that the users have ``seen``, and photos of ``unseen`` things. With true classes, the whole
+stays beside its parts, because the labeller is measured on the whole."""
 
 
 class GroupAgreement(Frozen):
@@ -41,7 +43,9 @@ class Agreement(Frozen):
 
 def agreement_of(view: RunView) -> Agreement | None:
     """Return the result of a completed run with a labeller, or None for any other run."""
-    number = _result_round(view)
+    if view.started is None or view.status != "completed":
+        return None
+    number = result_round(view.started, view.scored.values())
     if number is None:
         return None
     groups: dict[Group, GroupAgreement] = {}
@@ -50,26 +54,20 @@ def agreement_of(view: RunView) -> Agreement | None:
         # The users of the next round have measured this model.
         images = view.rounds[number + 1].compared_images
         groups["own"] = GroupAgreement(images=images, base=own[0], trained=own[number])
-    return Agreement(round=number, groups=groups | _held_out_groups(view.evaluations[number]))
+    groups |= _held_out_groups(view.evaluations[number])
+    if "seen" in groups and not view.has.true_classes:
+        del groups["held_out"]
+    return Agreement(round=number, groups=groups)
 
 
-def _result_round(view: RunView) -> int | None:
-    """Return the round nearest to the best trained one whose model the users have measured, or else that best one.
-
-    Users measure a model before they train it, so the last model has no such figure.
-    """
-    if view.started is None or view.status != "completed" or not (view.has.labeller and view.has.images):
-        return None
+def result_round(started: RunStarted, scores: Iterable[ScoredRound]) -> int | None:
+    """Return the round of the best trained model if a labeller teaches the run, and else None."""
+    has = contents_of(started)
     # A run with a stop rule has its result on one half of the held-out photos.
-    if view.started.config.has_stop_rule:
+    if not (has.labeller and has.images) or started.config.has_stop_rule:
         return None
-    trained = [scored for scored in view.scored.values() if scored.round > 0]
-    best = best_round(trained)
-    if best is None:
-        return None
-    measured = view.own_accuracy.keys() & view.evaluations.keys()
-    nearest_first = predicted_rounds(view.rounds, trained)
-    return next((number for number in nearest_first if number in measured), best.round)
+    best = best_round(scored for scored in scores if scored.round > 0)
+    return best.round if best else None
 
 
 def _held_out_groups(evaluated: ModelEvaluated) -> dict[Group, GroupAgreement]:
@@ -77,11 +75,13 @@ def _held_out_groups(evaluated: ModelEvaluated) -> dict[Group, GroupAgreement]:
     trained = evaluated.updated.accuracy or 0.0
     total = evaluated.images
     unseen = evaluated.unseen
+    whole = GroupAgreement(images=total, base=base, trained=trained)
     if unseen is None:
-        return {"held_out": GroupAgreement(images=total, base=base, trained=trained)}
+        return {"held_out": whole}
     base_on_seen = round(base * total) - unseen.base
     trained_on_seen = round(trained * total) - unseen.updated
     return {
+        "held_out": whole,
         "seen": _of_counts(total - unseen.images, base_on_seen, trained_on_seen),
         "unseen": _of_counts(unseen.images, unseen.base, unseen.updated),
     }

@@ -26,6 +26,8 @@ class RunContents(TaskTraits):
     Attributes:
         labels: the server has the labels of the users' examples.
         labeller: another model has chosen these labels, so a prediction agrees or differs, and is not right or wrong.
+        true_classes: despite a labeller, the held-out photos have their true classes.
+        untrained_base: a labeller teaches a new head, so the predictions of the base model mean nothing.
         held_out: the server has held-out examples.
         predictions: clients predict their examples before they train. A simulation can skip that.
         user_figures: each update reports its predictions, losses, counts and times. A masked update does not.
@@ -45,6 +47,8 @@ class RunContents(TaskTraits):
 
     labels: bool = True
     labeller: bool = False
+    true_classes: bool = False
+    untrained_base: bool = False
     held_out: bool = True
     predictions: bool = True
     user_figures: bool = True
@@ -74,7 +78,11 @@ class RunContents(TaskTraits):
         return self.predictions or self.places
 
     def worded(self, measure: Measure) -> Measure:
-        """Return a measure under the name that texts about this run give it."""
+        """Return a measure on the held-out examples under the name that texts about this run give it."""
+        return measure if self.true_classes else self.worded_on_own(measure)
+
+    def worded_on_own(self, measure: Measure) -> Measure:
+        """Return a measure on the users' own examples under the name that texts about this run give it."""
         return AGREEMENT if self.labeller and measure is ACCURACY else measure
 
     def survives(self, code: str | None) -> bool:
@@ -101,12 +109,15 @@ def contents_of(started: RunStarted) -> RunContents:
     config = started.config
     protection = config.protection
     has_visitors = config.visitors is not None
+    has_labeller = config.labelling.provider != "truth" and not config.has_real_users
     is_fit = config.fit is not None
     skips_predictions = started.simulated is not None and not started.simulated.has_predictions
     return RunContents(
         **vars(traits_of(config.kind)),
         labels=not config.has_real_users,
-        labeller=config.labelling.provider != "truth" and not config.has_real_users,
+        labeller=has_labeller,
+        true_classes=started.true_classes,
+        untrained_base=has_labeller and config.has_class_sums and started.forked_from is None,
         held_out=config.has_held_out,
         predictions=not config.has_real_users and not skips_predictions,
         user_figures=protection is None,

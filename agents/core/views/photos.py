@@ -5,11 +5,14 @@ from __future__ import annotations
 from fedbus.agents.core.views.predictions import (
     Outcome,
 )
-from fedbus.bus.schemas.values import Frozen
+from fedbus.bus.schemas.values import Frozen, optional
 
 
 class Photo(Frozen):
-    """A user's photo as JPEG in base64, with its label and the predictions of the base model and the trained one."""
+    """A photo as JPEG in base64, with its label and the predictions of the base model and the trained one.
+
+    A held-out photo has an empty `user`.
+    """
 
     user: str
     image: str
@@ -19,7 +22,7 @@ class Photo(Frozen):
 
 
 class PhotoGroup(Frozen):
-    """The number of photos with one outcome, and some of them."""
+    """The number of photos with one outcome, and a random sample of them."""
 
     outcome: Outcome
     count: int
@@ -41,5 +44,6 @@ class Photos(Frozen):
     missing: str = ""
     round: int = 0
     total: int = 0
+    is_held_out: bool = optional(False, "whether the groups have held-out photos instead of those of the users")
     groups: tuple[PhotoGroup, ...] = ()
     correction: Correction | None = None

@@ -5,14 +5,17 @@ Clients predict their examples before they train. So the updates of a round have
 
 from __future__ import annotations
 
-from collections import Counter
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from typing import Literal, NamedTuple
 
+import numpy as np
+
 from fedbus.agents.core.schemas.events import TaskAssigned, UpdateSubmitted
 from fedbus.agents.core.schemas.results import UpdateMetrics
+from fedbus.agents.core.schemas.run_dataset import on_server
 from fedbus.agents.core.views.best import ScoredRound, best_round
 from fedbus.bus.schemas.payload import Payload
+from fedbus.bus.schemas.values import Ref
 
 Outcome = Literal["corrected", "wrong", "lost", "right"]
 """Whether a prediction went from wrong to right, stayed wrong, went from right to wrong, or stayed right."""
@@ -21,9 +24,10 @@ Predictions = Mapping[str, tuple[TaskAssigned, UpdateMetrics]]
 
 
 class Compared(NamedTuple):
-    """The example with the index ``at`` in a task, with its label and the classes that two models predict."""
+    """The example with the index ``at`` in a stored object, with its label and the classes that two models predict."""
 
-    task: TaskAssigned
+    user: str  # Empty for a held-out example.
+    stored: Ref
     at: int
     label: int
     before: int
@@ -79,7 +83,7 @@ def _has_examples_on_server(task: TaskAssigned) -> bool:
 
 
 def compared(before: Predictions, after: Predictions) -> list[Compared]:
-    """Return the labelled examples that both models predicted, sorted by user. Their tasks are those of ``before``."""
+    """Return the labelled examples that both models predicted, sorted by user."""
     examples = []
     for user, (task, metrics) in sorted(before.items()):
         if user not in after:
@@ -90,17 +94,11 @@ def compared(before: Predictions, after: Predictions) -> list[Compared]:
         rows = zip(task.labels, metrics.predictions, later_metrics.predictions, strict=False)
         for index, (label, first, last) in enumerate(rows):
             if label is not None:
-                examples.append(Compared(task, index, label, first, last))
+                examples.append(Compared(user, on_server(task.shard), index, label, first, last))
     return examples
 
 
-def varied(examples: Iterable[Compared]) -> list[Compared]:
-    """Sort the examples so that every label comes once before any comes again."""
-    seen = Counter[int]()
-
-    def turn(example: Compared) -> int:
-        """Return 1 for the first example of a label, 2 for its second, and so on. ``sorted`` asks once, in order."""
-        seen[example.label] += 1
-        return seen[example.label]
-
-    return sorted(examples, key=turn)
+def sample_of(examples: Sequence[Compared], most: int, seed: int) -> list[Compared]:
+    """Return a random sample in random order, so that its first few are a fair sample too."""
+    order = np.random.default_rng(seed).permutation(len(examples))
+    return [examples[index] for index in order[:most]]

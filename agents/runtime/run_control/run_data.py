@@ -31,6 +31,7 @@ from fedbus.artifacts.manifest import ArtifactManifest, load_manifest
 from fedbus.bus.schemas.values import MAX_USERS
 from fedbus.data.dataset import USERS, Dataset, load_dataset
 from fedbus.data.partition import partition
+from fedbus.data.true_classes import has_true_classes
 from fedbus.data.unseen_things import unseen_photos
 
 if TYPE_CHECKING:
@@ -47,6 +48,8 @@ class ReadData:
         at_edges: the users of edge sites.
         findings: the warnings of the data check that make the run's scores doubtful.
         unseen: the indices of the held-out photos of things that no user has.
+        true_classes: whether the run has a labeller, but the held-out photos have the classes of their folders.
+        keeps_predictions: whether evaluations store each held-out photo's prediction, for the photos of the report.
     """
 
     users: Dataset
@@ -55,6 +58,8 @@ class ReadData:
     at_edges: tuple[UserShard, ...] = ()
     findings: tuple[str, ...] = ()
     unseen: tuple[int, ...] = ()
+    true_classes: bool = False
+    keeps_predictions: bool = False
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -144,18 +149,28 @@ def read_data(
         owned = partition(users, simulated, config.images_per_user, sources.partition, seed=config.seed)
 
     check_labelled(held_out, evaluated_on, range(len(held_out)), "evaluation needs")
-    # The labels of users of edge sites are not known here.
-    if not knows_classes and not at_edges:
+    has_labeller = config.labelling.provider != "truth"
+    # The labels that a labeller will choose are not known here, nor are those of the users of edge sites.
+    if not (knows_classes or has_labeller or at_edges):
         check_classes_trained(users, sources.users, held_out, evaluated_on)
     used = [index for indices in owned for index in indices]
     unseen: tuple[int, ...] = ()
-    if config.labelling.provider == "truth":
+    if not has_labeller:
         # This labeller passes on the dataset's own labels.
         check_labelled(users, sources.users, used, "the labeller 'truth' needs")
     elif not at_edges:
         unseen = unseen_photos((users.manifest.images[index] for index in used), held_out.manifest.images)
     findings = doubtful_findings(config, users.manifest, held_out.manifest)
-    return ReadData(users, held_out, owned, at_edges, findings, unseen)
+    return ReadData(
+        users,
+        held_out,
+        owned,
+        at_edges,
+        findings,
+        unseen,
+        true_classes=has_labeller and has_true_classes(held_out.manifest),
+        keeps_predictions=has_labeller,
+    )
 
 
 def _load_held_out(sources: RunSources) -> Dataset:

@@ -15,6 +15,7 @@ from typing import NamedTuple
 
 from pydantic import ValidationError
 
+from fedbus.agents.core.labels.scoring import labeller_name
 from fedbus.agents.core.rounds.running_statistics import batch_norms_of
 from fedbus.agents.core.rounds.settings import (
     SettingsConflictError,
@@ -120,12 +121,24 @@ async def publish_start(
         # This supplies the field `dataset` in every run, and the hostile users if the run simulates an attack.
         **await prepare_attack(bus, config, sources.dataset),
     )
+    if config.labelling.provider != "truth":
+        started = await _with_true_classes(bus, started)
     if config.has_class_sums:
         # Before any client has sent sums, the head is computed from the class names and from any labelled examples that
         # the operator has supplied. That head replaces the base model.
         started = await with_first_head(bus.objects, started)
     await bus.publish(started)
     return started
+
+
+async def _with_true_classes(bus: EventBus, started: RunStarted) -> RunStarted:
+    """Copy what the dataset knows about the truth into the event, because not all of its readers may fetch that."""
+    dataset = RunDataset.model_validate_json(await bus.objects.get(started.dataset))
+    score = dataset.labeller_score
+    if score and score.labeller != labeller_name(started.config.labelling):
+        # The run reuses the data of one with another labeller.
+        score = None
+    return started.model_copy(update={"true_classes": dataset.true_classes, "labeller_score": score})
 
 
 async def _check_measurable(bus: EventBus, config: RunConfig, dataset_ref: Ref) -> None:

@@ -26,7 +26,7 @@ def describe_best(model: RunModel) -> str:
     name = "the base model, since no round is better" if model.round == 0 else f"the model of round {model.round}"
     quality = criterion_text(model.best.criterion, model.best.score, is_named=True)
     if model.labeller and model.best.criterion == Criterion():
-        quality = AGREEMENT.named(model.best.score.value)
+        quality = _metric(model).named(model.best.score.value)
     return f"{name}, {quality} on held-out {noun_for_examples(model.manifest.kind)}"
 
 
@@ -72,7 +72,7 @@ def score_in_words(model: RunModel) -> str:
 
 
 def _metric(model: RunModel) -> Measure:
-    return AGREEMENT if model.labeller else metric_of(model.manifest.kind)
+    return AGREEMENT if model.labeller and not model.true_classes else metric_of(model.manifest.kind)
 
 
 def _held_out_sentences(score: Score, metric: Measure) -> str:

@@ -90,5 +90,12 @@ def opened_held_out(started: RunStarted, objects: Objects) -> Iterator[HeldOut]:
         engine = open_engine(manifest, paths, choice=choice)
         classes = manifest.model.classes
         yield HeldOutScorer(
-            engine, task_type, examples, labels, classes=classes, backdoor=dataset.backdoor, unseen=dataset.unseen
+            engine,
+            task_type,
+            examples,
+            labels,
+            classes=classes,
+            backdoor=dataset.backdoor,
+            unseen=dataset.unseen,
+            keeps_predictions=dataset.keeps_predictions,
         ).scores_now

@@ -74,6 +74,7 @@ class RunModel:
         result: the unbiased score of a run that can stop early. Such a run decides on one half of the held-out
             examples when to stop, and this is the score on the other half.
         labeller: name of the model that labelled the users' examples, if one did.
+        true_classes: whether ``score`` was measured against true classes, despite a labeller.
         scored_by: the sites that measured ``score`` on their own data. Empty if the server measured it.
         run_shares_model: whether web pages use one of the run's models. That one is then the default of an export.
         caveat: a sentence on the examples that trained it, if they deserve a warning.
@@ -96,6 +97,7 @@ class RunModel:
     privacy: str = ""
     result: Score | None = None
     labeller: str = ""
+    true_classes: bool = False
     scored_by: tuple[str, ...] = ()
     run_shares_model: bool = False
     caveat: str = ""
@@ -172,6 +174,7 @@ async def fetched_model(
             warning=candidates.warning(number),
             privacy=model_privacy_in_words(started),
             labeller=PurePath(labelling.model).name if labelling.provider in ("model", "openai") else "",
+            true_classes=has.true_classes,
             scored_by=scored.users if scored else (),
             run_shares_model=has.shared_model,
             caveat=wording_of(started).training_caveat,

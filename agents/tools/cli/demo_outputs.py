@@ -7,7 +7,6 @@ from pathlib import Path
 
 from fedbus.agents.core.learning.encodings import encoded_size
 from fedbus.agents.core.schemas.events import RunStarted
-from fedbus.agents.core.views.agreement import agreement_of
 from fedbus.agents.core.views.best import best_round, rounds_in
 from fedbus.agents.core.views.run import RunView
 from fedbus.agents.runtime.run_control.pretrained_artifacts import all_pretrained
@@ -44,12 +43,8 @@ def written_models(view: RunView) -> dict[Path, tuple[int, str]]:
         return {Path(): (newest, f"the model of round {newest}")}
     is_base_better = view.best is not None and view.best.round == 0
     rank = "the best that was trained" if is_base_better else "the best one"
-    chosen = best.round
-    if agreement := agreement_of(view):
-        chosen = agreement.round
-        rank = "which the report describes"
-    models = {Path(): (chosen, f"the model of round {chosen}, {rank}")}
-    if chosen != newest:
+    models = {Path(): (best.round, f"the model of round {best.round}, {rank}")}
+    if best.round != newest:
         models[Path(NEWEST_FOLDER)] = (newest, f"the newest model (round {newest})")
     return models
 

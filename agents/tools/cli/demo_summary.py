@@ -1,8 +1,4 @@
-"""Word the short summary of ``fedbus demo --model NAME``, in which users correct a pretrained model with their photos.
-
-A labeller, which is another model, labels the users' photos, and the users train on those whose prediction differs. The
-summary compares one trained model with the base model.
-"""
+"""Word the short summary of ``fedbus demo --model NAME``, in which a labeller teaches a pretrained model."""
 
 from __future__ import annotations
 
@@ -17,8 +13,8 @@ from fedbus.agents.tools.analysis.report.rounds_text import duration
 def summarised_round(view: RunView) -> int | None:
     """Return the round whose model the summary describes, or None if the run needs the long summary."""
     agreement = agreement_of(view)
-    # A protected run has no figure for the users' own photos, and only the long summary states its privacy.
-    if agreement is None or "own" not in agreement.groups:
+    # Only the long summary states the privacy of a protected run.
+    if agreement is None or not view.has.user_figures:
         return None
     return agreement.round
 
@@ -33,9 +29,10 @@ def short_summary(report: RunReport, number: int) -> list[str]:
     times = {
         "labelling": labelling_s,
         # The first round has waited for the labels, so its time includes the labelling.
-        "first round": max(0, (first.seconds or 0) - labelling_s),
-        number_of(len(later), "more rounds"): sum(later_round.seconds or 0 for later_round in later),
+        "first round" if later else "training": max(0, (first.seconds or 0) - labelling_s),
     }
+    if later:
+        times[number_of(len(later), "more rounds")] = sum(later_round.seconds or 0 for later_round in later)
     return [*lines, *(f"  {name:<16}{_time(seconds):>9}" for name, seconds in times.items()), ""]
 
 

@@ -264,7 +264,7 @@ def _own_accuracy_line(view: RunView, round_number: int) -> str | None:
         return None
     gain = f" ({ACCURACY.change(accuracy - accuracies[0])})" if round_number and 0 in accuracies else ""
     model = f"round {round_number}" if round_number else "base model"
-    return f"{model}: {view.has.worded(ACCURACY).named(accuracy)} on own {noun_of(view)}{gain}"
+    return f"{model}: {view.has.worded_on_own(ACCURACY).named(accuracy)} on own {noun_of(view)}{gain}"
 
 
 def _real_user_line(data: UserEvaluated, view: RunView) -> str | None:

@@ -16,7 +16,7 @@ import typer
 
 from fedbus.agents.core.schemas.counting import number_of
 from fedbus.agents.core.schemas.fits import FitResult
-from fedbus.agents.core.views.doubts import advice_on_rounds
+from fedbus.agents.core.views.doubts import advice_on_rounds, earlier_result
 from fedbus.agents.core.views.metric import measures_text
 from fedbus.agents.core.views.refusals import refusal_of
 from fedbus.agents.core.views.run import RunView
@@ -65,7 +65,7 @@ async def report(
         bool,
         typer.Option(
             "--photos/--no-photos",
-            help="Show some of the users' photos with their predictions in report.html. Anyone with the file "
+            help="Show some of the run's photos with their predictions in report.html. Anyone with the file "
             "can see them.",
         ),
     ] = False,
@@ -100,9 +100,9 @@ async def make_report(
         _print_fit(saved)
     else:
         print_warnings(saved.report.warnings)
+        for line in agreement_in_words(saved.report):
+            console.print(line, soft_wrap=True)
         _print_training(saved, note)
-    if agreement := agreement_in_words(saved.report):
-        console.print("", *agreement, sep="\n", soft_wrap=True)
     for line in saved.lines:
         console.print(line, soft_wrap=True)
 
@@ -156,7 +156,7 @@ def _print_training(saved: SavedReport, note: str) -> None:
     # This line shows which classes have gained and lost against the base model, which is round 0. ``compared`` means
     # that a trained model was evaluated. ``merits`` has the rounds that were scored on the same examples as the newest.
     if result.compared and result.per_class and 0 in view.merits:
-        whose = "the newest model's " if result.agreement else ""
+        whose = "the newest model's " if earlier_result(view) else ""
         console.print(sides_in_a_line(result.per_class, whose + result.accuracy_name))
     baseline = baseline_in_words(result.per_class, result.accuracy_name)
     # The baseline always predicts the most frequent class. The caption of the rare classes states it already.
@@ -165,7 +165,7 @@ def _print_training(saved: SavedReport, note: str) -> None:
     if result.real_users:
         print_sites(result, view)
     elif result.user_results is not None:
-        console.print(users_table(result.user_results, result.accuracy_name))
+        console.print(users_table(result.user_results, result.users_accuracy_name))
         console.print(users_caption(result.user_results), soft_wrap=True)
     elif saved.why_no_users:
         console.print(f"no {result.accuracy_name} for each user, because {saved.why_no_users}", soft_wrap=True)

@@ -11,6 +11,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
+from fedbus.agents.core.schemas.counting import number_of
 from fedbus.agents.core.views.photos import Photos
 from fedbus.agents.core.views.run import RunView
 from fedbus.agents.core.views.user_results import NoUserResultsError, user_results
@@ -55,19 +56,33 @@ class SavedReport:
     def lines(self) -> list[str]:
         """The lines that a command prints about the files."""
         lines = [str(path) for path in self.paths]
-        groups = self.photos.groups if self.photos is not None else ()
-        count = sum(len(group.photos) for group in groups)
+        contained = _contained(self.photos) if self.photos else ""
         if self.paths and self.paths[-1].suffix != ".html":
             lines.append(f"report.html was not written, because the dashboard is not built ({missing_page_hint()})")
         elif self.photos is not None and self.photos.missing:
             lines.append(f"report.html has no photos, because {self.photos.missing}")
-        elif count:
+        elif contained:
             folder = self.paths[-1].parent
             # The command writes the report again: from the folder's recording if there is one, or else from the bus.
             again = ["fedbus", "report", str(folder) if (folder / RECORDING).exists() else self.report.run]
-            lines[-1] += f" contains {count} of the users' photos. To remove them:"
+            lines[-1] += f" contains {contained}. To remove them:"
             lines.append(f"  {shlex.join([*again, '--no-photos', '-o', str(folder)])}")
         return lines
+
+
+def _contained(photos: Photos) -> str:
+    """Say whose photos a report contains, or return "" if it has none."""
+    in_groups = [photo for group in photos.groups for photo in group.photos]
+    held_out = sum(not photo.user for photo in in_groups)
+    of_users = [photo.image for photo in in_groups if photo.user]
+    if photos.correction and photos.correction.photo.image not in of_users:
+        of_users.append(photos.correction.photo.image)
+    parts = []
+    if held_out:
+        parts.append(number_of(held_out, "held-out photos"))
+    if of_users:
+        parts.append(f"{len(of_users)} of the users' photos")
+    return " and ".join(parts)
 
 
 async def save_report(

@@ -96,4 +96,6 @@ async def _measure(run: str, alone: bool, workers: int | None) -> tuple[UserResu
                 raise
             # A recording may lack the examples. Fall back on the predictions that clients reported during the run.
             results = await results_from_events(source.bus, events)
+        if results.measured_on == "held-back":
+            measure = has.worded_on_own(ACCURACY).name
         return results, measure

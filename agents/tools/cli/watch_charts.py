@@ -50,7 +50,7 @@ def _own_examples_row(view: RunView, accuracies: dict[int, float], width: int, *
     """
     # The metric is the run's main measure, usually the accuracy. It formats a value alone (``text``), with its name
     # (``named``), or as a difference (``change``).
-    metric = view.has.worded(view.has.metric)
+    metric = view.has.worded_on_own(view.has.metric)
     newest = max(accuracies)
     if newest == 0 or 0 not in accuracies:
         model = name_of(newest) if newest == 0 else f"the model of round {newest}"

@@ -177,6 +177,7 @@ class EngineLearner(SimulatedLearner):
             classes=classes,
             backdoor=target,
             unseen=self._data.dataset.unseen,
+            keeps_predictions=self._data.dataset.keeps_predictions,
             values=self.scored_values,
         )
 

@@ -7,15 +7,20 @@ and the key of an API. A ``listener`` shows the progress to the operator.
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from pathlib import Path
 
-from fedbus.agents.core.schemas.run_config import EXAMPLE_MODEL, LabellingSpec
+from fedbus.agents.core.schemas.run_config import CONVNEXT, SIGLIP, LabellingSpec
 from fedbus.agents.labeller.settings import LabellerSettings
 from fedbus.agents.runtime.run_control.pretrained_artifacts import DEFAULT_MODEL
 from fedbus.agents.tools.starting.listener import PreparationListener
 from fedbus.data.class_names import labels_in
 from fedbus.data.dataset import DatasetManifest, load_dataset
 from fedbus.data.errors import PreparationError
+from fedbus.data.true_classes import FolderClasses, classes_of_folders
+from fedbus.data.wording import some_of
+
+_SHOWN_FOLDERS = 10
 
 
 def check_labels(dataset: DatasetManifest, labelling: LabellingSpec) -> None:
@@ -30,21 +35,62 @@ def check_labels(dataset: DatasetManifest, labelling: LabellingSpec) -> None:
         raise PreparationError(
             f"the photos of {dataset.name} have no labels",
             hint=f"use a folder for each class, or both `sources.model={DEFAULT_MODEL}` and "
-            f"`labelling.provider=model:{EXAMPLE_MODEL}`",
+            f"`labelling.provider=model:{CONVNEXT}`; for classes that ImageNet lacks, add `sources.classes`, and use "
+            f"`labelling.provider=model:{SIGLIP}`",
         )
 
 
-def label_held_out(folder: Path, labelling: LabellingSpec, listener: PreparationListener) -> None:
-    """Label a dataset with a run's labeller, and remove the examples without a label. Raise as ``label_dataset``."""
+def label_held_out(
+    folder: Path,
+    labelling: LabellingSpec,
+    listener: PreparationListener,
+    *,
+    descriptions: Mapping[str, str] | None = None,
+) -> None:
+    """Label a held-out dataset, and remove the examples without a label. Raise as ``label_dataset``.
+
+    If its folders name classes, these are the labels, and the run's labeller is only measured against them.
+    """
     # Imported here, because the client of the API takes seconds to import.
-    from fedbus.agents.labeller.label_images import label_dataset, why_unlabelled
+    from fedbus.agents.labeller.label_images import label_dataset, measure_labeller, why_unlabelled
 
     settings = LabellerSettings()
-    total = len(load_dataset(folder, verify=False))
+    manifest = load_dataset(folder, verify=False).manifest
+    total = len(manifest.images)
+    folders = classes_of_folders(manifest)
+    if note := _note_on_folders(folders, total):
+        listener.note(note)
+    if folders.labels:
+        listener.run_labeller(
+            lambda progress: measure_labeller(
+                folder, folders.labels, labelling, settings, progress=progress, descriptions=descriptions
+            )
+        )
+        return
     labelled = listener.run_labeller(
-        lambda progress: label_dataset(folder, labelling, settings, progress=progress, drop_unlabelled=True)
+        lambda progress: label_dataset(
+            folder, labelling, settings, progress=progress, drop_unlabelled=True, descriptions=descriptions
+        )
     )
     if labelled < total:
         line = f"{total - labelled} of {total} held-out examples got no label, and are left out"
         reason = why_unlabelled(labelling, settings)
         listener.note(f"{line} ({reason})" if reason else line)
+
+
+def _note_on_folders(folders: FolderClasses, total: int) -> str:
+    """Say which held-out photos have true classes, or return "" if no folder names a class."""
+    if not folders.matching:
+        return ""
+    if not folders.labels:
+        return (
+            f"too few held-out folders name a class ({some_of(folders.matching)}), so models are compared with the "
+            "labeller; for their true accuracy, name the folders after the classes"
+        )
+    note = f"{len(folders.labels):,} held-out photos have their true classes from their folders"
+    if folders.others:
+        note += (
+            f"; left out: {total - len(folders.labels):,} whose folders name no class or several "
+            f"({some_of(folders.others, _SHOWN_FOLDERS)}). To count a folder, give it the name of its class"
+        )
+    return note

@@ -71,9 +71,9 @@ function metricOfMeasure({ name, unit, is_more_better }: (typeof MEASURES)[keyof
   };
 }
 
-const ACCURACY = metricOfMeasure(MEASURES.accuracy);
+export const ACCURACY = metricOfMeasure(MEASURES.accuracy);
 /** What pages call the accuracy if a labeller has chosen the labels. */
-export const AGREEMENT: Metric = { ...ACCURACY, name: 'agreement' };
+const AGREEMENT: Metric = { ...ACCURACY, name: 'agreement' };
 // `Score.accuracy` is 0 for every negative R².
 const R2: Metric = { ...metricOfMeasure(R2_MEASURE), text: (value) => (value === 0 ? '≤ 0' : threeDecimals(value)) };
 
@@ -104,8 +104,11 @@ export function metricBy(criterion: string, kind: string): Metric {
 /** Return the metric of a criterion, under the name that pages about this run give it. */
 export function metricIn({ kind, has }: RunView, criterion: string = DEFAULT_CRITERION): Metric {
   const metric = metricBy(criterion, kind);
-  return has.labeller && metric === ACCURACY ? AGREEMENT : metric;
+  return has.labeller && !has.true_classes && metric === ACCURACY ? AGREEMENT : metric;
 }
+
+/** Return the metric on the users' own examples, whose true classes a run with a labeller never knows. */
+export const ownMetricIn = (view: RunView): Metric => (view.has.true_classes ? AGREEMENT : metricIn(view));
 
 /**
  * Return the words that say on which examples a criterion was measured. A named mean gets none, because the users' code

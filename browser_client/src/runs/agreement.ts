@@ -1,16 +1,17 @@
 /**
  * Says what a model has learned from a labeller, which is another model that labels the users' photos.
  *
- * The result of such a run is one trained model, which is compared with the base model on up to three groups of photos.
+ * The result of such a run is its best trained model, which is compared with the base model on groups of photos.
  * The run's page and its download are about this model. Mirrors agents/core/views/agreement.py.
  */
-import { bestRound, keptRounds, type ScoredRound, scoredRounds } from './best';
+import { bestRound, keptRounds, type ScoredRound } from './best';
 import type { DataOf } from './entry';
 import { ownAccuracyByRound, type RunView } from './run_view';
 
 /**
  * The users' own photos, and the held-out ones. If the run knows which things these show, `held_out` is divided into
- * new photos of things that the users have `seen`, and photos of `unseen` things.
+ * new photos of things that the users have `seen`, and photos of `unseen` things. With true classes, the whole
+ * stays beside its parts, because the labeller is measured on the whole.
  */
 export type Group = 'own' | 'held_out' | 'seen' | 'unseen';
 
@@ -26,22 +27,12 @@ export interface Agreement {
   readonly groups: ReadonlyMap<Group, GroupAgreement>;
 }
 
-/**
- * Return the result of a completed run with a labeller, or null for any other run. It is the model nearest to the best
- * trained one that the users have measured, or else that best one. Users never get the last model.
- */
+/** Return the best trained model of a completed run with a labeller, or null for any other run. */
 export function resultModel(view: RunView): ScoredRound | null {
   if (view.status !== 'completed' || !view.has.labeller || !view.has.images) return null;
   // A run with a stop rule has its result on one half of the held-out photos.
   if (view.has_stop_rule) return null;
-  const withoutBase = { ...view, base: null };
-  const best = bestRound(withoutBase);
-  if (best === null) return null;
-  const own = ownAccuracyByRound(view);
-  const measured = scoredRounds(withoutBase).filter(({ round }) => own.has(round));
-  const distance = ({ round }: ScoredRound): number => Math.abs(round - best.round);
-  measured.sort((a, b) => distance(a) - distance(b) || b.round - a.round);
-  return measured[0] ?? best;
+  return bestRound({ ...view, base: null });
 }
 
 /** Return the model that a run's page is about: its `resultModel`, or else the newest one that counts. */
@@ -51,7 +42,7 @@ export const shownModel = (view: RunView): ScoredRound | undefined => resultMode
 export function agreementOf(view: RunView): Agreement | null {
   const round = resultModel(view)?.round;
   if (round === undefined) return null;
-  const groups = heldOutGroups(view.rounds.get(round)!.evaluation!);
+  const groups = heldOutGroups(view.rounds.get(round)!.evaluation!, view.has.true_classes);
   const own = ownAccuracyByRound(view);
   if (own.has(0) && own.has(round)) {
     // The users of the next round have measured this model.
@@ -61,14 +52,16 @@ export function agreementOf(view: RunView): Agreement | null {
   return { round, groups: new Map(groups) };
 }
 
-function heldOutGroups(evaluated: DataOf<'fedbus.model.evaluated'>): [Group, GroupAgreement][] {
+function heldOutGroups(evaluated: DataOf<'fedbus.model.evaluated'>, keepsWhole: boolean): [Group, GroupAgreement][] {
   const { images, unseen } = evaluated;
   const base = evaluated.base.accuracy ?? 0;
   const trained = evaluated.updated.accuracy ?? 0;
-  if (unseen === null) return [['held_out', { images, base, trained }]];
+  const whole: [Group, GroupAgreement] = ['held_out', { images, base, trained }];
+  if (unseen === null) return [whole];
   const baseOnSeen = Math.round(base * images) - unseen.base;
   const trainedOnSeen = Math.round(trained * images) - unseen.updated;
   return [
+    ...(keepsWhole ? [whole] : []),
     ['seen', ofCounts(images - unseen.images, baseOnSeen, trainedOnSeen)],
     ['unseen', ofCounts(unseen.images, unseen.base, unseen.updated)],
   ];

@@ -27,6 +27,10 @@ export const BEFORE_START = {
   labels: true,
   /** Another model has chosen these labels, so a prediction agrees or differs, and is not right or wrong. */
   labeller: false,
+  /** Despite a labeller, the held-out photos have their true classes. */
+  true_classes: false,
+  /** A labeller teaches a new head, so the predictions of the base model mean nothing. */
+  untrained_base: false,
   /** The server has held-out examples. */
   held_out: true,
   /** Clients predict their examples before they train. A simulation can skip that. */
@@ -68,10 +72,16 @@ const WITH_VISITORS = { labels: false, predictions: false, places: true, pace: f
 const OF_FITS = { interim_models: false, coefficients: true, training_steps: false };
 
 /** Return the flags of a run, from the settings in its first event. */
-export function contentsOf({ config, simulated }: DataOf<'fedbus.run.started'>): RunContents {
+export function contentsOf({
+  config,
+  simulated,
+  true_classes,
+  forked_from,
+}: DataOf<'fedbus.run.started'>): RunContents {
   const has = {
     ...BEFORE_START,
     ...traitsOf(config.kind),
+    true_classes,
     predictions: simulated?.has_predictions ?? true,
     backdoor: config.attack?.kind === 'backdoor',
     // This strategy solves the last layer from the sums of each class's features.
@@ -83,6 +93,7 @@ export function contentsOf({ config, simulated }: DataOf<'fedbus.run.started'>):
   if (config.fit !== null) Object.assign(has, OF_FITS);
   if (config.protection) Object.assign(has, { user_figures: false, budget: true, helpers: config.protection.helpers });
   has.labeller = has.labels && config.labelling.provider !== 'truth';
+  has.untrained_base = has.labeller && config.strategy === 'class-sums' && forked_from === null;
   return has;
 }
 

@@ -18,6 +18,7 @@ from fedbus.bus.schemas.envelope import MAX_EVENT_BYTES
 from fedbus.bus.schemas.payload import Payload, payloads
 from fedbus.bus.schemas.values import MAX_CLASS_NAME, MAX_IMAGES_PER_USER, MAX_SIMULATED_USERS, Ref
 from fedbus.data.findings import MAX_FINDINGS
+from fedbus.data.labeller_score import LabellerScore
 
 NAME = "n" * 64
 TEXT = "\x01" * 500
@@ -150,6 +151,10 @@ FIELDS: dict[str, Any] = {
     "examples": MANY,
     "images": MANY,
     "by_code": True,
+    "true_classes": True,
+    "labeller_score": LabellerScore(
+        labeller=TEXT[0] * 1_000, images=MANY, right=MANY, labelled=MANY, labelled_right=MANY
+    ),
     "best_by": f"precision:{TEXT[:MAX_CLASS_NAME]}",
     "base": SCORE,
     "updated": SCORE,

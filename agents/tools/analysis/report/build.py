@@ -94,6 +94,9 @@ def build_report(
         reason=finished.reason if finished else "",
         warnings=run_doubts(view, details),
         agreement=agreement_of(view),
+        true_classes=view.has.true_classes,
+        labeller_score=view.started.labeller_score,
+        untrained_base=view.has.untrained_base,
         seed=config.seed,
         users=view.users,
         # The server has the labelled examples only of simulated users.

@@ -34,6 +34,7 @@ from fedbus.agents.core.views.user_statistics import UserSummary
 from fedbus.agents.core.views.visitors import Pool
 from fedbus.artifacts.task_type_names import DEFAULT_TASK_TYPE
 from fedbus.bus.schemas.values import Frozen, optional
+from fedbus.data.labeller_score import LabellerScore
 
 
 class _Numbered(Frozen):
@@ -223,6 +224,9 @@ class RunReport(Frozen):
     reason: str = ""
     warnings: tuple[str, ...] = optional((), "that the model is no better than a guess, and findings of the data")
     agreement: Agreement | None = optional(None, "only in completed runs with a labeller and no stop rule: the result")
+    true_classes: bool = optional(False, "only with a labeller: figures on held-out photos are true accuracies")
+    labeller_score: LabellerScore | None = optional(None, "only with true classes: the labeller on the same photos")
+    untrained_base: bool = optional(False, "only with a labeller: the base model has a new head")
     seed: int
     users: int
     images_per_user: int | None = Field(description="null for real users")
@@ -267,7 +271,18 @@ class RunReport(Frozen):
 
     @property
     def accuracy_name(self) -> str:
-        """What texts call the accuracy."""
+        """What texts call the accuracy on the held-out examples."""
+        return ACCURACY.name if self.true_classes else self.own_accuracy_name
+
+    @property
+    def users_accuracy_name(self) -> str:
+        """What texts call the accuracy in ``user_results``."""
+        is_on_held_out = self.user_results is None or self.user_results.measured_on == "classes"
+        return self.accuracy_name if is_on_held_out else self.own_accuracy_name
+
+    @property
+    def own_accuracy_name(self) -> str:
+        """What texts call the accuracy on the users' own examples."""
         has_labeller = self.labels is not None and self.labels.provider != "truth"
         return AGREEMENT.name if has_labeller else ACCURACY.name
 

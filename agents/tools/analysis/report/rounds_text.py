@@ -49,7 +49,8 @@ def summary_table(report: RunReport, *, note: str = "") -> Table:
     for heading in _metric_columns(report).headings:
         if metric.is_percentage:
             # The width makes a heading such as "accuracy on held-out" wrap after "on".
-            start = f"{report.accuracy_name} on"
+            measure = report.own_accuracy_name if heading.startswith("own") else report.accuracy_name
+            start = f"{measure} on"
             table.add_column(f"{start} {heading}", justify="right", max_width=max(len(heading), len(start)))
         else:
             table.add_column(heading, justify="right")

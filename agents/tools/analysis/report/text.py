@@ -111,7 +111,7 @@ def means_in_words(report: RunReport) -> str:
         return ""
     # "That half" refers to the line of ``_independent_result_line``.
     where = " on that half" if report.final.is_independent else ""
-    if report.agreement:
+    if report.agreement and report.agreement.round < max(report.held_out_by_round):
         where = " with the newest model"
     return f"mean over the classes{where}: {means}"
 

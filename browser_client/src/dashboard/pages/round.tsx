@@ -28,7 +28,7 @@ import { settingsOf } from '../../runs/settings_table';
 import { secondsByStage, type Stage, STAGES } from '../../runs/timing';
 import { useModel, useRunName } from '../context';
 import { byteSize, quantity, toSignificant } from '../format';
-import { errorText, furtherCriterion, measuredOn, metricIn, reportedCriteria } from '../metric';
+import { errorText, furtherCriterion, measuredOn, metricIn, ownMetricIn, reportedCriteria } from '../metric';
 import type { OpenRun } from '../model';
 import { Change } from '../parts/change';
 import { ClassMeasures } from '../parts/class_measures';
@@ -224,7 +224,7 @@ function FurtherFigures(props: { run: OpenRun; round: RoundView; hasScores: bool
   const { run, round, hasScores } = props;
   const { view } = run.playback;
   const number = round.round;
-  const metric = metricIn(view);
+  const metric = ownMetricIn(view);
   const things = thingsOf(view.kind);
   const ownAccuracy = ownAccuracyByRound(view);
   return (

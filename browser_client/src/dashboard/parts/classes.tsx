@@ -117,7 +117,10 @@ function Changes({ view, details }: { view: RunView; details: ClassResults }): J
     shown = changed.slice(0, MAX_CLASSES);
   }
   const measure = metricIn(view).name;
-  const counted = view.has.labeller ? 'on which each model agrees with the label' : 'that each model gets right';
+  const counted =
+    view.has.labeller && !view.has.true_classes
+      ? 'on which each model agrees with the label'
+      : 'that each model gets right';
   const baseline = majorityBaseline(all);
   return (
     <>

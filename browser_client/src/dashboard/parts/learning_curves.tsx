@@ -45,7 +45,8 @@ export function Curves({ view, baseName }: { view: RunView; baseName: string }):
   ];
   // On the users' own training examples, only the accuracy is measured, which is the default criterion.
   const onOwnExamples = criterion === DEFAULT_CRITERION ? ownCurve(view, axis) : [];
-  if (onOwnExamples.length > 0) curves.push({ name: `own ${things}`, colour: 'good', points: onOwnExamples });
+  const ownName = view.has.true_classes ? `agreement on own ${things}` : `own ${things}`;
+  if (onOwnExamples.length > 0) curves.push({ name: ownName, colour: 'good', points: onOwnExamples });
   // The title says "on held-out examples" only if that is true of all curves.
   const measured = onOwnExamples.length > 0 ? '' : measuredOn(criterion, `held-out ${things}`);
   return (

@@ -1,5 +1,5 @@
 /**
- * The card "Before and after training", which shows on the users' photos what a run has changed. The gateway chooses
+ * The card "Before and after training", which shows on some photos what a run has changed. The gateway chooses
  * the photos, or a report (the dashboard as a single file) contains them.
  *
  * A `Photo` has three class indices: its `label`, the base model's prediction (`before`), and that of the trained
@@ -7,6 +7,7 @@
  */
 import type { JSX } from 'preact';
 import { useEffect, useRef, useState } from 'preact/hooks';
+import { resultModel } from '../../runs/agreement';
 import { displayName } from '../../runs/details';
 import { measuresOwn, roundsDone } from '../../runs/run_view';
 import { fromBase64 } from '../../schemas/bytes';
@@ -26,18 +27,21 @@ const REFRESH_MS = 10_000;
 const FEWEST_ROUNDS = 2;
 const WITH_TRUE_LABELS = {
   outcomes: { corrected: 'now right', wrong: 'still wrong', lost: 'lost', right: 'still right' },
+  alone: { right: 'right', wrong: 'wrong' },
   lost: 'right before, now wrong',
   both: (count: string) => `of which both get ${count} right`,
 };
 /** A labeller makes mistakes too, so a prediction that differs from its label need not be wrong. */
 const WITH_LABELLER: typeof WITH_TRUE_LABELS = {
   outcomes: { corrected: 'now agree', wrong: 'still differ', lost: 'now differ', right: 'still agree' },
+  alone: { right: 'agree with the labeller', wrong: 'differ' },
   lost: 'agreed before',
   both: (count) => `on ${count} of which both agree with the labeller`,
 };
 
-/** Return true for a run of images whose clients report the predicted class of each one. */
-export const hasPhotos = ({ playback: { view } }: OpenRun): boolean => view.has.images && measuresOwn(view);
+/** Return true for a run of images whose clients or evaluator report the predicted class of each one. */
+export const hasPhotos = ({ playback: { view } }: OpenRun): boolean =>
+  view.has.images && (measuresOwn(view) || (view.has.user_figures && resultModel(view) !== null));
 
 /** Show the photos of a report or of the gateway, or the reason why they are missing. */
 export function RunPhotos({ run }: { run: OpenRun }): JSX.Element | null {
@@ -85,14 +89,21 @@ export function RunPhotos({ run }: { run: OpenRun }): JSX.Element | null {
 
 /** The photos that the trained model now gets right, still gets wrong, or no longer gets right. */
 function Comparison({ run, photos }: { run: OpenRun; photos: Photos }): JSX.Element {
-  const { round, total, groups, correction } = photos;
+  const { round, total, is_held_out, groups, correction } = photos;
+  const { view } = run.playback;
   const [isOpen, setOpen] = useState(false);
-  const words = run.playback.view.has.labeller ? WITH_LABELLER : WITH_TRUE_LABELS;
+  const hasTrueClasses = is_held_out && view.has.true_classes;
+  const words = view.has.labeller && !hasTrueClasses ? WITH_LABELLER : WITH_TRUE_LABELS;
+  const showsBase = !view.has.untrained_base;
+  const outcomes = showsBase ? words.outcomes : { ...words.outcomes, ...words.alone };
+  const which = is_held_out ? quantity(total, 'held-out photos') : `${counted(total)} of the users' training photos`;
   const classes = useManifest(run).value?.model.classes;
   const nameOf = (index: number): string => displayName(classes?.[index] ?? `class ${index}`);
   // The groups leave out the photos that both models get right. Each has its full count, but only a sample of photos.
   const right = total - groups.reduce((sum, { count }) => sum + count, 0);
-  const contained = groups.flatMap((group) => group.photos).length;
+  const images = groups.flatMap((group) => group.photos).map(({ image }) => image);
+  if (correction !== null && !images.includes(correction.photo.image)) images.push(correction.photo.image);
+  const contained = images.length;
   const prediction = (modelName: string, index: number, { label }: Photo): JSX.Element => (
     <span data-tone={index === label ? 'gain' : 'loss'}>
       <small>{modelName}:</small> <ExternalText>{nameOf(index)}</ExternalText>
@@ -111,29 +122,32 @@ function Comparison({ run, photos }: { run: OpenRun; photos: Photos }): JSX.Elem
     </div>
   );
   return (
-    <Card title="Before and after training" id="photos" aside={tools}>
+    <Card title={showsBase ? 'Before and after training' : 'After training'} id="photos" aside={tools}>
       <p class="lead">
-        The base model and the model of round {round} on {counted(total)} of the users' training photos,{' '}
-        {words.both(counted(right))}. Each photo's label is bold.
-        {round === roundsDone(run.playback.view) - 1 &&
+        {showsBase
+          ? `The base model and the model of round ${round} on ${which}, ${words.both(counted(right))}.`
+          : `The model of round ${round} on ${which}.`}{' '}
+        Each group shows a random sample, with the {hasTrueClasses ? 'true class' : 'label'} in bold.
+        {!is_held_out &&
+          round === roundsDone(view) - 1 &&
           ` Round ${round + 1} is not shown, because users try a model only in the round after it.`}
       </p>
       <div class="outcomes">
         {groups.map(({ outcome, count, photos: sample }) => (
           <div key={outcome} data-outcome={outcome}>
             <h3>
-              <b>{counted(count)}</b> {words.outcomes[outcome]}
+              <b>{counted(count)}</b> {outcomes[outcome]}
               {outcome === 'lost' && <small> ({words.lost})</small>}
             </h3>
             {count === 0 && <p class="lead">No such photos.</p>}
             <ol class="gallery">
               {(isOpen ? sample : sample.slice(0, SHOWN_FIRST)).map((photo, index) => (
                 <li key={index}>
-                  <Picture image={photo.image} label={`a photo of ${photo.user}`} />
+                  <Picture image={photo.image} label={is_held_out ? 'a held-out photo' : `a photo of ${photo.user}`} />
                   <b>
                     <ExternalText>{nameOf(photo.label)}</ExternalText>
                   </b>
-                  {prediction('base', photo.before, photo)}
+                  {showsBase && prediction('base', photo.before, photo)}
                   {prediction(`round ${round}`, photo.after, photo)}
                 </li>
               ))}
@@ -162,7 +176,7 @@ function Step({
   return (
     <div class="correction">
       <div>
-        <h3>One correction</h3>
+        <h3>One correction, chosen at random</h3>
         <p class="lead">
           The base model said “<ExternalText>{nameOf(before)}</ExternalText>”, but the label is “
           <ExternalText>{nameOf(label)}</ExternalText>”. So{' '}

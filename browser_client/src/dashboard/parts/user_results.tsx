@@ -16,7 +16,7 @@ import type { Distribution, UserAccuracy, UserSummary } from '../../schemas/gene
 import { useRunName } from '../context';
 import { capital, counted, percent, quantity, signedPoints } from '../format';
 import { type Loadable, useLoaded } from '../loading';
-import { metricIn } from '../metric';
+import { metricIn, ownMetricIn } from '../metric';
 import type { OpenRun } from '../model';
 import { AccuracyRow, GotBetter } from './accuracy_change';
 import { Card, ExternalText, Link, ReservedCards } from './elements';
@@ -77,7 +77,7 @@ function useSummary({ run, details, isLoading }: Props): Omit<Loadable<UserSumma
 export function UserResults(props: Props): JSX.Element | null {
   const { run } = props;
   const { value: summary, isLoading } = useSummary(props);
-  const measure = metricIn(run.playback.view).name;
+  const measure = measureName(run.playback.view, summary);
   if (summary === null) {
     // This is true if users have personal models whose accuracy the events do not contain.
     if (needsMeasurement(run.playback.entries)) return <NotMeasured measure={measure} />;
@@ -90,6 +90,11 @@ export function UserResults(props: Props): JSX.Element | null {
       <Lowest summary={summary} view={run.playback.view} />
     </div>
   );
+}
+
+function measureName(view: RunView, summary: UserSummary | null): string {
+  const isOnHeldOut = summary === null || summary.measured_on === 'classes';
+  return (isOnHeldOut ? metricIn(view) : ownMetricIn(view)).name;
 }
 
 function NotMeasured({ measure }: { measure: string }): JSX.Element {
@@ -180,7 +185,7 @@ function Histogram({ summary, measure }: { summary: UserSummary; measure: string
 
 function Lowest({ summary, view }: { summary: UserSummary; view: RunView }): JSX.Element {
   const { lowest } = summary;
-  const measure = metricIn(view).name;
+  const measure = measureName(view, summary);
   return (
     <Card title={`Users with the lowest ${measure}`} id="lowest-users">
       <p class="lead">

@@ -1,8 +1,12 @@
-/** The leading figures of a run with a labeller: how often its model agrees with the labels, by group of photos. */
-import type { JSX } from 'preact';
+/** The leading figures of a run with a labeller: true accuracies, or else agreement, by group of photos. */
+import type { ComponentChildren, JSX } from 'preact';
 import type { Agreement, Group, GroupAgreement } from '../../runs/agreement';
-import { quantity } from '../format';
-import { AGREEMENT, shownChange, toneOf } from '../metric';
+import { bestRound } from '../../runs/best';
+import type { DataOf } from '../../runs/entry';
+import type { RunView } from '../../runs/run_view';
+import { counted, quantity } from '../format';
+import { ACCURACY, shownChange, toneOf } from '../metric';
+import { ExternalText } from '../parts/elements';
 
 const TITLES: Readonly<Record<Group, string>> = {
   own: 'Users’ photos',
@@ -11,34 +15,113 @@ const TITLES: Readonly<Record<Group, string>> = {
   unseen: 'Things that no user had',
 };
 
-export function AgreementFigures({ title, agreement }: { title: string; agreement: Agreement }): JSX.Element {
+type LabellerScore = NonNullable<DataOf<'fedbus.run.started'>['labeller_score']>;
+
+interface Props {
+  readonly view: RunView;
+  readonly agreement: Agreement;
+  readonly labeller: LabellerScore | null;
+}
+
+export function AgreementFigures({ title, ...props }: Props & { title: string }): JSX.Element {
   return (
     <div id="agreement">
       <h2>{title}</h2>
+      {bestRound(props.view)?.round === 0 && (
+        <p data-tone="loss">
+          The base model is the best: no round beats it on the held-out photos that choose the model.
+        </p>
+      )}
+      {props.view.has.true_classes ? <TrueAccuracies {...props} /> : <Agreements {...props} />}
+    </div>
+  );
+}
+
+function Agreements({ view, agreement }: Props): JSX.Element {
+  return (
+    <>
       <p class="lead">
         How often it agrees with the labels. A labeller can be mistaken too, and photos without a label do not count.
       </p>
       <div class="groups">
         {[...agreement.groups].map(([name, group]) => (
-          <GroupFigure key={name} name={name} {...group} />
+          <GroupFigure key={name} title={TITLES[name]} view={view} group={group} />
         ))}
       </div>
-    </div>
+    </>
   );
 }
 
-function GroupFigure({ name, images, base, trained }: GroupAgreement & { name: Group }): JSX.Element {
-  const change = shownChange(AGREEMENT, base, trained);
+function TrueAccuracies({ view, agreement: { groups }, labeller }: Props): JSX.Element {
+  const whole = groups.get('held_out')!;
+  const further = (['seen', 'unseen', 'own'] as const).filter((name) => groups.has(name));
+  const titles = { ...TITLES, own: 'Agreement on users’ photos' };
+  return (
+    <>
+      <p class="lead">
+        True accuracy on {quantity(whole.images, 'held-out photos')}, whose folders name their classes.
+      </p>
+      <div class="groups">
+        <Share title="Base model" value={whole.base}>
+          {view.has.untrained_base ? 'its new head can only guess' : 'before training'}
+        </Share>
+        <Share title="Trained model" value={whole.trained} change={changeIn(view, whole)}>
+          taught by the labeller alone
+        </Share>
+        {labeller && <LabellerFigure {...labeller} />}
+      </div>
+      {further.length > 0 && (
+        <div class="groups further">
+          {further.map((name) => (
+            <GroupFigure key={name} title={titles[name]} view={view} group={groups.get(name)!} />
+          ))}
+        </div>
+      )}
+    </>
+  );
+}
+
+function LabellerFigure({ labeller, images, right, labelled, labelled_right }: LabellerScore): JSX.Element {
+  const name = labeller.split('/').filter(Boolean).at(-1) ?? labeller;
+  return (
+    <Share title="Labeller" value={right / images}>
+      <ExternalText>{name}</ExternalText>
+      {labelled < images &&
+        `; sure of ${counted(labelled)}, and right on ${ACCURACY.text(labelled_right / labelled)} of those`}
+    </Share>
+  );
+}
+
+function GroupFigure({ title, view, group }: { title: string; view: RunView; group: GroupAgreement }): JSX.Element {
+  return (
+    <Share title={title} value={group.trained} change={changeIn(view, group)}>
+      of {quantity(group.images, 'photos')}; {view.has.untrained_base ? 'untrained head' : 'base model'}:{' '}
+      {ACCURACY.text(group.base)}
+    </Share>
+  );
+}
+
+/** Return the gain over the base model, or null for an untrained head, over which it would only flatter. */
+const changeIn = ({ has }: RunView, { base, trained }: GroupAgreement): number | null =>
+  has.untrained_base ? null : shownChange(ACCURACY, base, trained);
+
+function Share(props: {
+  title: string;
+  value: number;
+  change?: number | null;
+  children: ComponentChildren;
+}): JSX.Element {
+  const { title, value, change = null, children } = props;
   return (
     <div>
-      <h3>{TITLES[name]}</h3>
+      <h3>{title}</h3>
       <p>
-        <strong>{AGREEMENT.text(trained)}</strong>{' '}
-        <b data-tone={toneOf(AGREEMENT, change)}>{change === 0 ? '±0' : AGREEMENT.change(change)} points</b>
+        <strong>{ACCURACY.text(value)}</strong>{' '}
+        {change !== null && (
+          <b data-tone={toneOf(ACCURACY, change)}>{change === 0 ? '±0' : ACCURACY.change(change)} points</b>
+        )}
       </p>
-      <p class="soft">
-        of {quantity(images, 'photos')}; base model: {AGREEMENT.text(base)}
-      </p>
+      <p class="soft">{children}</p>
     </div>
   );
 }

@@ -15,7 +15,7 @@ import { epsilonSoFar } from '../../runs/privacy';
 import { roundsDone, type RunView } from '../../runs/run_view';
 import { usualSeconds } from '../../runs/timing';
 import { asSentence, capital } from '../format';
-import { errorText, shownChange, toneOf } from '../metric';
+import { ACCURACY, errorText, shownChange, toneOf } from '../metric';
 import type { OpenRun } from '../model';
 import { Change } from '../parts/change';
 import { ExternalText, Figure } from '../parts/elements';
@@ -33,16 +33,19 @@ export function Quality({ run, details }: { run: OpenRun; details: ClassResults 
   const baseName = useBaseName(run);
   // The figures of a completed run with a labeller replace all readings.
   const agreement = agreementOf(view);
+  const labeller = run.playback.latestData('fedbus.run.started')?.labeller_score ?? null;
   const [first, ...others] = agreement ? [] : readingsOf(view, details, baseName);
   // `base` is the score of the model before training. It is null as long as nothing has been evaluated.
   const isScored = view.base !== null;
+  // A line from an untrained head to the only model would say no more than the figures.
+  const isSingleStep = view.has.untrained_base && roundsDone(view) === 1;
   // Without interim models, rounds are iterations of a solver. Only the last model counts, so there is no curve.
-  const hasCurve = view.has.interim_models && hasTwoScores(view);
+  const hasCurve = view.has.interim_models && hasTwoScores(view) && !isSingleStep;
   // `totals` has an entry for each visitor who has sent an update.
   const awaitsFirstVisitor = view.visitors?.totals.size === 0;
   return (
     <section class="card quality" id="quality" aria-label="Quality of the model" data-curve={hasCurve}>
-      {agreement && <AgreementFigures title={titleOf(view)} agreement={agreement} />}
+      {agreement && <AgreementFigures title={titleOf(view)} {...{ view, agreement, labeller }} />}
       {first && <Verdict view={view} reading={first} />}
       {!agreement && !first && <NoScore run={run} />}
       {hasCurve && (isScored ? <Curves view={view} baseName={baseName} /> : <VisitorCurve view={view} />)}
@@ -50,6 +53,9 @@ export function Quality({ run, details }: { run: OpenRun; details: ClassResults 
         {others.map(({ metric, label, value, alternatives: [strongest] }) => (
           <Change key={label} {...{ metric, label, value }} before={strongest?.value} against={strongest?.name} />
         ))}
+        {labeller && !agreement && (
+          <Figure value={ACCURACY.text(labeller.right / labeller.images)} label="accuracy of the labeller" />
+        )}
         {view.has.interim_models && !awaitsFirstVisitor && <Counts view={view} />}
       </dl>
     </section>

@@ -13,7 +13,7 @@ import { countedUpdates, rejectedTasks, type RoundView } from '../../runs/round_
 import { measuresOwn, ownAccuracyByRound, type RunView } from '../../runs/run_view';
 import { roundSeconds } from '../../runs/timing';
 import { capital, counted, NONE, quantity, toDecimals } from '../format';
-import { errorText, furtherCriterion, metricBy, metricIn, metricOf, reportedCriteria } from '../metric';
+import { errorText, furtherCriterion, metricBy, metricIn, metricOf, reportedCriteria, ownMetricIn } from '../metric';
 import { epsilonText } from '../parts/privacy';
 import type { ColumnHeading } from '../parts/tables';
 import { thingsOf } from '../run_texts';
@@ -125,7 +125,7 @@ function ownAccuracyColumn(view: RunView): RoundColumn {
   const things = thingsOf(view.kind);
   const heading = {
     text: `Own ${things}`,
-    title: `${capital(metricIn(view).name)} on the users' own ${things}. The next round measures it.`,
+    title: `${capital(ownMetricIn(view).name)} on the users' own ${things}. The next round measures it.`,
   };
   return textColumn(heading, ({ round }) => metricOf(view.kind).text(accuracies.get(round) ?? null));
 }

@@ -40,7 +40,7 @@ export function Rounds({ run }: { run: OpenRun }): JSX.Element | null {
   // The best round is selected on one half of the held-out examples, but the table shows scores on all of them. If
   // another round looks better there, the selected one is marked "chosen" instead of "best".
   const looksOutdone = best !== null && isOutdone(view, best);
-  // A run with a labeller passes over its best model if no user has measured that one.
+  // A run with a labeller is about a trained model, even if the base model is the best.
   const chosen = resultModel(view) ?? best;
   const passesOverBest = chosen?.round !== best?.round;
   const mark = looksOutdone || passesOverBest ? 'chosen' : 'best';
@@ -75,7 +75,6 @@ export function Rounds({ run }: { run: OpenRun }): JSX.Element | null {
       {ownAccuracyByRound(view).size > 0 && (
         <p class="lead">
           Users measure a model on their own {things} in the next round, so the newest model has no such figure.
-          {passesOverBest && ' This page describes a trained model that has one.'}
         </p>
       )}
     </Card>

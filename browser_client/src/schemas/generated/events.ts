@@ -367,6 +367,16 @@ export type Simulated = Checked<typeof Simulated>;
 export const ForkedFrom = record({ run: text() });
 export type ForkedFrom = Checked<typeof ForkedFrom>;
 
+/** How a labeller does on held-out photos whose true classes are known. */
+export const LabellerScore = record({
+  labeller: text(),
+  images: integer(1),
+  right: integer(0),
+  labelled: integer(1),
+  labelled_right: integer(0),
+});
+export type LabellerScore = Checked<typeof LabellerScore>;
+
 /** The base model of a run with class sums. */
 export const FirstHead = record({
   answers: integer(0),
@@ -390,6 +400,8 @@ export const RunStarted = record({
   simulated: optional(Simulated),
   attackers: withDefault(list(text()), []),
   forked_from: optional(ForkedFrom),
+  true_classes: withDefault(flag, false),
+  labeller_score: optional(LabellerScore),
   fit: optional(FitProgress),
   head: optional(FirstHead),
   server_state: optional(Ref),

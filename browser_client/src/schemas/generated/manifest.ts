@@ -5,7 +5,11 @@ import { type Checked, anything, byField, flag, integer, list, listOr, literal, 
 import { Ref } from './protocol';
 
 /** How to give an image the model's size: resize it, then crop the centre. */
-export const Resizing = record({ shortest_edge: optional(integer(1)), whole: optional(pair(integer(1))) });
+export const Resizing = record({
+  shortest_edge: optional(integer(1)),
+  whole: optional(pair(integer(1))),
+  rounded: optional(literal('crop', 'edge')),
+});
 export type Resizing = Checked<typeof Resizing>;
 
 /** The unit of a model that estimates a quantity, such as a price. */

@@ -2,7 +2,7 @@
 /** The photos of a run's page. */
 import { type Checked, flag, integer, list, literal, optional, real, record, text, withDefault } from '../checks';
 
-/** A user's photo as JPEG in base64, with its label and the predictions of the base model and the trained one. */
+/** A photo as JPEG in base64, with its label and the predictions of the base model and the trained one. */
 export const Photo = record({
   user: text(),
   image: text(null, 1_000_000),
@@ -12,7 +12,7 @@ export const Photo = record({
 });
 export type Photo = Checked<typeof Photo>;
 
-/** The number of photos with one outcome, and some of them. */
+/** The number of photos with one outcome, and a random sample of them. */
 export const PhotoGroup = record({
   outcome: literal('corrected', 'wrong', 'lost', 'right'),
   count: integer(0),
@@ -34,6 +34,7 @@ export const Photos = record({
   missing: withDefault(text(), ''),
   round: withDefault(integer(0), 0),
   total: withDefault(integer(0), 0),
+  is_held_out: withDefault(flag, false),
   groups: withDefault(list(PhotoGroup), []),
   correction: optional(Correction),
 });

@@ -78,7 +78,13 @@ export const Thumbnails = record({
 export type Thumbnails = Checked<typeof Thumbnails>;
 
 /** The model for uploaded photos and the labeller of their runs, with the names of the others that fit them. */
-export const PhotoChoices = record({ model: text(), labeller: text(), models: list(text()), labellers: list(text()) });
+export const PhotoChoices = record({
+  model: text(),
+  labeller: text(),
+  models: list(text()),
+  labellers: list(text()),
+  has_own_classes: withDefault(flag, false),
+});
 export type PhotoChoices = Checked<typeof PhotoChoices>;
 
 /** What was understood of prepared data. */

@@ -11,8 +11,8 @@ from fedbus.agents.tools.cli.demo_outputs import written_models
 from tests.vectors.run_views import with_labeller
 
 
-@pytest.mark.parametrize(("agreeing", "number"), [((5, 6, 7), 2), ((7, 6, 5), 1), ((5,), 1)])
-def test_the_demo_writes_the_measured_model_nearest_to_the_best(agreeing: tuple[int, ...], number: int) -> None:
+@pytest.mark.parametrize(("agreeing", "number"), [((5, 6, 7), 3), ((7, 6, 5), 1), ((5,), 1)])
+def test_the_demo_writes_the_best_model_also_if_it_is_the_last(agreeing: tuple[int, ...], number: int) -> None:
     view = with_labeller(*agreeing).view
     agreement = agreement_of(view)
     assert agreement is not None
@@ -20,7 +20,7 @@ def test_the_demo_writes_the_measured_model_nearest_to_the_best(agreeing: tuple[
 
 
 def test_unseen_things_do_not_count_among_the_seen_ones() -> None:
-    agreement = agreement_of(with_labeller(5, 6, 7).view)
+    agreement = agreement_of(with_labeller(5, 6, 5).view)
     assert agreement is not None
     assert agreement.groups == {
         "own": GroupAgreement(images=4, base=0.25, trained=0.75),

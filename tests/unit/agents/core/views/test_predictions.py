@@ -7,7 +7,7 @@ import pytest
 from fedbus.agents.core.schemas.events import UpdateSubmitted
 from fedbus.agents.core.schemas.results import Score
 from fedbus.agents.core.views.best import ScoredRound
-from fedbus.agents.core.views.predictions import compared, predicted_rounds, predictions_of, varied
+from fedbus.agents.core.views.predictions import compared, predicted_rounds, predictions_of, sample_of
 from tests.builders import ANY_REF, BASE_REF, assigned, submitted
 
 
@@ -24,14 +24,15 @@ def test_the_best_trained_model_comes_first_if_its_predictions_are_known(best: i
     assert predicted_rounds(range(2), scores[:2]) == []
 
 
-def test_labelled_examples_get_an_outcome_and_different_labels_come_first() -> None:
+def test_labelled_examples_get_an_outcome_and_any_can_be_shown_first() -> None:
     task = assigned("a").model_copy(update={"labels": (1, 1, 2, 2, None)})
     before, after = (
         predictions_of([task, update("a", *said)], BASE_REF.sha256, ()) for said in ((0, 0, 2, 2, 0), (1, 3, 0, 2, 0))
     )
     examples = compared(before, after)
     assert [each.outcome for each in examples] == ["corrected", "wrong", "lost", "right"]
-    assert [each.at for each in varied(examples)] == [0, 2, 1, 3]
+    assert sample_of(examples, 9, seed=1) == sample_of(examples, 9, seed=1)
+    assert {sample_of(examples, 9, seed)[0] for seed in range(30)} == set(examples)
     assert compared(before, {}) == []
 
 

@@ -1,0 +1,76 @@
+"""Read the true classes of held-out photos from the names of their folders.
+
+With a labeller, folders may stand for anything, such as persons or places. Among ImageNet's thousand classes, "robin"
+or "library" can then match by chance. So the folders count as classes only if enough of them match.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from itertools import takewhile
+from typing import NamedTuple
+
+from fedbus.data.class_names import FolderLookup
+from fedbus.data.dataset import DatasetManifest, ImageEntry
+
+FEWEST_CLASSES = 2
+"""A single match can always be chance, and a constant answer would be right on all of its photos."""
+MANY_CLASSES = 5
+FOLDERS_PER_CLASS = 10
+"""``MANY_CLASSES`` matches are no chance, unless there are more folders than this for each of them."""
+NO_FOLDER = "(no folder)"
+
+
+class FolderClasses(NamedTuple):
+    """What the folders of a dataset say about its photos.
+
+    Attributes:
+        labels: the true classes by id. It is empty if the folders do not count as classes.
+        matching: the names of the folders that name a class.
+        others: the names of the folders of all other photos.
+    """
+
+    labels: dict[str, str]
+    matching: list[str]
+    others: list[str]
+
+
+def classes_of_folders(dataset: DatasetManifest) -> FolderClasses:
+    """Give each photo the class of its deepest folder that names one, as in ``Fruit/Apple/Granny-Smith/1.jpg``."""
+    lookup = FolderLookup(dataset.classes)
+    photos = dataset.images if dataset.image else ()
+    labels = {}
+    matching = set()
+    others = set()
+    for photo, folders in zip(photos, _telling_folders(photos), strict=True):
+        deepest = next(filter(lookup.find, reversed(folders)), "")
+        classes = lookup.find(deepest)
+        if len(classes) == 1:
+            labels[photo.id] = classes[0]
+            matching.add(deepest)
+        else:
+            others.add(folders[-1] if folders else NO_FOLDER)
+    are_classes = _is_beyond_chance(len(set(labels.values())), len(others), len(dataset.classes))
+    return FolderClasses(labels if are_classes else {}, sorted(matching), sorted(others))
+
+
+def has_true_classes(dataset: DatasetManifest) -> bool:
+    """Return whether the labels of all photos are the classes of their folders."""
+    if dataset.labeller_score is not None:
+        return True
+    return classes_of_folders(dataset).labels == {photo.id: photo.label for photo in dataset.images}
+
+
+def _telling_folders(photos: Sequence[ImageEntry]) -> list[list[str]]:
+    """Return the folders of each photo from the top, without those around all photos and without that of its owner."""
+    paths = [photo.source.split("/")[:-1] for photo in photos]
+    names_by_level = map(set, zip(*paths, strict=False))
+    shared = len(list(takewhile(lambda names: len(names) == 1, names_by_level)))
+    return [[name for name in path[shared:] if name != photo.user] for photo, path in zip(photos, paths, strict=True)]
+
+
+def _is_beyond_chance(named_classes: int, other_folders: int, all_classes: int) -> bool:
+    are_most_folders = named_classes > other_folders
+    are_most_classes = 2 * named_classes > all_classes
+    are_many = named_classes >= MANY_CLASSES and named_classes + other_folders <= FOLDERS_PER_CLASS * named_classes
+    return named_classes >= FEWEST_CLASSES and (are_most_folders or are_most_classes or are_many)
