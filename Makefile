@@ -11,12 +11,14 @@ export PATH := $(CURDIR)/$(VENV)/bin:$(PATH):$(CURDIR)/build/programs/bin
 export PYTHONDONTWRITEBYTECODE :=
 PAGE_SOURCES := $(shell find $(PAGE)/src $(PAGE)/kernels/*.* $(PAGE)/licenses/*.txt $(PAGE)/plugins $(PAGE)/package $(PAGE)/public $(PAGE)/*.html $(PAGE)/vite.config.ts $(PAGE)/tsconfig*.json LICENSE -type f 2>/dev/null)
 
-.PHONY: help setup setup-dev demo scenario example table wheel client release check test test-slow test-full test-docs test-large test-upgrade test-versions lint lint-python lint-page format docs site screenshots page-tests pytest light-tests bench bench-peers chaos fuzz load containers platforms clean
+.PHONY: help setup setup-export setup-dev demo scenario example table wheel client release check test test-slow test-full test-docs test-large test-upgrade test-versions lint lint-python lint-page format docs site screenshots page-tests pytest light-tests bench bench-peers chaos fuzz load containers platforms clean
 
 help:           ## Say what can be made.
 	@grep -hE '^[a-z-]+: .*##' $(MAKEFILE_LIST) | sed -E 's/^([a-z-]+):[^#]*## */  make \1\t/' | expand -t 20
 
 setup: $(VENV)/installed $(PAGE)/dist/index.html  ## Install what running fedbus needs and build the page.
+
+setup-export: setup $(VENV)/installed-export  ## Install what pretrained models need too (torch), without any test tools.
 
 setup-dev: setup $(VENV)/installed-dev  ## Install what tests and building artifacts need too (torch).
 	@$(PY) .ci/editor_stubs.py
@@ -30,11 +32,12 @@ demo:           ## Run one federated run of 100 users in two headless browsers, 
 
 # The script gets the variables of the command line as they were typed. Make would otherwise expand each $ in them.
 ifneq ($(filter scenario,$(MAKECMDGOALS)),)
+export TYPED_GOALS := $(MAKECMDGOALS)
 export TYPED_VARIABLES := $(foreach name,$(.VARIABLES),$(if $(findstring command line,$(origin $(name))),$(name)))
 $(foreach name,$(TYPED_VARIABLES),$(eval override $(name) := $$(value $(name))))
 $(foreach name,$(TYPED_VARIABLES),$(eval export $(name)))
 endif
-scenario:       ## Run the main job with ViT-base, up to its report. Takes PHOTOS=folder, LABELLER=openai and USERS=10.
+scenario:       ## Run the main job with ViT-base, up to its report. Takes PHOTOS=folder, CLASSES=a,b, LABELLER=openai and USERS=10.
 	@sh .ci/scenario.sh
 
 EXAMPLES := logistic_regression photos $(basename $(notdir $(wildcard docs/examples/*.md)))
@@ -180,10 +183,16 @@ $(VENV)/installed: pyproject.toml constraints.txt .ci/requirements.py | $(VENV)/
 	@$(PIP_INSTALL) --no-deps -e .
 	@touch $@
 
+$(VENV)/installed-export: $(VENV)/installed
+	@echo "Installing torch and transformers into $(VENV); that takes some minutes ..."
+	$(call install,export)
+	@touch $@
+
+# This includes the extra above, so that pip resolves all packages once, and together.
 $(VENV)/installed-dev: $(VENV)/installed
 	@echo "Installing test tools and torch into $(VENV); that takes some minutes ..."
 	$(call install,arrow cluster dev docs export mlflow otel parquet release tensorboard wandb)
-	@touch $@
+	@touch $@ $(VENV)/installed-export
 
 # Python compiles modules at their first import. Each worker of pytest would do that at the same time.
 $(VENV)/compiled: $(VENV)/installed-dev tests/faster_starts.pth

@@ -1,11 +1,14 @@
 #!/bin/sh
-# Does `make scenario`: checks its variables, key and photos, announces what the job needs, sets up, and runs it.
+# Does `make scenario`: checks its variables, key, photos and classes, announces what the job needs, sets up, and runs it.
 # ARGS has options of `fedbus demo`. Quotes group its words, and a $ stays as it is.
-# TYPED_VARIABLES has the names of the variables on make's command line.
+# TYPED_VARIABLES has the names of the variables on make's command line, and TYPED_GOALS its other words.
 set -eu
-photos=${PHOTOS:-} labeller=${LABELLER:-} users=${USERS:-100} options=${ARGS:-}
+photos=${PHOTOS:-} classes=${CLASSES:-} labeller=${LABELLER:-} users=${USERS:-100} options=${ARGS:-}
 # Python is not set up yet, so photos are recognised by their names.
 PHOTO_ENDINGS='jpe?g|jpe|jfif|a?png|webp|hei[cf]|hif|avif|gif|bmp|tiff?|p[bgnp]m|jp2|j2k|tga|pcx|psd|qoi'
+# As MAX_CLASS_NAME in bus/schemas/values.py, and MOST_TRAINED with the held-out photos in scenario/own_photos.py.
+LONGEST_NAME=200
+MOST_PHOTOS=20500
 
 refuse() {
     printf '%s\n' "$1" >&2
@@ -29,16 +32,59 @@ check_photos() {
     # A user gets 20 photos, and 5 more are held out. With --examples, one of each can do.
     needed=25
     case $options in *--examples* | *--images*) needed=2 ;; esac
-    found=$(cd -- "$photos" && find . ! -type d ! -path '*/.*' | grep -ciE "\.($PHOTO_ENDINGS)\$") || true
+    found=$(cd -- "$photos" && find -L . -type f ! -path '*/.*' 2>/dev/null | grep -ciE "\.($PHOTO_ENDINGS)\$") || true
     [ "${found:-0}" -ge "$needed" ] ||
         refuse "PHOTOS=$photos is not enough: a user needs $needed photos, and the folder has ${found:-0}."
 }
 
+# check_names TEXT: refuses the commonest mistakes in names, one on each line. The demo checks them in full.
+check_names() {
+    names=$(printf '%s\n' "$1" | LC_ALL=C sed 's/^[[:space:]]*//; s/[[:space:]]*$//; /^$/d')
+    [ "$(printf '%s\n' "$names" | wc -l)" -ge 2 ] ||
+        refuse "CLASSES=$classes is neither two or more names with commas between them, nor a file with one on each line."
+    repeated=$(printf '%s\n' "$names" | LC_ALL=C awk 'seen[tolower($0)]++ { print; exit }')
+    [ -z "$repeated" ] || refuse "CLASSES=$classes is not a list of different names: it has $repeated twice."
+}
+
+check_class_file() {
+    [ -r "$classes" ] || refuse "CLASSES=$classes is not readable."
+    # Only Python can judge JSON, tables and UTF-16, which have quotes, separators or zero bytes.
+    if [ "$(LC_ALL=C tr -cd '"|\000' <"$classes" | wc -c)" -eq 0 ]; then
+        check_names "$(LC_ALL=C tr '\r' '\n' <"$classes" | LC_ALL=C sed '/^[,;`]*$/d')"
+    fi
+}
+
+check_class_list() {
+    check_names "$(printf '%s' "$classes" | LC_ALL=C tr ',' '\n')"
+    # Without the further bytes of UTF-8, each character is one byte.
+    if printf '%s\n' "$names" | LC_ALL=C tr -d '\200-\277' | LC_ALL=C grep -qE "^.{$LONGEST_NAME}."; then
+        refuse "CLASSES=$classes is not usable: a name has more than $LONGEST_NAME characters."
+    fi
+}
+
+check_classes() {
+    if [ -f "$classes" ]; then
+        check_class_file
+    else
+        # A JSON object has descriptions, whose commas separate no names.
+        case $classes in "{"*) ;; *) check_class_list ;; esac
+    fi
+    [ -n "$photos" ] || refuse "CLASSES=$classes is not enough: add PHOTOS=folder, with photos of these classes."
+}
+
+# After CLASSES=apple,bell pepper, make would run the whole job with "bell", and only then fail to make "pepper".
+set -f
+for goal in ${TYPED_GOALS:-}; do
+    case "$(grep '^\.PHONY:' Makefile) " in
+    *" $goal "*) ;;
+    *) refuse "$goal is not a target of make. Put quotes around a value with spaces: CLASSES=\"apple,bell pepper\"" ;;
+    esac
+done
 for name in ${TYPED_VARIABLES:-}; do
     case $name in
-    PHOTOS | LABELLER | USERS | ARGS | PYTHON | MAKE) ;;
+    PHOTOS | CLASSES | LABELLER | USERS | ARGS | PYTHON | MAKE) ;;
     OPENAI_API_KEY | OPENAI_BASE_URL | FEDBUS_* | HF_* | PIP_* | XDG_* | *_PROXY | *_proxy | NATS_URL | TMPDIR) ;;
-    *) refuse "$name is not a variable of make scenario, which takes PHOTOS, LABELLER, USERS, ARGS and PYTHON." ;;
+    *) refuse "$name is not a variable of make scenario, which takes PHOTOS, CLASSES, LABELLER, USERS, ARGS and PYTHON." ;;
     esac
 done
 printf '%s\n' "$options" | xargs true 2>/dev/null ||
@@ -51,31 +97,43 @@ case $labeller in
 openai) check_key ;;
 model:[./]*) [ -d "${labeller#model:}" ] || refuse "LABELLER=$labeller is not a folder with a model." ;;
 "" | model:?*) ;;
-*) refuse "LABELLER=$labeller is neither openai nor model:NAME. Without it, ConvNeXt-tiny labels on this machine." ;;
+*) refuse "LABELLER=$labeller is neither openai nor model:NAME. Without it, a model labels on this machine." ;;
 esac
-# Some shells leave the ~ after PHOTOS= as it is.
+# Some shells leave the ~ after = as it is.
 case $photos in "~/"*) photos=$HOME/${photos#"~/"} ;; esac
+case $classes in "~/"*) classes=$HOME/${classes#"~/"} ;; esac
+[ -z "$classes" ] || check_classes
 if [ -n "$photos" ]; then
     check_photos
 elif ! command -v apt-get >/dev/null; then
     refuse "The example photos come from Debian's packages, and there is no apt-get. Use your own: PHOTOS=folder"
 fi
 
-# A small folder has photos for fewer users than were asked for.
-served=$users
-[ "${needed:-}" != 25 ] || [ $((found / needed)) -ge "$users" ] || served=$((found / needed))
-echo "The main job: ViT-base learns from the photos of $served simulated user$([ "$served" = 1 ] || echo s)."
+default_labeller="ConvNeXt-tiny (115 MB)" labeller_gb=0 used=$((25 * users))
+case "${classes:+--classes} $options" in *--classes*)
+    default_labeller="SigLIP 2 (1.5 GB)" labeller_gb=2
+    [ -n "${USERS:-}" ] || used=$MOST_PHOTOS
+    ;;
+esac
+# These options change the number of photos, and only Python parses them.
+case $options in *--users* | *--examples* | *--images*) used=${found:-$used} ;; esac
+[ "${found:-$used}" -ge "$used" ] || used=$found
+
+echo "The main job: ViT-base learns ${classes:+your classes }from the photos of simulated users."
 printf '  downloads, once: PyTorch and other packages (1 GB, or 4 GB if pip chooses CUDA), ViT-base (350 MB)'
-[ -n "$labeller" ] || printf ', ConvNeXt-tiny (115 MB)'
-[ -n "$photos" ] || printf ', pictures from Debian (335 MB)'
+case $labeller in
+"") printf ', %s' "$default_labeller" ;;
+model:google/siglip2-base-patch16-224) printf ', SigLIP 2 (1.5 GB)' ;;
+esac
+[ -n "$photos" ] || printf ', pictures from Debian (300 MB)'
 echo
-echo "  disk: about $((7 + served / 50)) GB, here and in ${XDG_CACHE_HOME:-~/.cache}"
-echo "  time on two cores: about $((1 + (served * 5 + 99) / 100)) minutes, after up to 10 for the first setup"
-[ "$labeller" != openai ] || echo "  the API receives up to $((25 * served)) photos; OpenAI charges for them (docs/guides/labels.md)"
-[ "$served" -le 10 ] || echo "make scenario USERS=10 is shorter. After Ctrl-C, the same command continues."
+echo "  disk: about $((6 + labeller_gb + used / 1250)) GB, here and in ${XDG_CACHE_HOME:-~/.cache}"
+echo "  time: measured on this machine, and announced before the labelling starts"
+[ "$labeller" != openai ] || echo "  the API receives up to $used photos${options:+, unless ARGS asks for more}; OpenAI charges for them (docs/guides/labels.md)"
+[ "$used" -le 250 ] || echo "USERS=10 is shorter. After Ctrl-C, the same command continues."
 
 sh .ci/needs.sh demo "$options"
 # MAKEFLAGS would pass the variables on, and this make would expand them.
-MAKEFLAGS= "${MAKE:-make}" --silent setup-dev
-exec .venv/bin/python -m fedbus.agents.tools.scenario --from-folder="$photos" --labeller="$labeller" --users="$users" \
-    --options="$options" "$@"
+MAKEFLAGS= "${MAKE:-make}" --silent setup-export
+exec .venv/bin/python -m fedbus.agents.tools.scenario --from-folder="$photos" --labeller="$labeller" \
+    ${USERS:+"--users=$users"} ${classes:+"--classes=$classes"} --options="$options" "$@"

@@ -4,14 +4,17 @@ from __future__ import annotations
 
 import json
 import os
+import re
+import shlex
 import subprocess
 from pathlib import Path
 
 import pytest
 
-from benchmarks.scenario.run import own_photos
+from fedbus.agents.core.schemas.run_config import SIGLIP
+from fedbus.bus.schemas.values import MAX_CLASS_NAME
 from tests.commands.conftest import ROOT
-from tests.commands.test_main_job import BELIEVED, KNOWN, write_classifier, write_photos, write_things
+from tests.commands.test_main_job import BELIEVED, KNOWN, write_classifier, write_photos
 
 
 def make_scenario(*variables: str, **environment: str) -> tuple[int, str]:
@@ -42,30 +45,58 @@ def test_a_wrong_variable_is_refused_at_once(variable: str) -> None:
     assert said.startswith(f"{variable} is n")
 
 
-def test_few_users_get_the_same_few_of_many_photos(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path / "cache"))
-    photos = tmp_path / "photos"
-    photos.mkdir()
-    with pytest.raises(SystemExit, match="has 0 photos"):
-        own_photos(photos, 1)
-    for name in ("summer", "winter", ".thumbnails"):
-        write_photos(photos / name)
-    links, users = own_photos(photos, 1)
-    assert own_photos(photos, 1) == (links, users)
-    assert len({link.resolve() for link in links.iterdir()}) == 25
-    assert own_photos(photos, 100)[1] == 2
+@pytest.mark.parametrize(
+    ("content", "reason"),
+    [
+        (b"", "two or more names"),
+        (b"leek,onion\n", "one on each line"),
+        (b"leek\r\nonion\r\nLeek", "Leek twice"),
+        (b"leek\ronion", "add PHOTOS="),
+        (b'["leek", "onion"]', "add PHOTOS="),
+        (b"name,description\nleek,long\nonion,round\n,\n,\n", "add PHOTOS="),
+        ("leek\nonion".encode("utf-16"), "add PHOTOS="),
+    ],
+)
+def test_a_file_of_classes_is_checked_before_the_setup(tmp_path: Path, content: bytes, reason: str) -> None:
+    (tmp_path / "classes").write_bytes(content)
+    code, said = make_scenario("CLASSES=~/classes", HOME=str(tmp_path))
+    assert code != 0
+    assert reason in said.splitlines()[0]
 
 
-def test_it_says_why_there_are_fewer_users(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys) -> None:
-    monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path / "cache"))
-    write_photos(photos := tmp_path / "photos")
-    names = {path.name for path in photos.iterdir()}
-    (photos / "notes.jpg").write_text("no photo")
-    links, users = own_photos(photos, 5, len(names) // 2)
-    assert (users, {link.name for link in links.iterdir()}) == (2, names)
-    said = capsys.readouterr().out
-    assert "the run has only 2 users" in said
-    assert f"skipped '{photos}/notes.jpg'" in said
+@pytest.mark.parametrize(
+    ("words", "reason"),
+    [
+        (["CLASSES=missing.txt"], "nor a file"),
+        (["CLASSES=leek, "], "two or more names"),
+        (["CLASSES=leek,onion, LEEK"], "LEEK twice"),
+        (["CLASSES=leek,bell", "pepper"], "Put quotes"),
+        ([f"CLASSES=leek,{'ü' * MAX_CLASS_NAME}"], "add PHOTOS="),
+        ([f"CLASSES=leek,{'ü' * MAX_CLASS_NAME}x"], "more than"),
+    ],
+)
+def test_a_list_of_classes_is_checked_before_the_setup(words: list[str], reason: str) -> None:
+    code, said = make_scenario(*words)
+    assert code != 0
+    assert reason in said.splitlines()[0]
+
+
+def test_classes_reach_the_demo_as_typed_and_choose_siglip(tmp_path: Path) -> None:
+    write_photos(tmp_path / "photos")
+    classes = '-leek,Anna\'s "$5" `pie` #1,$(x) *'
+    variables = [f"PHOTOS={tmp_path}/photos", f"CLASSES={classes}", "ARGS=--clients native:1 --no-such-option"]
+    code, said = make_scenario(*variables, XDG_CACHE_HOME=str(tmp_path / "cache"))
+    assert code != 0, "the unknown option stops the demo before any download"
+    assert "SigLIP 2 (1.5 GB)" in said
+    assert shlex.join(["--labeller", f"model:{SIGLIP}", "--classes", classes, "--clients"]) in said
+
+
+@pytest.mark.parametrize(("target", "has_tools"), [("setup-export", False), ("setup-dev", True)])
+def test_each_setup_installs_torch_once_and_only_one_has_test_tools(target: str, has_tools: bool) -> None:
+    planned = subprocess.check_output(["make", "--dry-run", "--always-make", target], cwd=ROOT, text=True)
+    (extras,) = re.findall(r"requirements\.py (\w[\w ]*) >", planned)
+    assert "export" in extras.split()
+    assert (extras != "export") == has_tools
 
 
 @pytest.mark.parametrize("key", ["", "two words", "line\n"])
@@ -80,16 +111,6 @@ def test_a_misspelt_variable_is_refused_at_once(name: str) -> None:
     code, said = make_scenario(f"{name}=10")
     assert code != 0
     assert said.startswith(f"{name} is not a variable")
-
-
-def test_photos_keep_their_parts_and_things(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path / "cache"))
-    write_things(tmp_path / "photos")
-    links, users = own_photos(tmp_path / "photos", 100)
-    assert users == 1
-    assert [len(list(links.glob(f"{part}/*/*"))) for part in ("train", "test")] == [20, 5]
-    for link in links.glob("*/*/*"):
-        assert link.resolve() == tmp_path / "photos" / link.relative_to(links)
 
 
 @pytest.mark.large
@@ -108,7 +129,7 @@ def test_it_runs_the_demo_on_a_folder_of_photos(tmp_path: Path) -> None:
         XDG_CACHE_HOME=str(tmp_path / "cache"),
     )
     assert code == 0, said
-    assert said.index("downloads") < said.index("disk:") < said.index("time on") < said.index("fedbus demo --model")
+    assert said.index("downloads") < said.index("disk:") < said.index("time:") < said.index("fedbus demo --model")
     report = json.loads((out / "report.json").read_text())
     assert (report["users"], report["images_per_user"], report["held_out_images"]) == (3, 8, 6)
     assert list(report["agreement"]["groups"]) == ["own", "held_out"]

@@ -1,0 +1,57 @@
+"""Measure the two units in which ``expected_time`` counts: a pass of a model, and a reference product."""
+
+from __future__ import annotations
+
+import time
+import timeit
+from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+from statistics import fmean
+from typing import NamedTuple
+
+import numpy as np
+
+from fedbus.agents.runtime.engines import open_engine
+from fedbus.agents.runtime.machine import available_cores
+from fedbus.artifacts.manifest import ArtifactManifest, artifact_paths
+
+PRODUCT_SIDE = 512
+"""Rows and columns of the two matrices of the reference product."""
+
+
+class Pace(NamedTuple):
+    """The speed of a machine.
+
+    Attributes:
+        pass_s: seconds in which a core runs a model's frozen layers on one example, with the native engine.
+        product_s: seconds in which a core computes the reference product.
+    """
+
+    cores: int
+    pass_s: float
+    product_s: float
+
+
+def measure_pace(manifest: ArtifactManifest, folder: Path) -> Pace:
+    """Return the speed of this machine while all its cores compute, for the artifacts in a folder."""
+    cores = available_cores()
+    matrix = np.ones((PRODUCT_SIDE, PRODUCT_SIDE), np.float32)
+
+    def product() -> object:
+        # Unlike BLAS, einsum has one thread and 128-bit vectors on every processor, as WebAssembly does.
+        return np.einsum("ik,jk", matrix, matrix)
+
+    with ThreadPoolExecutor(cores) as pool:
+        product_s = fmean(pool.map(_seconds_of, [product] * cores))
+    # Cores may share their arithmetic units or their power. A pass on each would need a copy of the model for each.
+    crowding = max(1.0, product_s / _seconds_of(product))
+    engine = open_engine(manifest, artifact_paths(manifest, folder))
+    example = np.ones((1, *manifest.model.input_shape), np.float32)
+    pass_s = _seconds_of(lambda: engine.features(example))
+    return Pace(cores, pass_s * crowding, product_s)
+
+
+def _seconds_of(work: Callable[[], object]) -> float:
+    # Processor time leaves out the conversion of the labeller's model, which may be running beside this.
+    return min(timeit.repeat(work, timer=time.thread_time, number=1, repeat=2))
