@@ -26,6 +26,7 @@ from fedbus.agents.labeller.openai_provider import batch_labeller
 from fedbus.agents.labeller.providers import model_labeller, read_recorded
 from fedbus.agents.labeller.settings import LabellerSettings
 from fedbus.data.dataset import load_dataset, write_labels
+from fedbus.data.labeller_score import LabellerScore
 
 
 async def label_images(
@@ -130,8 +131,8 @@ async def measure_labeller(
     *,
     progress: Callable[[int, int], None] = lambda done, total: None,
     descriptions: Mapping[str, str] | None = None,
-) -> None:
-    """Give a dataset's images their true classes, by id, and store how well the labeller finds these.
+) -> LabellerScore:
+    """Give a dataset's images their true classes, by id, and store and return how well the labeller finds these.
 
     Images without a true class are removed, and the labeller does not see them. Raise as ``label_dataset``.
     """
@@ -149,6 +150,7 @@ async def measure_labeller(
         raise NothingLabelledError(f"no image of {folder} got a label", hint=why_unlabelled(spec, settings))
     score = score_labeller(spec, truth, guesses=guesses, labels=labels)
     write_labels(dataset, truth, dataset.classes, drop_unlabelled=True, labeller_score=score)
+    return score
 
 
 @contextmanager

@@ -10,7 +10,6 @@ import pytest
 from PIL import Image
 
 import fedbus
-from fedbus.agents.core.labels.label_file import LabelFile
 from fedbus.agents.core.labels.sources import image_digest
 from fedbus.agents.runtime.bundled_files import DEFAULT_USERS_DATA
 from fedbus.agents.runtime.photos import read_photos
@@ -26,22 +25,20 @@ def write_shop(folder: Path, *, misleads: bool) -> Path:
     Of these 4, it gets two right and one wrong. With ``misleads``, the users' photos lie in folders of other classes.
     """
     sample = load_dataset(DEFAULT_USERS_DATA)
-    answers = LabelFile(classes=sample.classes, matched={}, ambiguous={}, rejected={})
+    answers = {}
     for index, name in enumerate(sample.classes):
         other = sample.classes[index - 1]
         images = sample.images[sample.labels == index]
         photos = [(f"train/{other}" if misleads else "train", name)] * 8
-        photos += [(f"test/{name}", answer) for answer in (name, name, other, "")]
+        photos += [(f"test/{name}", answer) for answer in (name, name, other, "unknown")]
         for number, (place, answer) in enumerate(photos):
             # Both layouts sort the photos alike.
             id_ = f"{other}-{number}"
             (folder / place).mkdir(parents=True, exist_ok=True)
             Image.fromarray(images[number, ..., 0]).save(folder / place / f"{id_}.png")
-            if answer:
-                answers.matched[id_] = answer
-                answers.images[id_] = image_digest(images[number])
+            answers[image_digest(images[number])] = answer
     file = folder.with_suffix(".json")
-    file.write_text(answers.model_dump_json())
+    file.write_text(json.dumps(answers))
     return file
 
 

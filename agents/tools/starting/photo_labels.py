@@ -10,6 +10,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from pathlib import Path
 
+from fedbus.agents.core.labels.image_size import small_images_warning
 from fedbus.agents.core.schemas.run_config import CONVNEXT, SIGLIP, LabellingSpec
 from fedbus.agents.labeller.settings import LabellerSettings
 from fedbus.agents.runtime.run_control.pretrained_artifacts import DEFAULT_MODEL
@@ -57,6 +58,8 @@ def label_held_out(
     settings = LabellerSettings()
     manifest = load_dataset(folder, verify=False).manifest
     total = len(manifest.images)
+    if labelling.provider == "openai" and (warning := small_images_warning(manifest.image)):
+        listener.note(warning)
     folders = classes_of_folders(manifest)
     if note := _note_on_folders(folders, total):
         listener.note(note)
