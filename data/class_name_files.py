@@ -48,7 +48,8 @@ def read_class_names(path: Path) -> tuple[str, ...]:
         if path.suffix == ".json":
             raise ClassNamesError(f"{path} has no list of class names", hint=_HINT)
         content = [line.strip() for line in text.splitlines() if line.strip()]
-        if _is_table(content):
+        # A single line has names with commas between them, for which the next error has the better hint.
+        if len(content) > 1 and _is_table(content):
             raise ClassNamesError(
                 f"{path} looks like a table, not like class names; its first line is {content[0][:80]!r}",
                 hint="use the dataset prepared from it (--labels DATASET_FOLDER), or write such names as a JSON list; "

@@ -154,6 +154,9 @@ def roles_for_classes(files: Sequence[Path], classes: Sequence[str]) -> Mapping[
         matches = [found[0] for found in map(lookup.find, names) if len(found) == 1]
         users = [name for name in names if _USER_NAME.fullmatch(name) and not lookup.find(name)]
         roles[folder] = Roles(label=matches[-1] if matches else None, user=users[0] if users else None)
+    if len({role.user for role in roles.values()} - {None}) < 2:
+        # A single such name, as in phone_photos, is an album.
+        return {folder: Roles(role.label) for folder, role in roles.items()}
     return roles
 
 

@@ -9,6 +9,8 @@ round's model on the held-out examples. Round 0 is the untrained base model.
 
 from __future__ import annotations
 
+from collections.abc import Container, Sequence
+
 from fedbus.agents.core.learning.evaluation import EvaluationDetails
 from fedbus.agents.core.schemas.events import ModelEvaluated, RunStarted
 from fedbus.agents.core.schemas.measures import ACCURACY, R2
@@ -16,6 +18,7 @@ from fedbus.agents.core.views.agreement import agreement_of
 from fedbus.agents.core.views.contents import contents_of, is_for_estimates
 from fedbus.agents.core.views.real_user import doubts_of_users
 from fedbus.agents.core.views.run import RunView
+from fedbus.data.wording import some_of
 
 BETTER_RECALL = 1.1
 """A model with more than this multiple of a guess's mean recall finds smaller classes, whatever its accuracy is."""
@@ -45,7 +48,19 @@ def run_doubts(view: RunView, details: EvaluationDetails | None) -> tuple[str, .
         judged = earlier
         details = view.result_details
     of_fit = view.fit_result.warnings if view.fit_result else []
-    return *of_fit, *model_doubts(view.started, judged, details), *doubts_of_users(view.real_users.values())
+    of_model = model_doubts(view.started, judged, details)
+    if view.has.untrained_base and view.labels and details:
+        of_model += doubts_of_classes(details.classes, view.labels.given)
+    return *of_fit, *of_model, *doubts_of_users(view.real_users.values())
+
+
+def doubts_of_classes(classes: Sequence[str], labels: Container[int | None]) -> tuple[str, ...]:
+    """Return a sentence if a new head has classes that are not among the labels of the users' photos."""
+    unused = [name for index, name in enumerate(classes) if index not in labels]
+    if not unused:
+        return ()
+    advice = "add such photos, or describe the classes"
+    return (f"the model has not learned {some_of(unused)}, which the labeller found in no user's photo; {advice}",)
 
 
 def earlier_result(view: RunView) -> ModelEvaluated | None:

@@ -89,6 +89,8 @@ class LabelsView:
     last_at: datetime
     images: int = 0
     labelled_images: int = 0
+    given: set[int | None] = field(default_factory=set)
+    """The labels that occur."""
     dropped: Counter[str] = field(default_factory=Counter)
     prompt_tokens: int = 0
     completion_tokens: int = 0
@@ -380,6 +382,7 @@ class RunView(RunPhase):
         labels.last_at = stored.time
         labels.images += len(data.labels)
         labels.labelled_images += sum(label is not None for label in data.labels)
+        labels.given.update(data.labels)
         labels.dropped.update(image.reason for image in data.dropped)
         labels.prompt_tokens += data.prompt_tokens
         labels.completion_tokens += data.completion_tokens

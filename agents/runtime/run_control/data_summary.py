@@ -117,6 +117,7 @@ class PhotoChoices(_Part):
     labeller: str
     models: tuple[str, ...]
     labellers: tuple[str, ...]
+    has_own_classes: bool = False
 
 
 class DataSummary(_Part):

@@ -255,7 +255,7 @@ async def check_held_back(bus: EventBus, started: RunStarted, model: Ref, config
 def _check_same_model(started: RunStarted, changes: Draft) -> None:
     """Refuse changes that would replace the model, its task type or the stored objects."""
     run = started.run
-    for source in (fields.ARTIFACTS, fields.MODEL):
+    for source in (fields.ARTIFACTS, fields.MODEL, fields.CLASSES):
         if source in changes:
             raise RunFileError(
                 f"a run that starts from a model of {run} uses the artifacts of {run}", hint=f"leave `{source.key}` out"

@@ -10,16 +10,18 @@ from contextlib import suppress
 
 from fedbus.agents.core.learning.evaluation import EvaluationDetails
 from fedbus.agents.core.schemas.events import (
+    ImagesLabelled,
     ModelEvaluated,
     RunStarted,
     UserJoined,
 )
-from fedbus.agents.core.views.doubts import model_doubts
+from fedbus.agents.core.views.contents import contents_of
+from fedbus.agents.core.views.doubts import doubts_of_classes, model_doubts
 from fedbus.agents.core.views.real_user import RealUserView, doubts_of_users
 from fedbus.agents.runtime.run_control.lineage import withdrawn_sites_in
 from fedbus.bus.errors import FedbusError
-from fedbus.bus.interface import EventBus
-from fedbus.bus.schemas.subjects import filter_of
+from fedbus.bus.interface import EventBus, stored_events
+from fedbus.bus.schemas.subjects import events_of_type, filter_of
 
 
 async def find_doubts(bus: EventBus, started: RunStarted, number: int) -> tuple[str, ...]:
@@ -37,7 +39,18 @@ async def find_doubts(bus: EventBus, started: RunStarted, number: int) -> tuple[
     # A site that has withdrawn is a doubt too, if the model still contains its updates.
     withdrawn = sorted(await withdrawn_sites_in(bus, started, number))
     sites += [RealUserView(site, is_withdrawn=True) for site in withdrawn]
-    return model_doubts(started, evaluation, details) + doubts_of_users(sites)
+    of_model = model_doubts(started, evaluation, details)
+    if contents_of(started).untrained_base and details:
+        of_model += doubts_of_classes(details.classes, await _given_labels(bus, started.run))
+    return of_model + doubts_of_users(sites)
+
+
+async def _given_labels(bus: EventBus, run: str) -> set[int | None]:
+    labels: set[int | None] = set()
+    async for stored in stored_events(bus, events_of_type(ImagesLabelled.TYPE, run)):
+        if isinstance(stored.event.data, ImagesLabelled):
+            labels.update(stored.event.data.labels)
+    return labels
 
 
 async def _site_view(bus: EventBus, run: str, site: str) -> RealUserView:

@@ -231,7 +231,12 @@ class DataFolder:
             photos = DataSummary.model_validate_json((folder / SUMMARY_FILE).read_bytes()).photos
         # The summary of uploaded photos names their labeller. All other data get the default of LabelledSources.
         labeller = LabelledSources.labeller if photos is None else photos.labeller
-        return LabelledSources(artifacts=folder / MODEL, users=folder / PREPARED_FOLDER / USERS, labeller=labeller)
+        return LabelledSources(
+            artifacts=folder / MODEL,
+            users=folder / PREPARED_FOLDER / USERS,
+            labeller=labeller,
+            has_own_classes=photos is not None and photos.has_own_classes,
+        )
 
     def write(self, id: str, body: bytes) -> None:
         """Write the parts of files that are in the body of a request. A part that was sent before is replaced.

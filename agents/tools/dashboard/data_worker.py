@@ -18,6 +18,7 @@ import shlex
 import shutil
 import sys
 from collections.abc import Callable, Mapping
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
@@ -34,7 +35,15 @@ from fedbus.agents.tools.dashboard.data_jobs import (
     JobRequest,
     JobStatus,
 )
-from fedbus.agents.tools.dashboard.photo_choices import LABELLER_OPTION, MODEL_OPTION, TRUTH, asking_again, choose
+from fedbus.agents.tools.dashboard.photo_choices import (
+    CLASSES_OPTION,
+    MODEL_OPTION,
+    PHOTO_OPTIONS,
+    TRUTH,
+    asking_again,
+    choose,
+    typed_classes,
+)
 from fedbus.agents.tools.dashboard.upload_listener import UploadListener
 from fedbus.agents.tools.dashboard.worker_process import problem_of, serve, without_folder
 from fedbus.agents.tools.starting.raw_sources import photo_classes, prepare_raw
@@ -61,8 +70,8 @@ def prepare(request: JobRequest, report: Callable[[JobStatus], None]) -> None:
     Raises:
         FedbusError: the data or the options are unusable.
     """
-    # Two options choose the model and the labeller for photos. All others say how to read the files.
-    chosen = {name: str(request.options.get(name, "")) for name in (MODEL_OPTION, LABELLER_OPTION)}
+    # Three options choose the model, the labeller and the classes for photos. All others say how to read the files.
+    chosen = {name: str(request.options.get(name, "")) for name in PHOTO_OPTIONS}
     options = _read_options({name: value for name, value in request.options.items() if name not in chosen})
     out = request.folder / PREPARED_FOLDER
     # An upload can be prepared again with other options, so earlier results have to go.
@@ -71,9 +80,14 @@ def prepare(request: JobRequest, report: Callable[[JobStatus], None]) -> None:
     # An ``UploadListener`` turns the progress of a step into statuses. ``left_out`` names an archive's skipped links.
     source, left_out = _source(request.folder, UploadListener(report).progress)
     report(JobStatus(stage="reading the files"))
+    own_classes = typed_classes(chosen[CLASSES_OPTION])
+    if own_classes:
+        options = replace(options, known_classes=own_classes.names)
     # Both ``classes`` and ``photos``, the checked choice of model and labeller, are None unless the data are photos.
     classes = photo_classes(source, options)
     photos = None if classes is None else choose(classes, chosen)
+    if own_classes and photos is None:
+        raise asking_again("only a folder of photos can get your own classes; empty this field", CLASSES_OPTION, ())
     # The labeller ``TRUTH`` takes the names of the photos' folders. Any other one is a model that labels them later.
     has_labels = photos is None or photos.labeller == TRUTH
 
@@ -83,7 +97,9 @@ def prepare(request: JobRequest, report: Callable[[JobStatus], None]) -> None:
     if photos is not None and photos.model != SMALL_MODEL:
         model = photos.model
     try:
-        prepared, pretrained = prepare_raw(preparation, model, UploadListener(report, model), has_labels=has_labels)
+        prepared, pretrained = prepare_raw(
+            preparation, model, UploadListener(report, model), has_labels=has_labels, classes=own_classes
+        )
     except ExportError as error:
         if photos is None:
             raise

@@ -13,6 +13,7 @@ from fedbus.agents.core.schemas.run_config import LabellingSpec
 from fedbus.agents.labeller.settings import LabellerSettings
 from fedbus.agents.runtime.run_control.data_summary import DataSummary
 from fedbus.agents.tools.dashboard.data_jobs import (
+    MODEL,
     PREPARED_FOLDER,
     SUMMARY_FILE,
     UNLABELLED_FILE,
@@ -23,6 +24,8 @@ from fedbus.agents.tools.dashboard.photo_choices import LABELLER_OPTION, asking_
 from fedbus.agents.tools.dashboard.upload_listener import UploadListener
 from fedbus.agents.tools.dashboard.worker_process import problem_of, serve
 from fedbus.agents.tools.starting.photo_labels import label_held_out
+from fedbus.artifacts.class_texts import class_descriptions
+from fedbus.artifacts.manifest import load_manifest
 from fedbus.bus.errors import FedbusError
 from fedbus.data.dataset import HELD_OUT
 
@@ -40,7 +43,11 @@ def label(request: JobRequest, report: Callable[[JobStatus], None]) -> None:
         if spec.provider == "openai":
             # This only raises an error if the key is missing, with a hint that suits the dashboard.
             LabellerSettings().api_key(other_labeller=_KEY_BELONGS)
-        label_held_out(request.folder / PREPARED_FOLDER / HELD_OUT, spec, UploadListener(report, spec.model))
+        descriptions = {}
+        if photos.has_own_classes:
+            descriptions = class_descriptions(load_manifest(request.folder / MODEL, verify=False))
+        held_out = request.folder / PREPARED_FOLDER / HELD_OUT
+        label_held_out(held_out, spec, UploadListener(report, spec.model), descriptions=descriptions)
     except FedbusError as error:
         # The dashboard shows the error at its option for the labeller, together with the other choices.
         question = asking_again(error, LABELLER_OPTION, photos.labellers)

@@ -28,7 +28,12 @@ from fedbus.agents.core.schemas.run_config import LabellingSpec
 from fedbus.agents.core.schemas.setting_list import Setting, all_settings, settings_with_options
 from fedbus.agents.core.schemas.setting_tables import flat, nested, tables_merged
 from fedbus.agents.core.strategies.registry import built_in
-from fedbus.agents.runtime.run_control.data_defaults import PARTITION_PATHS, UserExamples, partition_for
+from fedbus.agents.runtime.run_control.data_defaults import (
+    PARTITION_PATHS,
+    UserExamples,
+    partition_for,
+    partition_of_all,
+)
 from fedbus.agents.runtime.run_control.manifest_cache import manifest_in
 from fedbus.agents.runtime.run_control.parsing import RunFileError
 from fedbus.agents.runtime.run_control.resolving import STORED_OBJECTS, PreparedRun, resolve_and_check
@@ -36,6 +41,7 @@ from fedbus.agents.runtime.run_control.run_models import BEST, RoundChoice
 from fedbus.agents.runtime.run_control.run_sources import RunObjects, RunSources, objects_of
 from fedbus.agents.runtime.run_control.run_toml import settings_toml
 from fedbus.agents.runtime.run_control.unused_examples import unused_in
+from fedbus.agents.tools.starting import own_classes
 from fedbus.agents.tools.starting.preparer import RunPreparer
 from fedbus.agents.tools.starting.recommended import Recommendation, recommended_settings
 from fedbus.agents.tools.starting.request import FORM, RunRequest
@@ -112,6 +118,7 @@ class LabelledSources(RunSources):
     """Folders with data and model, and the labeller of their runs as in the option ``--labeller``."""
 
     labeller: str = "truth"
+    has_own_classes: bool = False
 
 
 def fields(basis: Basis = None) -> tuple[Field, ...]:
@@ -137,6 +144,8 @@ def fields(basis: Basis = None) -> tuple[Field, ...]:
     if isinstance(basis, LabelledSources):
         labelling = LabellingSpec.model_validate({"provider": basis.labeller})
         values |= {"labelling.provider": labelling.provider, "labelling.model": labelling.model}
+        if basis.has_own_classes:
+            values |= partition_of_all(manifest).by_path() | {"strategy": own_classes.STRATEGY}
     if manifest.image is None:
         settings = [setting for setting in settings if setting.path != "training.augmentations"]
     return tuple(_field(setting, values) for setting in settings)

@@ -39,7 +39,7 @@ def own_classes(request: RunRequest) -> DescribedClasses | None:
 
 
 def checked_for_labeller(classes: DescribedClasses) -> DescribedClasses:
-    """Return the classes. Raise ClassNamesError for slips in their list, which a labeller would take for classes."""
+    """Return the classes with plain blanks. Raise ClassNamesError for slips that a labeller would take for classes."""
     first = classes.names[0]
     if lookup_key(first).removesuffix(":") in _HEADINGS and not classes.descriptions:
         raise ClassNamesError(
@@ -49,7 +49,13 @@ def checked_for_labeller(classes: DescribedClasses) -> DescribedClasses:
     name, count = Counter(map(lookup_key, as_given(classes.names))).most_common(1)[0]
     if count > 1:
         raise ClassNamesError(f"the class {quoted(name)} is listed {count} times", hint="list each class once")
-    return classes
+    descriptions = {_with_plain_blanks(name): text for name, text in classes.descriptions.items()}
+    return DescribedClasses(tuple(map(_with_plain_blanks, classes.names)), descriptions)
+
+
+def _with_plain_blanks(name: str) -> str:
+    """Replace non-breaking and repeated blanks, which a model would read as other tokens."""
+    return " ".join(name.split())
 
 
 def check_own_classes(request: RunRequest) -> None:

@@ -65,7 +65,8 @@ test('a question adds its option, or limits the choices of an option', () => {
 test('photos have a model and a labeller, and only photos do', () => {
   const photos = { model: 'small', labeller: 'truth', models: ['small', 'a/vit'], labellers: ['truth', 'openai'] };
   const images = { kind: 'images', label: '', source_columns: [], photos } as unknown as DataSummary;
-  const [model, labeller] = fieldsFor(images);
+  const [classes, model, labeller] = fieldsFor(images);
+  expect(classes).toMatchObject({ name: 'classes', choices: [] });
   expect(model).toMatchObject({ name: 'model', found: 'small', other: expect.any(String) });
   expect(model!.choices).toEqual([
     ['small', 'a small model'],
@@ -84,4 +85,11 @@ test('the arguments of a finding are added to the options', () => {
   expect(options).toEqual({ distinct: true, gap_code: ['chol=-9'], gaps: 'fill', without: ['id', '--odd'] });
   expect(withArguments(options, words)).toEqual(options);
   expect(withArguments({ column: ['age', 'mrn'] }, ['--user', 'mrn'])).toEqual({ column: ['age'], user: 'mrn' });
+});
+
+test('own classes void the chosen model and labeller, but editing their names does not', () => {
+  expect(withOption({ model: 'small', labeller: 'truth' }, 'classes', 'a,b')).toEqual({ classes: 'a,b' });
+  const chosen = { classes: 'a,b', labeller: 'openai' };
+  expect(withOption(chosen, 'classes', 'a,c')).toEqual({ ...chosen, classes: 'a,c' });
+  expect(withOption(chosen, 'classes', '')).toEqual({});
 });

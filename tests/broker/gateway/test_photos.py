@@ -10,7 +10,6 @@ from pathlib import Path
 import pytest
 from transformers import PreTrainedModel
 
-from fedbus.agents.core.schemas.run_config import EXAMPLE_MODEL
 from fedbus.agents.runtime.run_control.pretrained_artifacts import DEFAULT_MODEL
 from fedbus.bus.client import Bus
 from fedbus.data.dataset import load_dataset
@@ -18,6 +17,8 @@ from tests.broker.gateway.conftest import JOIN, granted, reading, serving
 from tests.broker.gateway.test_data import prepared, upload
 from tests.unit.artifacts.conftest import CLASSES, tiny_model
 from tests.unit.data.pictures import picture
+
+LABEL_MODEL = "microsoft/resnet-50"
 
 
 def downloaded(model: PreTrainedModel, name: str, cache: Path) -> None:
@@ -46,7 +47,7 @@ def photos(count: int, folders: tuple[str, ...] = ("photos",)) -> bytes:
 async def test_photos_without_labels_can_be_trained_on(
     bus: Bus, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    for name in (DEFAULT_MODEL, EXAMPLE_MODEL):
+    for name in (DEFAULT_MODEL, LABEL_MODEL):
         downloaded(tiny_model(num_hidden_layers=1), name, tmp_path / "hub")
     for variable, value in {"HF_HUB_CACHE": "hub", "XDG_CACHE_HOME": "cache"}.items():
         monkeypatch.setenv(variable, str(tmp_path / value))
@@ -60,7 +61,7 @@ async def test_photos_without_labels_can_be_trained_on(
     ):
         path = await upload(page, "photos.zip", photos(10))
         id = path.removeprefix("/data/")
-        state = await prepared(page, path)
+        state = await prepared(page, path, labeller=f"model:{LABEL_MODEL}")
         assert state["problem"] is None, state["problem"]
         assert state["model"] is not None
         held_out = load_dataset(tmp_path / "data" / id / "prepared" / "held_out")
@@ -68,8 +69,15 @@ async def test_photos_without_labels_can_be_trained_on(
         run = {"data": id, "settings": {}}
         checked = (await page.post("/runs/check", json=run)).json()
         assert checked["problems"] == {}
-        assert f"--labeller model --label-model {EXAMPLE_MODEL}" in checked["command"]
+        assert f"--labeller model --label-model {LABEL_MODEL}" in checked["command"]
         assert 'provider = "model"' in checked["toml"]
+        # Typed classes get a new head, which class sums solve.
+        state = await prepared(page, path, labeller=f"model:{LABEL_MODEL}", classes=", ".join(CLASSES[:2]))
+        assert state["problem"] is None, state["problem"]
+        assert (await page.get(f"{path}/summary")).json()["class_count"] == 2
+        checked = (await page.post("/runs/check", json=run)).json()
+        assert checked["problems"] == {}
+        assert "--strategy class-sums" in checked["command"]
         # The data stay prepared if the labeller lacks its key, but no run can start.
         state = await prepared(page, path, labeller="openai")
         assert (state["is_prepared"], state["model"], state["problem"]["option"]) == (True, None, "labeller")

@@ -20,6 +20,11 @@ export function withOption(options: Options, name: string, value: string): Optio
   if (name === 'label') delete (others as Record<string, unknown>).column;
   // The form hides the field `split` while there is no column of users, so nobody could remove an outdated value.
   if (name === 'user') delete (others as Record<string, unknown>).split;
+  // Own classes have other models and labellers, and no level of folders. Editing their names keeps those choices.
+  const hadClasses = options.classes !== undefined;
+  if (name === 'classes' && (!hadClasses || value === '')) {
+    for (const outdated of ['model', 'labeller', 'classes_from']) delete (others as Record<string, unknown>)[outdated];
+  }
   return value === '' ? others : { ...others, [name]: value };
 }
 

@@ -45,11 +45,13 @@ const VALUES: Readonly<Record<string, Readonly<Record<string, string>>>> = {
     [SMALL_MODEL]: 'a small model',
     'timm/mobilenetv3_small_100.lamb_in1k': 'MobileNet, for few photos',
     'google/vit-base-patch16-224': 'ViT-base',
+    'facebook/dinov2-small': 'DINOv2-small, a quarter of the size',
   },
   labeller: {
     truth: "the folders' names",
     'model:microsoft/resnet-50': 'microsoft/resnet-50',
-    'model:timm/convnext_tiny.fb_in22k_ft_in1k': 'ConvNeXt-tiny, more accurate',
+    'model:timm/convnext_tiny.fb_in22k_ft_in1k': 'ConvNeXt-tiny',
+    'model:google/siglip2-base-patch16-224': 'SigLIP 2, a download of 1.5 GB',
     openai: 'OpenAI API',
   },
 };
@@ -63,6 +65,7 @@ const TEXTS: Readonly<Record<string, readonly [string, string]>> = {
   split: ['Held out', 'A model does better for users that it has trained on than for new ones.'],
   text: ['Column with texts', 'The model learns to classify these texts.'],
   classes_from: ['Classes', 'The folders whose names are the classes.'],
+  classes: ['Your own classes', 'Names with commas, such as apple, leek, onion. A model finds them in the photos.'],
   decimal: ['Decimal sign', 'The sign before the decimals of a number.'],
   dates: ['Order of dates', 'Whether 05/01/2024 is in January or in May.'],
   gaps: ['Rows with gaps', 'Rows in which a number is missing.'],
@@ -160,11 +163,14 @@ function fieldsOfExamples({ kind, source_columns: names, photos }: DataSummary):
     return [levels, fieldFor('read_as', [AUTOMATIC_CHOICE, ['text', 'texts to continue']])];
   if (kind !== 'images') return [];
   // `photos` is set for photos that were uploaded in the dashboard. It lists the models and label sources on offer.
-  const photoFields = photos && [
-    fieldFor('model', asChoices(photos.models), { found: photos.model }),
-    fieldFor('labeller', asChoices(photos.labellers), { found: photos.labeller }),
-  ];
-  return [...(photoFields ?? []), levels];
+  if (photos === null) return [levels];
+  // An earlier upload may have a labeller that is no longer proposed.
+  const labellers = [...new Set([...photos.labellers, photos.labeller])];
+  const classes = fieldFor('classes', []);
+  const model = fieldFor('model', asChoices(photos.models), { found: photos.model });
+  const labeller = fieldFor('labeller', asChoices(labellers), { found: photos.labeller });
+  if (photos.has_own_classes) return [classes, { ...model, help: 'It gets a new head for your classes.' }, labeller];
+  return [classes, model, labeller, levels];
 }
 
 /**

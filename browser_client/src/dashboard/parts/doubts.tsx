@@ -13,7 +13,7 @@ import type { RunView } from '../../runs/run_view';
 import { doubtsOfUsers } from '../../runs/site_answers';
 import { sum } from '../../runs/statistics';
 import { BETTER_RECALL, GUESSED_AUC, USEFUL_AUC } from '../../schemas/generated/results';
-import { percent } from '../format';
+import { percent, shortList } from '../format';
 import { metricIn } from '../metric';
 import type { OpenRun } from '../model';
 import { runStartOf } from '../run_objects';
@@ -27,7 +27,21 @@ export function Doubts({ run, details }: { run: OpenRun; details: ClassResults |
   const ofModel = started && estimatesFromAllRows(started) ? [] : doubtsOfModel(view, details);
   const findings = runStartOf(run)?.findings ?? [];
   const ofSites = doubtsOfUsers(view.real_users.values());
-  return [...ofModel, ...findings, ...ofSites].map((text) => <Warning key={text} text={text} />);
+  const ofClasses = view.has.untrained_base && details ? doubtsOfClasses(details.classes, givenLabels(run)) : [];
+  return [...ofModel, ...findings, ...ofClasses, ...ofSites].map((text) => <Warning key={text} text={text} />);
+}
+
+function givenLabels(run: OpenRun): Set<number | null> {
+  const { entries } = run.playback;
+  return new Set(entries.flatMap(({ event }) => (event?.type === 'fedbus.images.labelled' ? event.data.labels : [])));
+}
+
+/** Return a sentence if a new head has classes that are not among the labels of the users' photos. */
+export function doubtsOfClasses(classes: readonly string[], labels: ReadonlySet<number | null>): string[] {
+  const unused = classes.filter((_, index) => !labels.has(index));
+  if (unused.length === 0) return [];
+  const advice = 'add such photos, or describe the classes';
+  return [`the model has not learned ${shortList(unused)}, which the labeller found in no user's photo; ${advice}`];
 }
 
 /** Return a sentence if the run has ended with a model that is no better than a guess. */
