@@ -104,7 +104,7 @@ def demo(
     ] = 0,
     photos: Annotated[
         bool,
-        typer.Option("--photos/--no-photos", help="Show some of the users' photos in report.html, for all who get it."),
+        typer.Option("--photos/--no-photos", help="Show some of the run's photos in report.html, for all who get it."),
     ] = True,
     **options: Any,
 ) -> None:
@@ -223,7 +223,7 @@ async def _demo(
                 async with background(started_clients.report_failures(print_notice)):
                     finished = await follow_to_the_end(bus, display, started_clients.none_joined, logs)
             await record_demo(bus, display.view, out / RECORDING)
-            # A pretrained model gets a short summary of one round, at or near the best. ``chosen`` is None if the run
+            # A pretrained model gets a short summary of its best trained round. ``chosen`` is None if the run
             # does not suit that summary, for instance because it has failed.
             chosen = summarised_round(display.view) if is_pretrained else None
             if chosen is None:

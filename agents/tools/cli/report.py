@@ -149,6 +149,8 @@ def _print_training(saved: SavedReport, note: str) -> None:
     lines = (*results_in_words(result), means_in_words(result), cost_in_words(result), *privacy_in_words(result))
     for line in filter(None, lines):
         console.print(line, soft_wrap=True)
+    if earlier := earlier_result(view):
+        console.print(f"to export the model of the summary, give fedbus model export --round {earlier.round}")
     if advice := advice_on_rounds(view, result.warnings):
         console.print(advice, soft_wrap=True)
     if timing := timing_in_words(view):

@@ -37,10 +37,8 @@ export function Quality({ run, details }: { run: OpenRun; details: ClassResults 
   const [first, ...others] = agreement ? [] : readingsOf(view, details, baseName);
   // `base` is the score of the model before training. It is null as long as nothing has been evaluated.
   const isScored = view.base !== null;
-  // A line from an untrained head to the only model would say no more than the figures.
-  const isSingleStep = view.has.untrained_base && roundsDone(view) === 1;
   // Without interim models, rounds are iterations of a solver. Only the last model counts, so there is no curve.
-  const hasCurve = view.has.interim_models && hasTwoScores(view) && !isSingleStep;
+  const hasCurve = view.has.interim_models && hasTwoScores(view) && !isSingleStep(view);
   // `totals` has an entry for each visitor who has sent an update.
   const awaitsFirstVisitor = view.visitors?.totals.size === 0;
   return (
@@ -61,6 +59,9 @@ export function Quality({ run, details }: { run: OpenRun; details: ClassResults 
     </section>
   );
 }
+
+/** Return true if one round has made a new head. A curve would then say no more than the figures. */
+const isSingleStep = (view: RunView): boolean => view.has.untrained_base && roundsDone(view) === 1;
 
 /** Return whether there is enough for a curve, from evaluations or else from what visitors report. */
 function hasTwoScores(view: RunView): boolean {
@@ -154,7 +155,9 @@ function Counts({ view }: { view: RunView }): JSX.Element {
       )}
       <Figure value={roundsText(view)} label={roundsText(view) === '1' ? 'round completed' : 'rounds completed'} />
       {countsExamples && trained > 0 && <Figure value={trained} label="training examples processed" />}
-      {usual !== null && <Figure value={formatSeconds(usual)} label="for a typical round" />}
+      {usual !== null && (
+        <Figure value={formatSeconds(usual)} label={isSingleStep(view) ? 'for the round' : 'for a typical round'} />
+      )}
     </>
   );
 }
