@@ -129,9 +129,9 @@ class RunSettings(TypedDict, total=False):
     python: str | PathLike[str] | None
     """Interpreter that calls the code here, if not that of fedbus."""
     classes: Sequence[str] | PathLike[str] | None
-    """With visitors: classes for a new head of the pretrained model, which can also be a text encoder. Give names with
-    commas between them, or a file with one on each line. A head for texts starts from the names; to describe them, give
-    a CSV file with the header name,description."""
+    """Your own classes, for a new head of the pretrained model. A labeller finds them in the photos, or visitors choose
+    among them. Give names with commas between them, or a file with one on each line. To describe them to the labeller
+    or to a text encoder, give a CSV file with the header name,description."""
 
 
 class StartSettings(RunSettings, total=False):
@@ -262,16 +262,19 @@ class LabellingSettings(TypedDict, total=False):
     """The table ``labelling``."""
 
     provider: Literal["truth", "model", "recorded", "openai"] | str
-    """Source of the labels: truth (the dataset's labels), model or model:NAME (an image classifier on the labeller's
-    machine), recorded (a file) or openai (a vision model behind an API). Default: truth."""
+    """Source of the labels: truth (the dataset's labels), model or model:NAME (an image classifier, or a model of
+    images and texts, on the labeller's machine), recorded (a file) or openai (a vision model behind an API). Default:
+    truth."""
     model: str
     """With the labeller openai: the name of a vision model. With the labeller model: a name on the Hugging Face hub,
-    such as microsoft/resnet-50, or a folder written by save_pretrained. Default: gpt-6-luna."""
+    such as timm/convnext_tiny.fb_in22k_ft_in1k for ImageNet's classes or google/siglip2-base-patch16-224 for your own,
+    or a folder written by save_pretrained. Default: gpt-6-luna."""
     error_rate: float
     """With the labeller truth: fraction of labels replaced by wrong ones. Default: 0.05 for the bundled sample, 0 for
     other data."""
     images_per_request: int
-    """With the labeller openai: images in one request. Default: 5."""
+    """With the labeller openai: images in one request. Other servers than OpenAI's get one, unless
+    FEDBUS_LABELLER_SEES_ALL_IMAGES is set. Default: 5."""
     concurrency: int
     """With the labeller openai: requests at the same time. Default: 4."""
     detail: Literal["low", "high"]
@@ -436,9 +439,9 @@ class SourcesSettings(TypedDict, total=False):
     python: str | PathLike[str] | None
     """Interpreter that calls the code here, if not that of fedbus."""
     classes: Sequence[str] | PathLike[str]
-    """With visitors: classes for a new head of the pretrained model, which can also be a text encoder. Give names with
-    commas between them, or a file with one on each line. A head for texts starts from the names; to describe them, give
-    a CSV file with the header name,description. Default: those of the model."""
+    """Your own classes, for a new head of the pretrained model. A labeller finds them in the photos, or visitors choose
+    among them. Give names with commas between them, or a file with one on each line. To describe them to the labeller
+    or to a text encoder, give a CSV file with the header name,description. Default: those of the model."""
     trusted: str | PathLike[str] | None
     """With visitors and class sums: a few labelled texts or photos of each class. The model starts from them, and
     leaves out answers that they contradict."""

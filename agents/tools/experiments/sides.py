@@ -142,6 +142,9 @@ def _with_absolute_paths(settings: Settings, folder: Path) -> Settings:
     paths: dict[str, object] = {
         name: (folder / value).absolute() for name, value in sources.items() if _is_path(name, value, folder)
     }
+    if "model" in paths:
+        # This setting is a text, because it can also be a name.
+        paths["model"] = str(paths["model"])
     match sources.get("classes"):
         # A single entry is a file, or else names with commas.
         case [entry] | entry if isinstance(entry, str | Path) and os.path.isfile(folder / entry):

@@ -6,7 +6,9 @@ for evaluation. Artifacts are the files of a trainable model. A ``listener`` sho
 
 from __future__ import annotations
 
+import zipfile
 from collections.abc import Sequence
+from contextlib import suppress
 from dataclasses import replace
 from difflib import get_close_matches
 from pathlib import Path
@@ -125,8 +127,12 @@ def _refuse_misspelt_fit(model: str) -> None:
 
 
 def may_have_photos(source: Path) -> bool:
-    """Return whether a source is a folder with photos, or an archive, which only unpacking could rule out."""
-    return _has_photos(source) or is_archive(source)
+    """Return whether a source has photos. Archives without a readable index count, since they take long to search."""
+    if not is_archive(source):
+        return _has_photos(source)
+    with suppress(zipfile.BadZipFile, OSError, ValueError), zipfile.ZipFile(source) as archive:
+        return any(Path(name).suffix.lower() in image_suffixes() for name in archive.namelist())
+    return True
 
 
 def _has_photos(source: Path) -> bool:

@@ -7,6 +7,7 @@ from collections.abc import Iterator
 from contextlib import suppress
 from pathlib import Path
 from typing import Any
+from zipfile import ZipFile
 
 import pytest
 import typer
@@ -17,6 +18,7 @@ from fedbus.agents.runtime.bundled_files import DEFAULT_USERS_DATA
 from fedbus.agents.runtime.run_control.data_defaults import partition_of_all
 from fedbus.agents.runtime.run_control.manifest_cache import manifest_in
 from fedbus.agents.tools.cli.demo_folder import STATE_FOLDER, demo_folder
+from fedbus.agents.tools.experiments.sides import both_sides
 from fedbus.agents.tools.starting.listener import PreparationListener
 from fedbus.agents.tools.starting.preparer import RunPreparer
 from fedbus.agents.tools.starting.request import RUN_FILE, RunRequest
@@ -46,6 +48,8 @@ def shop(tmp_path_factory: pytest.TempPathFactory) -> Path:
     (folder / "classes.csv").write_text("name,description\nonion,\nleek,long and green\napple,\n")
     (folder / "twice.txt").write_text("leek\napple\nleek\n")
     (folder / "column.csv").write_text("Name\napple\nleek\n")
+    with ZipFile(folder / "table.zip", "w") as archive:
+        archive.write(folder / "classes.csv", "table.csv")
     return folder
 
 
@@ -114,6 +118,15 @@ def test_class_sums_give_way_to_chosen_settings(
     assert any(f"`strategy={strategy}`" in note for note in notes) == ("strategy" not in settings)
 
 
+@pytest.mark.large
+@pytest.mark.usefixtures("server")
+def test_a_compared_run_file_finds_the_model_and_the_classes_of_the_options(shop: Path, tmp_path: Path) -> None:
+    (tmp_path / "trained.toml").write_text("rounds = 2")
+    options = request(shop, {}).draft.as_tables()
+    sides = both_sides(("class-sums", str(tmp_path / "trained.toml")), [0], folder=shop, options=options)
+    assert [side.runs[0].config.strategy for side in sides] == ["class-sums", "fedavg"]
+
+
 @pytest.mark.parametrize(
     ("sources", "settings", "problem"),
     [
@@ -123,6 +136,7 @@ def test_class_sums_give_way_to_chosen_settings(
         ({"data": DEFAULT_USERS_DATA}, {}, "prepared dataset"),
         ({"held_out": DEFAULT_USERS_DATA}, {}, "`sources.held_out=FOLDER`"),
         ({"data": "classes.csv"}, {}, "a table"),
+        ({"data": "table.zip"}, {}, "a table"),
         ({"artifacts": "perceptron"}, {}, "has its classes already"),
         ({"classes": "clases.txt"}, {}, "does not exist"),
         ({"classes": "twice.txt"}, {}, "listed 2 times"),
