@@ -108,7 +108,8 @@ def _evaluable(source: Path, parts: Mapping[str, Part], options: SourceOptions, 
 
 def _describe_lack(training: Part, other: Part, options: SourceOptions) -> str:
     """Return what a part lacks for an evaluation, or an empty text."""
-    if isinstance(training, list) and isinstance(other, list):
+    # With known classes, a labeller labels the photos that no folder does.
+    if isinstance(training, list) and isinstance(other, list) and not options.known_classes:
         classes = _classes_of(training)
         if classes and classes.isdisjoint(_classes_of(other)):
             return "folders for the classes"

@@ -71,8 +71,8 @@ async def test_photos_without_labels_can_be_trained_on(
         assert checked["problems"] == {}
         assert f"--labeller model --label-model {LABEL_MODEL}" in checked["command"]
         assert 'provider = "model"' in checked["toml"]
-        # Typed classes get a new head, which class sums solve.
-        state = await prepared(page, path, labeller=f"model:{LABEL_MODEL}", classes=", ".join(CLASSES[:2]))
+        # Typed classes get a new head, which class sums solve. The last upload reuses this build.
+        state = await prepared(page, path, labeller=f"model:{LABEL_MODEL}", classes="cat, dog")
         assert state["problem"] is None, state["problem"]
         assert (await page.get(f"{path}/summary")).json()["class_count"] == 2
         checked = (await page.post("/runs/check", json=run)).json()

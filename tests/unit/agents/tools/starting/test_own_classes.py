@@ -23,6 +23,8 @@ from fedbus.agents.tools.starting.listener import PreparationListener
 from fedbus.agents.tools.starting.preparer import RunPreparer
 from fedbus.agents.tools.starting.request import RUN_FILE, RunRequest
 from fedbus.data.preparing.folder_layout import Roles, roles_for_classes
+from fedbus.data.preparing.options import SourceOptions
+from fedbus.data.preparing.sources import read_sources
 from tests.unit.agents.labeller.label_server import LabelServer, label_server
 
 STONE = 128
@@ -167,6 +169,14 @@ def test_the_innermost_folder_with_a_known_name_is_the_class() -> None:
     }
     files = [Path(*folder, "1.jpg") for folder in expected]
     assert roles_for_classes(files, ("car", "sports car", "train")) == expected
+
+
+def test_unsorted_test_photos_are_held_out_beside_sorted_ones_for_training(tmp_path: Path) -> None:
+    write_photos(tmp_path / "train/apple", "apple", range(3))
+    write_photos(tmp_path / "test", "leek", range(2))
+    _, held_out = read_sources(tmp_path, None, SourceOptions(known_classes=("apple", "leek")), note=print)
+    assert isinstance(held_out, list)
+    assert len(held_out) == 2
 
 
 def test_a_demo_does_not_continue_after_its_classes_were_edited(tmp_path: Path) -> None:
