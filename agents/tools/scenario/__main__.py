@@ -10,12 +10,12 @@ from collections.abc import Sequence
 from pathlib import Path
 
 from fedbus.agents.core.schemas.run_config import CONVNEXT, SIGLIP
+from fedbus.agents.core.schemas.spelling import as_options
 from fedbus.agents.labeller.providers import check_provider
 from fedbus.agents.labeller.settings import LabellerSettings
 from fedbus.agents.runtime.errors import WrongUsageError
 from fedbus.agents.runtime.run_control.data_defaults import DEFAULT_EXAMPLES, DEFAULT_USERS
 from fedbus.agents.runtime.run_control.pretrained_artifacts import DEFAULT_MODEL
-from fedbus.agents.tools.cli.command_groups import spelled
 from fedbus.agents.tools.cli.console import console, errors, escape_unprintable
 from fedbus.agents.tools.cli.interruption import INTERRUPTED
 from fedbus.agents.tools.scenario.own_photos import JobSize, own_photos
@@ -102,7 +102,7 @@ def main() -> None:
         command = demo_arguments(sys.argv[1:])
     except FedbusError as error:
         hint = f" ({error.hint})" if error.hint else ""
-        errors.print(spelled(error.message + hint), soft_wrap=True)
+        errors.print(as_options(error.message + hint), soft_wrap=True)
         sys.exit(1)
     except KeyboardInterrupt:
         sys.exit(INTERRUPTED)

@@ -34,6 +34,8 @@ TRAINED_PER_HELD_OUT = 4
 """A fifth of the photos is held out."""
 MOST_TRAINED = 20_000
 """The most photos for training if no number of users is given. A thousand users would get as many."""
+_DRAWN_PER_USED = 10
+"""So many photos are opened for each that the job needs, because few of them may have a true class."""
 _NAME_END = 60
 """Characters that a numbered link keeps of its photo's name. With four bytes each, they still fit into a file name."""
 
@@ -90,10 +92,11 @@ def own_photos(folder: Path, size: JobSize, classes: Sequence[str] = ()) -> tupl
         f"of the {len(photos):,} photos in {folder}, {len(trained):,} are for training, "
         f"and {len(held_out):,} are held out"
     )
-    if is_divided:
+    # Folders that both parts have tell the report which things the users have seen.
+    if is_divided and _folder_names(trained) & _folder_names(held_out):
         by_link = {photo: photo for photo in trained + held_out}
     else:
-        # The users' photos lose their folders, which the demo might take for users.
+        # The demo might take the users' folders for owners, or for classes that the held-out photos lack.
         by_link = {Path(TRAIN, name): photo for name, photo in _by_unique_name(trained).items()}
         by_link |= {TEST / photo: photo for photo in held_out}
     return _linked(root, by_link), size
@@ -116,17 +119,20 @@ def _by_part(photos: Sequence[Path]) -> defaultdict[str, list[Path]]:
     return parts
 
 
+def _folder_names(photos: Iterable[Path]) -> set[str]:
+    return {photo.parent.name for photo in photos}
+
+
 def _divide(root: Path, photos: list[Path], size: JobSize, classes: Sequence[str]) -> tuple[list[Path], list[Path]]:
     """Return photos for training and photos to hold out."""
-    drawn = _readable(root, photos, size.trained + size.held_out)
+    drawn = _readable(root, photos, _DRAWN_PER_USED * (size.trained + size.held_out))
     scored = _scored(drawn, classes)
     count = max(1, len(scored) // (TRAINED_PER_HELD_OUT + 1))
     count = min(count, size.held_out)
-    if size.users:
-        # Photos that suffice for no further user are held out too, but most of those with a class must train.
-        users = min(size.users, (len(drawn) - count) // size.examples)
-        if users:
-            count = min(len(drawn) - users * size.examples, len(scored) // 2)
+    users, remainder = divmod(len(drawn) - count, size.examples)
+    if size.users and 0 < users < size.users:
+        # Photos that suffice for no further user are held out too, but half of those with a class must train.
+        count = min(count + remainder, len(scored) // 2)
     held_out = scored[:count]
     taken = set(held_out)
     trained = [photo for photo in drawn if photo not in taken]

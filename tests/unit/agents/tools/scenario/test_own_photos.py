@@ -62,6 +62,18 @@ def test_a_division_is_kept_with_its_folders(tmp_path: Path, part: str) -> None:
         assert link.resolve() == tmp_path / link.relative_to(links)
 
 
+def test_albums_of_the_users_do_not_pass_for_classes(tmp_path: Path) -> None:
+    write(tmp_path, {"train/summer": 10, "train/winter": 10, "test/Apple": 2, "test/Leek": 2})
+    links, _ = own_photos(tmp_path, JobSize(1), CLASSES)
+    assert {link.parent.name for link in links.rglob("*.png")} == {"train", "Apple", "Leek"}
+
+
+def test_a_small_job_finds_enough_photos_with_a_true_class(tmp_path: Path) -> None:
+    write(tmp_path, {"Apple": 15, "Leek": 15, "unsorted": 100})
+    links, _ = own_photos(tmp_path, JobSize(1), CLASSES)
+    assert sizes(links) == {"train": 20, "test": 5}
+
+
 @pytest.mark.parametrize("counts", [{}, {".": 23}, {"train": 19, "test": 9}, {"train": 30, "test": 0}])
 def test_too_few_photos_are_refused(tmp_path: Path, counts: dict[str, int]) -> None:
     with pytest.raises(PreparationError, match="photos"):

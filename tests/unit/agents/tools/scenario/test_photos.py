@@ -2,13 +2,19 @@
 
 from __future__ import annotations
 
+import json
 from pathlib import Path
 
 import pytest
+from huggingface_hub import hf_hub_download
 from PIL import Image
 
+from fedbus.agents.core.schemas.run_config import CONVNEXT
+from fedbus.agents.runtime.run_control.pretrained_artifacts import DEFAULT_MODEL
 from fedbus.agents.tools.scenario.photos import FULL_SIZE, example_photos, split_photos
 from fedbus.agents.tools.scenario.pictures import LISTED, STAMPS, example_folder, things
+from fedbus.data.class_names import FolderLookup, make_unique
+from tests.hub import hub_model
 
 pytestmark = pytest.mark.skipif(not Path("/", STAMPS).exists(), reason="needs Debian's package tuxpaint-stamps-default")
 
@@ -43,3 +49,12 @@ def test_a_photo_depends_on_its_series_and_not_on_the_split() -> None:
     assert len(few) == 5
     assert few.items() <= contents(example_photos(27)).items()
     assert few.items().isdisjoint(contents(example_photos(5, series=1)).items())
+
+
+@pytest.mark.large
+def test_each_folder_names_exactly_one_class_of_the_model() -> None:
+    # Other tests download the labeller anyway. Of ViT-base, only one small file is needed.
+    with hub_model(CONVNEXT):
+        config = json.loads(Path(hf_hub_download(DEFAULT_MODEL, "config.json")).read_text())
+    lookup = FolderLookup(make_unique(config["id2label"].values()))
+    assert [name for name in things().values() if len(lookup.find(name)) != 1] == []
