@@ -93,12 +93,8 @@ def seconds_of_steps(config: RunConfig, work: Workload, mix: ClientMix, pace: Pa
     all_passes_s = _client_passes(config, work) * _client_pass_s(work, mix, pace)
     tasks_s = config.selected_users * TASK_PRODUCTS * pace.product_s
     first_share = config.selected_users / config.users
-    # Users whom round 1 leaves out have their passes later. Class sums select nobody twice.
-    if config.has_class_sums:
-        whole_share = min(1.0, first_share * config.rounds)
-    else:
-        whole_share = 1 - (1 - first_share) ** config.rounds
-    later_share = whole_share - first_share if config.rounds > 1 else 0.0
+    # Users whom round 1 leaves out have their passes later.
+    later_share = min(1 - first_share, first_share * (config.rounds - 1))
     return {
         "labelling": _label_products(config, work) * pace.product_s / pace.cores,
         "scoring": work.held_out * pace.pass_s / pace.cores,
@@ -138,10 +134,11 @@ def _client_pass_s(work: Workload, mix: ClientMix, pace: Pace) -> float:
 
 def _kernel_multiplications(manifest: ArtifactManifest) -> int:
     config = manifest.base.get("config")
-    if VIT_PREFIX not in manifest.files or not isinstance(config, dict):
+    patch_side = config.get("patch_size") if isinstance(config, dict) else None
+    if VIT_PREFIX not in manifest.files or not isinstance(patch_side, int):
         return 0
     _, height, width = manifest.model.input_shape
-    patches = height * width // int(config["patch_size"]) ** 2
+    patches = height * width // patch_side**2
     # A ViT multiplies by nearly each of its weights once for each patch.
     return patches * manifest.model.parameters_total
 
