@@ -19,12 +19,10 @@ from transformers.utils import cached_file
 
 from fedbus.agents.core.schemas.run_config import CONVNEXT, EXAMPLE_MODEL
 from fedbus.agents.labeller.convnext_graph import PIXELS, convnext_graph
+from fedbus.agents.labeller.int8_cache import int8_graph
 from fedbus.agents.labeller.known_models import CONVNEXT_CONVERSION
 from fedbus.artifacts.engines.sessions import InferenceSession, session_options
-from fedbus.artifacts.quantize import write_quantized
 from fedbus.artifacts.sources.hub import fetch_json, loading
-from fedbus.bus.process.files import write_atomically
-from fedbus.bus.process.temporary_folders import temporary_folder
 
 SIDE = 224
 """Height and width of the model's images, in pixels."""
@@ -79,16 +77,8 @@ def _weights_file() -> Path:
 
 
 def _int8_graph() -> bytes:
-    """Return the ONNX model with its matrix products in int8. It takes seconds to write, so it is cached."""
     key = hashlib.sha256(f"{_BUILD} {_weights_file()}".encode()).hexdigest()
-    cached = CONVNEXT_CONVERSION.file(key[:12])
-    if not cached.exists():
-        cached.parent.mkdir(parents=True, exist_ok=True)
-        with temporary_folder("labeller") as folder:
-            (folder / "float32.onnx").write_bytes(float32_graph())
-            write_quantized(folder / "float32.onnx", folder / "int8.onnx", "int8")
-            write_atomically(cached, (folder / "int8.onnx").read_bytes())
-    return cached.read_bytes()
+    return int8_graph(CONVNEXT_CONVERSION.file(key[:12]), float32_graph)
 
 
 if __name__ == "__main__":

@@ -10,22 +10,21 @@ from collections.abc import Sequence
 
 import numpy as np
 from numpy.typing import NDArray
-from PIL import Image
 from scipy.special import softmax
 
 from fedbus.agents.core.labels.errors import LabelModelError
 from fedbus.agents.core.labels.labels import Answer
 from fedbus.agents.core.labels.matching import match_classes
+from fedbus.agents.core.schemas.run_config import SIGLIP
 from fedbus.agents.labeller.known_models import traits_of
-from fedbus.agents.labeller.vision_model import VisionModel
-from fedbus.artifacts.errors import ExportError
+from fedbus.agents.labeller.vision_model import VisionModel, as_picture
 from fedbus.data.wording import listed, short
 
 log = logging.getLogger(__name__)
 
 
 class ImageClassifier:
-    """An image classifier that chooses between ``classes``, as far as it knows them.
+    """The ``Classifier`` for a model with classes of its own, which are matched to ``classes`` by their names.
 
     Args:
         source: name of the model on the Hugging Face hub, or a folder written by ``save_pretrained``.
@@ -33,33 +32,26 @@ class ImageClassifier:
         min_probability: probability that the best of these classes must have, among all classes of the model. Other
             images get no label.
 
-    Attributes:
-        version: a digest of the weights, the image processor, the classes and ``min_probability``. Cached answers are
-            valid only for the same version.
-        notice: sentences for the operator if the model knows only some of the classes, else an empty text.
-
     Raises:
-        LabelModelError: the model cannot be loaded, is not an image classifier, or knows none of the classes.
+        ExportError: the model cannot be loaded.
+        LabelModelError: it is not an image classifier, or knows none of the classes.
     """
 
     def __init__(self, source: str, classes: Sequence[str], min_probability: float) -> None:
-        try:
-            self._model = open_model(source)
-        except ExportError as error:
-            raise LabelModelError(error.message, hint=error.hint) from None
+        self._model = open_model(source)
         names = self._model.classes
         class_by_output = match_classes(names, classes)
         if not class_by_output:
             raise LabelModelError(
                 f"{source} knows none of the classes: it has {listed(names)}, and the images have {listed(classes)}",
-                hint="use a model that was trained on these classes",
+                hint=f"use a model that was trained on these classes, or {SIGLIP}, which needs only their names",
             )
         self._names = list(dict.fromkeys(classes[index] for index in class_by_output.values()))
         self.notice = ""
         if unknown := sorted(set(classes) - set(self._names)):
             self.notice = (
                 f"the labeller's model knows only {len(self._names)} of the {len(classes)} classes, so no image gets "
-                f"these labels: {short(listed(unknown), 300)}. Rename the classes, or use a model that has them"
+                f"these labels: {short(listed(unknown), 300)}. Rename the classes, or label with {SIGLIP}"
             )
             log.warning(self.notice)
         self._min_probability = min_probability
@@ -71,14 +63,8 @@ class ImageClassifier:
         self.version = self._digest()
 
     def classify(self, images: Sequence[NDArray[np.uint8]]) -> list[Answer]:
-        """Return the most probable class of each image, uint8 [height, width, channels].
-
-        Below ``min_probability``, the answer has the failure "unknown", so the image gets no label.
-
-        This uses one core. Several threads may call it at the same time.
-        """
-        is_grey = images[0].shape[-1] == 1
-        pictures = [Image.fromarray(image[..., 0] if is_grey else image) for image in images]
+        """Return the most probable class of each image."""
+        pictures = [as_picture(image) for image in images]
         logits = self._model.logits(pictures).astype(np.float64)
         # Take the softmax over all of the model's classes before selecting those that the dataset shares. Over two
         # shared classes alone, one would always get 50 % or more, even for an image of something else.

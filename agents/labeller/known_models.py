@@ -1,11 +1,11 @@
-"""Describe the image classifiers that fedbus treats differently from others when they label."""
+"""Describe the models that fedbus treats differently from others when they label."""
 
 from __future__ import annotations
 
 from pathlib import Path
 from typing import NamedTuple
 
-from fedbus.agents.core.schemas.run_config import CONVNEXT
+from fedbus.agents.core.schemas.run_config import CONVNEXT, SIGLIP
 from fedbus.agents.runtime.machine import cache_folder
 
 
@@ -39,17 +39,26 @@ class ModelTraits(NamedTuple):
         conversion: how it runs without transformers.
         min_probability: its own default for the labeller's setting of this name.
         has_good_labels: it gives so few wrong labels that plain averaging forgets little (docs/examples/vit.md).
+        glance: see ``ZeroShotClassifier``.
     """
 
     conversion: Conversion | None = None
     min_probability: float | None = None
     has_good_labels: bool = False
+    glance: tuple[int, ...] | None = None
 
 
 CONVNEXT_CONVERSION = Conversion(module="fedbus.agents.labeller.convnext", model_class="ConvNext", stem="convnext")
 CONVNEXT_MIN_PROBABILITY = 0.6
 """Below this, ConvNeXt-tiny spoils as many right predictions of ViT-base as it corrects wrong ones."""
-_KNOWN = {CONVNEXT: ModelTraits(CONVNEXT_CONVERSION, CONVNEXT_MIN_PROBABILITY, has_good_labels=True)}
+_SIGLIP_GLANCE = (0, 2, 3, 5, 6, 8, 10, 11, 13)
+"""These keep 81 of 196 positions, among them those at the border that this model uses as its working memory.
+
+Interpolated positions would blur those, and change more labels."""
+_KNOWN = {
+    SIGLIP: ModelTraits(glance=_SIGLIP_GLANCE),
+    CONVNEXT: ModelTraits(CONVNEXT_CONVERSION, CONVNEXT_MIN_PROBABILITY, has_good_labels=True),
+}
 
 
 def traits_of(model: str) -> ModelTraits:

@@ -153,13 +153,13 @@ def read_recorded(path: Path | None) -> RecordedAnswers:
 
 
 if TYPE_CHECKING:
-    from fedbus.agents.labeller.image_classifier import ImageClassifier
+    from fedbus.agents.labeller.classifiers import Classifier
 
 
 class ModelLabeller:
     """Ask an image classifier about images, and cache its answers."""
 
-    def __init__(self, classifier: ImageClassifier, cache: AnswerCache, on_answers: Callable[[int], None]) -> None:
+    def __init__(self, classifier: Classifier, cache: AnswerCache, on_answers: Callable[[int], None]) -> None:
         self._classifier = classifier
         self._cache = cache
         self._on_answers = on_answers
@@ -213,11 +213,11 @@ async def model_labeller(
         LabellingError: the cache cannot be used.
     """
 
-    def load() -> ImageClassifier:
+    def load() -> Classifier:
         check_provider(spec.provider, settings, model=spec.model)
-        from fedbus.agents.labeller.image_classifier import ImageClassifier
+        from fedbus.agents.labeller.classifiers import open_classifier
 
-        return ImageClassifier(spec.model, classes, settings.min_probability_of(spec.model), descriptions)
+        return open_classifier(spec.model, classes, settings.min_probability_of(spec.model), descriptions)
 
     # Loading takes long. In a thread, it does not block the agent's heartbeats.
     classifier = await asyncio.to_thread(load)

@@ -12,6 +12,7 @@ from PIL import Image
 from transformers import AutoImageProcessor, AutoModelForImageClassification
 
 from fedbus.agents.core.labels.errors import LabelModelError
+from fedbus.agents.core.schemas.run_config import CONVNEXT, SIGLIP
 from fedbus.agents.labeller.forward_pass import ForwardPass
 from fedbus.artifacts.sources.hub import loading
 from fedbus.data.wording import some_of
@@ -37,7 +38,7 @@ class TransformersModel:
         if loaded["missing_keys"]:
             raise LabelModelError(
                 f"{source} lacks the weights {some_of(sorted(loaded['missing_keys']))}",
-                hint="use a model that was trained to classify images, such as microsoft/resnet-50",
+                hint=f"use an image classifier, such as {CONVNEXT}, or a SigLIP of fixed resolution, such as {SIGLIP}",
             )
         self.classes: list[str] = [model.config.id2label[index] for index in range(model.config.num_labels)]
         self.preprocessing: str = self._processor.to_json_string()

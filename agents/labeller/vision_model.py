@@ -7,7 +7,7 @@ from typing import Any, Protocol
 
 import numpy as np
 from numpy.typing import NDArray
-from PIL.Image import Image
+from PIL.Image import Image, fromarray
 
 
 class VisionModel(Protocol):
@@ -29,3 +29,9 @@ class VisionModel(Protocol):
 
         This uses one core. Several threads may call it at the same time.
         """
+
+
+def as_picture(image: NDArray[np.uint8]) -> Image:
+    """Return the picture with these pixels, [height, width, channels]."""
+    is_grey = image.shape[-1] == 1
+    return fromarray(image[..., 0] if is_grey else image)

@@ -1,0 +1,62 @@
+"""Open the model of the labeller ``model:NAME``, whichever kind it is."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from typing import Protocol
+
+import numpy as np
+from numpy.typing import NDArray
+
+from fedbus.agents.core.labels.errors import LabelModelError
+from fedbus.agents.core.labels.labels import Answer
+from fedbus.agents.labeller.image_classifier import ImageClassifier
+from fedbus.agents.labeller.known_models import traits_of
+from fedbus.agents.labeller.siglip import Siglip
+from fedbus.agents.labeller.zero_shot import ZeroShotClassifier
+from fedbus.agents.runtime.feature_store import shared_features
+from fedbus.artifacts.errors import ExportError
+from fedbus.artifacts.sources.hub import fetch_json, loading
+
+
+class Classifier(Protocol):
+    """A model on this machine that chooses among a run's classes.
+
+    Attributes:
+        version: a digest of all that the answers depend on. Cached answers are valid only for the same version.
+        notice: sentences for the operator if the model knows only some of the classes, else an empty text.
+    """
+
+    version: str
+    notice: str
+
+    def classify(self, images: Sequence[NDArray[np.uint8]]) -> list[Answer]:
+        """Return the most probable class of each image, uint8 [height, width, channels].
+
+        If that class is not probable enough, the answer has the failure "unknown", so the image gets no label.
+        This uses one core. Several threads may call it at the same time.
+        """
+
+
+def open_classifier(
+    source: str, classes: Sequence[str], min_probability: float, descriptions: Mapping[str, str] | None = None
+) -> Classifier:
+    """Load a model from the Hugging Face hub, or from a folder written by ``save_pretrained``.
+
+    Raises:
+        LabelModelError: the model cannot be loaded, or cannot tell any of the classes.
+    """
+    try:
+        if not _reads_class_names(source):
+            return ImageClassifier(source, classes, min_probability)
+        model = Siglip(source, shared_features())
+        return ZeroShotClassifier(model, classes, min_probability, descriptions or {}, traits_of(source).glance)
+    except ExportError as error:
+        raise LabelModelError(error.message, hint=error.hint) from None
+
+
+def _reads_class_names(source: str) -> bool:
+    with loading(source):
+        config = fetch_json(source, "config.json")
+    has_own_classes = "SiglipForImageClassification" in (config.get("architectures") or ())
+    return config.get("model_type") == "siglip" and not has_own_classes

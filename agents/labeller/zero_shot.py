@@ -1,0 +1,76 @@
+"""Label images with a model of images and texts, which needs only the names of the classes.
+
+Each class becomes a caption. The captions compete with one another, and with the answer "none of them".
+"""
+
+from __future__ import annotations
+
+import hashlib
+from collections.abc import Mapping, Sequence
+
+import numpy as np
+from numpy.typing import NDArray
+from PIL import Image
+from scipy.special import softmax
+
+from fedbus.agents.core.labels.labels import Answer
+from fedbus.agents.labeller.siglip import Siglip
+from fedbus.agents.labeller.siglip_graph import Floats
+from fedbus.agents.labeller.vision_model import as_picture
+from fedbus.artifacts.class_texts import texts_for
+
+NONE_LOGIT = -5.0
+"""The logit of "none of them"."""
+CLEAR_MARGIN = 1.0
+"""A glance settles an image if its best logit leads by so much. That is about the error of a glance."""
+
+
+class ZeroShotClassifier:
+    """The ``Classifier`` for a model of images and texts.
+
+    Args:
+        glance: the ``lines`` of ``Siglip.embed_image`` for a cheaper first look, or None for no such look.
+    """
+
+    notice = ""
+
+    def __init__(
+        self,
+        model: Siglip,
+        classes: Sequence[str],
+        min_probability: float,
+        descriptions: Mapping[str, str],
+        glance: Sequence[int] | None,
+    ) -> None:
+        self._model = model
+        self._classes = classes
+        self._min_probability = min_probability
+        self._glance = glance
+        captions = captions_of(classes, descriptions)
+        self._captions = model.embed_texts(captions)
+        settings = (model.version, list(classes), captions, min_probability, glance, NONE_LOGIT, CLEAR_MARGIN)
+        self.version = hashlib.sha256(repr(settings).encode()).hexdigest()
+
+    def classify(self, images: Sequence[NDArray[np.uint8]]) -> list[Answer]:
+        """Return the class whose caption fits each image best."""
+        return [self.answer(self._logits(as_picture(image))) for image in images]
+
+    def answer(self, logits: Floats) -> Answer:
+        """Return the answer for the logits of the captions."""
+        best = int(logits.argmax())
+        probabilities = softmax(np.append(logits, NONE_LOGIT))
+        is_sure = probabilities[best] >= self._min_probability
+        return Answer(self._classes[best], "" if is_sure else "unknown")
+
+    def _logits(self, picture: Image.Image) -> Floats:
+        if self._glance:
+            logits = self._model.logits(self._model.embed_image(picture, self._glance), self._captions)
+            second, best = np.sort(np.append(logits, NONE_LOGIT))[-2:]
+            if best - second >= CLEAR_MARGIN:
+                return logits
+        return self._model.logits(self._model.embed_image(picture), self._captions)
+
+
+def captions_of(classes: Sequence[str], descriptions: Mapping[str, str]) -> list[str]:
+    """Return a sentence for each class, in the form of transformers' pipeline for zero-shot classification."""
+    return [f"this is a photo of {text.replace('-', ' ').rstrip('.')}." for text in texts_for(classes, descriptions)]
