@@ -39,12 +39,13 @@ from fedbus.agents.labeller.api_errors import (
 from fedbus.agents.labeller.api_messages import Messages
 from fedbus.agents.labeller.command_context import CommandContext
 from fedbus.agents.labeller.completions import NoReply, Reply, read_reply
+from fedbus.agents.labeller.context_check import ContextCheck
 from fedbus.agents.labeller.cost_budget import CostBudget, Hold
 from fedbus.agents.labeller.costs import Estimate, estimate, read_models
 from fedbus.agents.labeller.http_client import ReplyTooLongError, size_limited_client
 from fedbus.agents.labeller.prompt import Prompt
 from fedbus.agents.labeller.request_form import STORE, RequestForm
-from fedbus.agents.labeller.settings import LabellerSettings
+from fedbus.agents.labeller.settings import LabellerSettings, is_openai
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.process.tasks import background
 
@@ -63,6 +64,8 @@ _CHECK_EVERY_S = 0.5
 """Seconds between two checks for such a silence."""
 _GREY = 128
 """Value of the pixels in a harmless image, with which a request shows whether the original image caused a refusal."""
+_ONE_PIXEL = np.zeros((1, 1, 1), np.uint8)
+"""Stands in for the image when the cost of a request without one is estimated."""
 log = logging.getLogger(__name__)
 
 
@@ -95,7 +98,7 @@ class LabelApi:
         self._model = model
         self._prompt = prompt
         self._command = command
-        self._messages = Messages(settings, model, command)
+        self._messages = Messages(settings, model, prompt, command)
         """Words errors for the operator. It is unrelated to the chat messages of a request."""
         self._free = asyncio.Semaphore(concurrency)
         self._blocked_until = 0.0
@@ -114,9 +117,18 @@ class LabelApi:
         # Local and new models may need many more tokens for an image than estimated. Replies correct this factor.
         self._prompt_factor = 1.0
         self._budget = CostBudget(settings.max_cost, command.max_cost)
-        self.form = RequestForm(own=settings.request, reasoning_effort=self._facts.reasoning_effort)
+        self.form = RequestForm(
+            own=settings.request,
+            reasoning_effort=self._facts.reasoning_effort,
+            is_openai=is_openai(settings.base_url()),
+        )
+        self._context = ContextCheck(prompt, self._count_tokens)
         self.requests = 0
         self.under_way = 0
+
+    def quote(self, text: str) -> str:
+        """Return a text of the server for a message: short, in one line, and without secrets."""
+        return repr(self._messages.line(text))
 
     def stop(self, error: FedbusError) -> None:
         """Make all further requests raise this error. Requests in flight may still be answered."""
@@ -136,6 +148,7 @@ class LabelApi:
             CostLimitError: the request may cost more than is left of the limit.
             ApiUnavailableError: the last attempt failed, or the API asks for a longer wait than the command accepts.
             ApiRefusedError: the API does not serve this key, model or request.
+            ContextTooSmallError: the server has silently cut the request.
             ApiAddressError: the server has no TLS or no valid certificate.
         """
         async with self._free:
@@ -147,15 +160,32 @@ class LabelApi:
             while True:
                 parameters = self.form.parameters(self._prompt, len(images))
                 try:
-                    reply = await self._attempts(images, parameters)
+                    reply = await self._attempts(self._prompt, images, parameters)
                 except openai.APIStatusError as error:
                     refused = await self._handle_refusal(error, images, parameters)
                     if refused is not None:
                         return refused
                 else:
+                    await self._check_context(images[0], reply)
                     return self._adapt(reply, len(images), parameters)
 
-    async def _attempts(self, images: Sequence[NDArray[np.uint8]], parameters: Mapping[str, Any]) -> Reply:
+    async def _check_context(self, image: NDArray[np.uint8], reply: Reply) -> None:
+        """Raise ContextTooSmallError if the server has cut the request that got this reply."""
+        if not self._settings.server_sees_all and await self._context.was_cut(image, reply.prompt_tokens):
+            raise self._messages.cut_request(reply.prompt_tokens)
+
+    async def _count_tokens(self, prompt: Prompt, images: Sequence[NDArray[np.uint8]]) -> int:
+        """Return the prompt tokens that the server reports for one image or none, or 0 if it refuses the request."""
+        try:
+            reply = await self._attempts(prompt, images, self.form.parameters(prompt, 1))
+        except openai.APIStatusError as error:
+            log.warning("cannot check whether the label API reads whole requests: %s", self._messages.text(error))
+            return 0
+        return reply.prompt_tokens
+
+    async def _attempts(
+        self, prompt: Prompt, images: Sequence[NDArray[np.uint8]], parameters: Mapping[str, Any]
+    ) -> Reply:
         """Send one request until it succeeds. Raise the ``APIStatusError`` if the server refuses it."""
         retrying = AsyncRetrying(
             stop=self._is_last_attempt,
@@ -163,9 +193,10 @@ class LabelApi:
             retry=retry_if_exception(self._is_worth_retrying),
             reraise=True,
         )
-        messages = await asyncio.to_thread(self._prompt.messages, images, explain_json=self.form.explains_json)
+        messages = await asyncio.to_thread(prompt.messages, images, explain_json=self.form.explains_json)
         # Estimate the cost of a single request with all images, as if each had the size of the first.
-        expected = estimate(len(images), images[0], self._prompt, self._facts, len(images))
+        priced = images or [_ONE_PIXEL]
+        expected = estimate(len(priced), priced[0], prompt, self._facts, len(priced))
         try:
             reply: Reply = await retrying(self._send, messages, parameters, expected)
         except openai.APIStatusError as error:
@@ -259,13 +290,13 @@ class LabelApi:
 
     def _adapt(self, reply: Reply, images: int, parameters: Mapping[str, Any]) -> Reply:
         """Return the reply. If it has a ``problem``, which says why it is unreadable, adapt later requests."""
+        if reply.not_json:
+            # The server has ignored the JSON schema, so later prompts describe the format in words.
+            self.form.explain_json()
         if not reply.problem:
             return reply
         reply = replace(reply, problem=self._messages.line(reply.problem))
         log.info("the reply about %d images cannot be read: %s", images, reply.problem)
-        if reply.not_json:
-            # The server has ignored the JSON schema, so later prompts describe the format in words.
-            self.form.explain_json()
         if reply.is_reasoning:
             # The model has used up its tokens for reasoning, before it could answer. The flag makes later errors
             # advise less reasoning. ``has_raised_limit`` shows the caller that another try may succeed.
@@ -328,7 +359,7 @@ class LabelApi:
     async def _reply_about(self, image: NDArray[np.uint8], parameters: Mapping[str, Any]) -> Reply | None:
         """Return the reply about one image, or None if the API refuses it."""
         try:
-            return await self._attempts([image], parameters)
+            return await self._attempts(self._prompt, [image], parameters)
         except openai.APIStatusError:
             return None
 

@@ -14,11 +14,13 @@ from urllib.parse import unquote, urlsplit
 
 import openai
 
-from fedbus.agents.core.labels.errors import ApiAddressError, ApiRefusedError, ApiUnavailableError
+from fedbus.agents.core.labels.errors import ApiAddressError, ApiRefusedError, ApiUnavailableError, ContextTooSmallError
 from fedbus.agents.labeller.api_errors import MAX_RETRY_AFTER_S, Kind, is_daily, is_unconnected, wanted_wait_s, words_of
 from fedbus.agents.labeller.command_context import CommandContext
 from fedbus.agents.labeller.completions import NoReply, is_web_page
+from fedbus.agents.labeller.context_check import needed_context
 from fedbus.agents.labeller.costs import shutdown_notice
+from fedbus.agents.labeller.prompt import Prompt
 from fedbus.agents.labeller.settings import LabellerSettings
 from fedbus.bus.process.logs import without_login
 
@@ -44,9 +46,10 @@ class Messages:
         thinks_too_long: whether the model's reasoning has used up a token limit.
     """
 
-    def __init__(self, settings: LabellerSettings, model: str, command: CommandContext) -> None:
+    def __init__(self, settings: LabellerSettings, model: str, prompt: Prompt, command: CommandContext) -> None:
         self._settings = settings
         self._model = model
+        self._prompt = prompt
         self._command = command
         self.thinks_too_long = False
 
@@ -87,7 +90,8 @@ class Messages:
             "account": "check OPENAI_API_KEY, and the billing page of its account",
             "model": f"check the model's name ({model}) and OPENAI_BASE_URL",
             "no_images": f"use a model that takes images ({model})",
-            "size": "one image alone is too much: use low detail or fewer classes, or raise the server's token limit",
+            "size": "one image alone is too much: use low detail or fewer classes, or raise the server's token limit "
+            f"(its context) to {needed_context(self._prompt)} or more",
         }
         hint = hints.get(kind, f"change parameters with FEDBUS_LABELLER_REQUEST, or use another model ({model})")
         if kind == "request" and parameter is not None:
@@ -98,6 +102,16 @@ class Messages:
             elif urlsplit(self._address()).path in ("", "/"):
                 hint = f"add the path to OPENAI_BASE_URL, on most servers /v1, or check the model's name ({model})"
         return ApiRefusedError(f"the label API refuses: {self.text(error)}", hint=hint)
+
+    def cut_request(self, reported_tokens: int) -> ContextTooSmallError:
+        """Return the error for a server that has cut a request to this number of tokens."""
+        context = needed_context(self._prompt, too_small=reported_tokens)
+        return ContextTooSmallError(
+            f"the label API read only {reported_tokens} tokens of a request, so the model did not see the image and "
+            "all classes; its answer is not used",
+            hint=f"give the server a context of {context} tokens or more (OLLAMA_CONTEXT_LENGTH={context} ollama "
+            "serve), or use fewer classes",
+        )
 
     def text(self, error: BaseException | None) -> str:
         """Return an error of the HTTP client as one line."""
@@ -134,6 +148,8 @@ class Messages:
         if reason == "late" or isinstance(error, openai.APITimeoutError):
             if self.thinks_too_long:
                 return THINK_LESS
+            if not self._settings.server_sees_all:
+                return f"raise FEDBUS_LABELLER_REQUEST_TIMEOUT_S, or lower {self._command.concurrency}"
             return f"raise FEDBUS_LABELLER_REQUEST_TIMEOUT_S, or {self._command.reduce_load}"
         if reason == "page":
             return f"check OPENAI_BASE_URL, which is {self._address()}: most end in /v1"

@@ -38,16 +38,25 @@ log = logging.getLogger(__name__)
 
 
 class AnswerCache:
-    """Answers by image digest, for one model and prompt version. Several processes can share the file."""
+    """Answers by image digest, for one model and prompt version. Several processes can share the file.
 
-    def __init__(self, database: sqlite3.Connection, model: str, prompt: str) -> None:
+    An image without an answer under ``prompt`` gets the one under ``earlier_prompt``, if there is one.
+    """
+
+    def __init__(self, database: sqlite3.Connection, model: str, prompt: str, earlier_prompt: str | None) -> None:
         self._database = database
         self._key = (model, prompt)
+        self._earlier_key = (model, earlier_prompt)
 
     def find(self, digests: Iterable[str]) -> dict[str, Answer]:
         """Return the cached answers by image digest."""
-        rows = ((digest, self._database.execute(_FIND, (digest, *self._key)).fetchone()) for digest in set(digests))
-        return {digest: Answer(*row) for digest, row in rows if row is not None}
+        answers = {}
+        for digest in set(digests):
+            for key in (self._key, self._earlier_key):
+                if row := self._database.execute(_FIND, (digest, *key)).fetchone():
+                    answers[digest] = Answer(*row)
+                    break
+        return answers
 
     def keep(self, answers: Mapping[str, Answer]) -> None:
         """Store answers in one transaction. Existing answers are not changed."""
@@ -60,7 +69,9 @@ class AnswerCache:
 
 
 @contextlib.contextmanager
-def open_cache(path: Path, *, model: str, prompt: str, store: Path = DEFAULT_STORE) -> Iterator[AnswerCache]:
+def open_cache(
+    path: Path, *, model: str, prompt: str, earlier_prompt: str | None = None, store: Path = DEFAULT_STORE
+) -> Iterator[AnswerCache]:
     """Open the cache in the SQLite file ``path``, which is created if it is missing.
 
     Answers that an older version left in ``store``, the folder of the broker's data, are copied into it.
@@ -81,7 +92,7 @@ def open_cache(path: Path, *, model: str, prompt: str, store: Path = DEFAULT_STO
             _adopt_answers(database, store / EARLIER_FILE)
         except sqlite3.Error as error:
             raise _unusable(path, error) from None
-        yield AnswerCache(database, model, prompt)
+        yield AnswerCache(database, model, prompt, earlier_prompt)
 
 
 def adopt_store(store: Path, path: Path) -> None:

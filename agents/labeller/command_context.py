@@ -20,6 +20,7 @@ class CommandContext:
         model: the option that chooses the model.
         images_per_request: the option or setting for the number of images in a request.
         reduce_load: hint for a slow server, which names the settings for fewer and smaller requests.
+        concurrency: the option for the number of parallel requests.
         max_cost: the option or setting that limits the cost.
         other_labeller: end of the hint for a missing API key, which says where to set it and how to do without it.
         waits_for_hours: whether to keep trying if the API asks for a wait of more than ten minutes. Otherwise the
@@ -34,6 +35,7 @@ class CommandContext:
     reduce_load: str = (
         "lower images_per_request and concurrency under [labelling] in the file of fedbus run start --config"
     )
+    concurrency: str = "--label-concurrency"
     max_cost: str = "FEDBUS_LABELLER_MAX_COST"
     other_labeller: str = OTHER_LABELLER
     waits_for_hours: bool = True
@@ -48,6 +50,7 @@ FOR_DATA_LABELS = CommandContext(
     model="--model",
     images_per_request="--images-per-request",
     reduce_load="lower --images-per-request and --concurrency",
+    concurrency="--concurrency",
     max_cost="--max-cost",
     other_labeller="",
     waits_for_hours=False,

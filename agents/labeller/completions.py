@@ -12,6 +12,7 @@ from typing import Annotated, Any, Literal
 
 from pydantic import BaseModel, BeforeValidator, ValidationError
 
+from fedbus.agents.labeller.plain_answers import plain_answer
 from fedbus.agents.labeller.prompt import MalformedReply, Prompt
 from fedbus.bus.schemas.problems import describe_error
 
@@ -29,8 +30,7 @@ class Reply:
         failure: ``refused``: the provider refuses the images. ``failed``: the reply cannot be read. ``too_many``: a
             request with fewer images may succeed. Empty if there are answers.
         problem: the reason why a reply cannot be read, with the start of its text.
-        fewer_may_help: whether a smaller request might get a readable reply.
-        not_json: whether the reply is complete and has no JSON.
+        not_json: whether the reply is plain text. It can still have the answer about a single image.
         is_reasoning: whether reasoning used up the token limit before the answer was complete.
         has_raised_limit: whether ``LabelApi`` has raised the token limit for that reason, so that a retry may help.
         cached_tokens: those of the prompt tokens that the provider read from its cache.
@@ -41,7 +41,6 @@ class Reply:
     prompt_tokens: int = 0
     completion_tokens: int = 0
     problem: str = ""
-    fewer_may_help: bool = False
     not_json: bool = False
     is_reasoning: bool = False
     has_raised_limit: bool = False
@@ -128,6 +127,10 @@ def read_reply(content: bytes, images: int, prompt: Prompt) -> Reply:
     except MalformedReply as error:
         is_cut = choice.finish_reason == "length"
         is_reasoning = is_cut and _is_reasoning(text, usage.completion_tokens_details.reasoning_tokens)
+        answer = plain_answer(text) if images == 1 and not is_reasoning else ""
+        # A text that was cut after "apple" might have gone on with "pie".
+        if answer and not (is_cut and prompt.is_class(answer)):
+            return Reply((answer,), "", *tokens, cached_tokens=cached, not_json=True)
         # The error is ``incomplete`` if the reply has JSON, but not an answer for each image.
         reason = f"{error}{', cut off at its limit of tokens' if is_cut else ''}"
         return Reply(
@@ -136,7 +139,6 @@ def read_reply(content: bytes, images: int, prompt: Prompt) -> Reply:
             *tokens,
             cached_tokens=cached,
             problem=f"{reason}: {text[:_SAMPLE]!r}",
-            fewer_may_help=is_cut or error.incomplete,
             not_json=not (is_cut or error.incomplete),
             is_reasoning=is_reasoning,
         )

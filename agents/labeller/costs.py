@@ -15,7 +15,6 @@ from functools import cache
 from importlib.resources import files
 from pathlib import Path
 from typing import Literal, TypeVar
-from urllib.parse import urlsplit
 
 import numpy as np
 from numpy.typing import NDArray
@@ -24,7 +23,7 @@ from pydantic import BaseModel, ConfigDict, Field, ValidationError
 from fedbus.agents.core.labels.errors import LabellingError
 from fedbus.agents.core.schemas.run_config import DEFAULT_LABEL_MODEL
 from fedbus.agents.labeller.prompt import Prompt
-from fedbus.agents.labeller.settings import LabellerSettings
+from fedbus.agents.labeller.settings import LabellerSettings, is_openai
 from fedbus.bus.schemas.problems import describe_error
 from fedbus.data.encodings import read_text
 from fedbus.data.toml_text import parse_toml
@@ -120,13 +119,11 @@ class ModelTable(BaseModel):
         for other addresses than OpenAI's, the sentence appears only from the date on, and only if the server does not
         know the model (``is_missing``).
         """
-        host = urlsplit(base_url).hostname if base_url else "api.openai.com"
         day = _entry({name: day for day, names in self.shutdowns.items() for name in names}, model)
         if day is None:
             return ""
-        is_openai = f".{host}".endswith(".openai.com")
         is_gone = is_missing and day <= today
-        if not (is_openai or is_gone):
+        if not (is_openai(base_url) or is_gone):
             return ""
         verb = "shuts" if day > today else "shut"
         return f"OpenAI {verb} {model} down on {written(day)}; use {DEFAULT_LABEL_MODEL} instead"

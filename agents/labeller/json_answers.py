@@ -57,7 +57,11 @@ def answers_in(values: Sequence[Any], keys: Sequence[str]) -> list[str] | None:
     # Answers are matched by their order only if nothing is ambiguous: there is one value, and it names no image.
     if by_key or len(values) > 1:
         return None
-    return _listed_answers(values[0], len(keys))
+    (value,) = values
+    if len(keys) == 1 and isinstance(value, dict) and value.keys() & _CLASS_KEYS and (text := _text(value)):
+        # An answer about the only image need not name it: ``{"class": "cat"}``.
+        return [text]
+    return _listed_answers(value, len(keys))
 
 
 def _listed_answers(value: Any, count: int) -> list[str] | None:

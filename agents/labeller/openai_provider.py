@@ -1,6 +1,6 @@
 """The label provider ``openai``, which asks a vision model behind the OpenAI API.
 
-It asks about several images in one request, and caches the answers, because each costs money.
+Answers cost money, so they are cached, and a server that is known to see all images gets several in one request.
 A *reply* is the response to a request, and an *answer* is its text about one image. The ``CommandContext`` supplies the
 option names for error messages, and callbacks for progress.
 """
@@ -9,13 +9,10 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import hashlib
-import json
 import logging
 from collections.abc import AsyncIterator, Collection, Iterable, Mapping, Sequence
 from dataclasses import replace
 from itertools import islice
-from types import MappingProxyType
 from typing import Literal, NamedTuple
 
 import numpy as np
@@ -29,11 +26,12 @@ from fedbus.agents.core.schemas.run_config import LabellingSpec
 from fedbus.agents.core.schemas.run_dataset import UserShard
 from fedbus.agents.labeller.api import LabelApi, label_api
 from fedbus.agents.labeller.api_messages import THINK_LESS
-from fedbus.agents.labeller.cache import AnswerCache, open_cache
-from fedbus.agents.labeller.command_context import FOR_RUNS, CommandContext
+from fedbus.agents.labeller.cache import AnswerCache
+from fedbus.agents.labeller.cache_keys import open_answers, prompt_version
+from fedbus.agents.labeller.command_context import FOR_DATA_LABELS, FOR_RUNS, CommandContext
 from fedbus.agents.labeller.completions import Reply
-from fedbus.agents.labeller.costs import NO_COST, Estimate, ModelFacts, dollars, estimate, read_models
-from fedbus.agents.labeller.prompt import Prompt
+from fedbus.agents.labeller.costs import NO_COST, Estimate, dollars, estimate, read_models
+from fedbus.agents.labeller.prompt import UNKNOWN, Prompt
 from fedbus.agents.labeller.providers import LoadImages, Provider, labels_from
 from fedbus.agents.labeller.settings import LabellerSettings
 from fedbus.bus.errors import FedbusError
@@ -46,7 +44,9 @@ _CHECK_EVERY_S = 0.1
 _FIRST_REPLIES = 4
 """Minimum number of unreadable replies before a model without a readable one counts as unsuitable. A few replies can be
 bad by chance, and each costs money."""
-_NO_DESCRIPTIONS: Mapping[str, str] = MappingProxyType({})
+MAX_STRAY_REPLIES = 20
+"""Replies in plain text that may name no class before the first label. Some photos show none of the classes, but a
+model that only ever describes them costs money for nothing."""
 log = logging.getLogger(__name__)
 
 
@@ -79,7 +79,6 @@ class BatchLabeller:
     ) -> None:
         self._prompt = prompt
         self.prompt_version = prompt_version(prompt, settings)
-        self._facts = read_models(settings.prices).facts(spec.model)
         self._api = api
         self._cache = cache
         self._spec = spec
@@ -93,10 +92,13 @@ class BatchLabeller:
         self._suspects: set[str] | None = None
         """Digests of the images that were in every unreadable reply. One of them may be the reason."""
         self._unreadable = 0
+        self._follows_prompt = False
+        """Whether any reply so far had JSON or the name of a class."""
+        self._stray_replies = 0
 
     def estimate(self, images: Images, seen: set[str]) -> Estimate:
         """Estimate the cost of the images that are neither cached nor in ``seen``, and add them to ``seen``."""
-        return estimate_new(images, seen, self._cache, self._prompt, self._spec, self._facts)
+        return estimate_new(images, seen, self._cache, self._prompt, self._spec, self._settings)
 
     async def answers(self, images: Images) -> list[Answer]:
         """Return the model's answer about each image. Equal images cost only once.
@@ -111,13 +113,16 @@ class BatchLabeller:
         digests = [image_digest(image) for image in images]
         new = {digest: image for digest, image in zip(digests, images, strict=True) if digest not in self._answers}
         cached = self._cache.find(new)
+        if len(cached) < len(new):
+            _check_price(self._spec.model, self._settings)
         for digest in new:
             self._answers[digest] = asyncio.get_running_loop().create_future()
             if digest in cached:
                 self._answers[digest].set_result(cached[digest])
         missing = iter((digest, image) for digest, image in new.items() if digest not in cached)
+        batch_size = self._settings.images_per_request(self._spec.images_per_request)
         # Take batches from ``missing`` until one is empty.
-        batches = iter(lambda: dict(islice(missing, self._spec.images_per_request)), {})
+        batches = iter(lambda: dict(islice(missing, batch_size)), {})
         try:
             await gather_or_cancel(self._ask_in_task(batch) for batch in batches)
         except BaseException:
@@ -163,6 +168,7 @@ class BatchLabeller:
             await self._ask(batch, attempt=attempt, spent=spent)
             return
         self._check_readable(reply, batch.keys())
+        self._check_follows_prompt(reply)
         if reply.answers is None and len(batch) > 1:
             # Split into parts of the size that the API accepts, or into halves if that is unknown.
             most = self._api.form.most_images or len(batch)
@@ -205,23 +211,51 @@ class BatchLabeller:
         """
         self._readable = self._readable or reply.answers is not None
         # ``problem`` says why a reply is unreadable. It does not count against the model if a smaller batch may work.
-        if self._readable or not reply.problem or (len(images) > 1 and reply.fewer_may_help):
+        if self._readable or not reply.problem or len(images) > 1:
             return
         self._unreadable += 1
         self._suspects = set(images) if self._suspects is None else self._suspects & set(images)
         if self._unreadable >= _FIRST_REPLIES and not self._suspects:
-            other_model = (
-                f"use a model that answers in JSON ({self._command.model}), or ask about fewer images at a time "
-                f"({self._command.images_per_request})"
-            )
             raise UnreadableRepliesError(
                 f"the first {self._unreadable} replies of {self._spec.model} cannot be read: {reply.problem}",
-                hint=THINK_LESS if reply.is_reasoning else other_model,
+                hint=THINK_LESS if reply.is_reasoning else self._other_model,
             )
+
+    def _check_follows_prompt(self, reply: Reply) -> None:
+        """Raise UnreadableRepliesError if the first ``MAX_STRAY_REPLIES`` are all plain texts that name no class."""
+        if self._follows_prompt or reply.answers is None:
+            return
+        answer = reply.answers[0]
+        if not reply.not_json or answer.startswith(UNKNOWN) or self._prompt.is_class(answer):
+            self._follows_prompt = True
+            return
+        self._stray_replies += 1
+        if self._stray_replies >= MAX_STRAY_REPLIES:
+            raise UnreadableRepliesError(
+                f"the first {MAX_STRAY_REPLIES} replies of {self._spec.model} name no class: {self._api.quote(answer)}",
+                hint=self._other_model,
+            )
+
+    @property
+    def _other_model(self) -> str:
+        return f"use a model that answers in JSON or with the name of a class ({self._command.model})"
+
+
+def estimate_images(images: Images, prompt: Prompt, spec: LabellingSpec, settings: LabellerSettings) -> Estimate:
+    """Estimate the cost of labelling the images that are not in the cache. This needs no key and sends nothing.
+
+    Raises:
+        CostLimitError: the estimate is above ``settings.max_cost``, or there is such a limit but the price is unknown.
+        LabellingError: the cache or the price file cannot be used.
+    """
+    with open_answers(prompt, spec.model, settings) as cache:
+        total = estimate_new(images, set(), cache, prompt, spec, settings)
+    check_limit(total, spec.model, settings, FOR_DATA_LABELS)
+    return total
 
 
 def estimate_new(
-    images: Images, seen: set[str], cache: AnswerCache, prompt: Prompt, spec: LabellingSpec, facts: ModelFacts
+    images: Images, seen: set[str], cache: AnswerCache, prompt: Prompt, spec: LabellingSpec, settings: LabellerSettings
 ) -> Estimate:
     """Estimate the cost of images that are neither in the cache nor in ``seen``, and add them to ``seen``.
 
@@ -229,7 +263,9 @@ def estimate_new(
     """
     new = {image_digest(image) for image in images} - seen
     seen |= new
-    return estimate(len(new) - len(cache.find(new)), images[0], prompt, facts, spec.images_per_request)
+    facts = read_models(settings.prices).facts(spec.model)
+    batch_size = settings.images_per_request(spec.images_per_request)
+    return estimate(len(new) - len(cache.find(new)), images[0], prompt, facts, batch_size)
 
 
 def _failure(reply: Reply) -> Literal["", "refused", "failed"]:
@@ -237,34 +273,34 @@ def _failure(reply: Reply) -> Literal["", "refused", "failed"]:
     return "failed" if reply.failure == "too_many" else reply.failure
 
 
-def check_limit(total: Estimate, max_cost: float | None, model: str, command: CommandContext) -> None:
+def check_limit(total: Estimate, model: str, settings: LabellerSettings, command: CommandContext) -> None:
     """Check an estimate against the cost limit, if there is one.
 
     Raises:
         CostLimitError: the estimate is above the limit, or the model's price is unknown.
     """
-    if max_cost is None:
+    _check_price(model, settings)
+    if settings.max_cost is None or total.cost is None or total.cost <= settings.max_cost:
         return
-    if total.cost is None:
-        raise CostLimitError(
-            f"the price of {model} is unknown",
-            hint=f'name a TOML file in FEDBUS_LABELLER_PRICES with the lines [models."{model}"], input = … and '
-            "output = … (US dollars per million tokens)",
-        )
-    if total.cost > max_cost:
-        raise CostLimitError(
-            f"{total.images} images may cost {dollars(total.cost)}, the limit is {dollars(max_cost)}",
-            hint=f"raise the limit ({command.max_cost}), use low detail or put more images into a request "
-            f"({command.images_per_request})",
-        )
+    more_images = command.images_per_request
+    if not settings.server_sees_all:
+        more_images = "FEDBUS_LABELLER_SEES_ALL_IMAGES=1, if the server never drops any"
+    raise CostLimitError(
+        f"{total.images} images may cost {dollars(total.cost)}, the limit is {dollars(settings.max_cost)}",
+        hint=f"raise the limit ({command.max_cost}), use low detail or put more images into a request ({more_images})",
+    )
 
 
-def prompt_version(prompt: Prompt, settings: LabellerSettings) -> str:
-    """Return the prompt version for events and for the cache. Parameters that the operator adds are part of it."""
-    if not settings.request:
-        return prompt.version
-    parameters = json.dumps(settings.request, sort_keys=True)
-    return f"{prompt.version}-{hashlib.sha256(parameters.encode()).hexdigest()[:8]}"
+def _check_price(model: str, settings: LabellerSettings) -> None:
+    """Raise CostLimitError if there is a limit, which cannot be kept without the model's price."""
+    if settings.max_cost is None or read_models(settings.prices).facts(model).cost(0, 0) is not None:
+        return
+    place = settings.prices or "prices.toml and set FEDBUS_LABELLER_PRICES=prices.toml"
+    raise CostLimitError(
+        f"the price of {model} is unknown",
+        hint=f'add the three lines [models."{model}"], input = 2.50 and output = 10.00 to {place}; take the two '
+        "numbers from the provider's price list, in US dollars per million tokens",
+    )
 
 
 @contextlib.asynccontextmanager
@@ -274,18 +310,18 @@ async def batch_labeller(
     settings: LabellerSettings,
     command: CommandContext,
     *,
-    descriptions: Mapping[str, str] = _NO_DESCRIPTIONS,
+    descriptions: Mapping[str, str] | None = None,
 ) -> AsyncIterator[BatchLabeller]:
     """Yield a labeller for these classes, and close its connections and its cache at the end.
 
     Raises:
         LabellingError: the API key is missing, or the cache or the price file cannot be used.
     """
-    prompt = Prompt(tuple(classes), spec.detail, descriptions)
+    prompt = Prompt(tuple(classes), spec.detail, descriptions or {})
     async with label_api(
         settings, model=spec.model, prompt=prompt, concurrency=spec.concurrency, command=command
     ) as api:
-        with open_cache(settings.cache, model=spec.model, prompt=prompt_version(prompt, settings)) as cache:
+        with open_answers(prompt, spec.model, settings) as cache:
             labeller = BatchLabeller(api, cache, prompt, spec, settings, command)
             finish = True
             try:
@@ -307,7 +343,7 @@ async def openai_provider(
     load: LoadImages,
     command: CommandContext = FOR_RUNS,
     *,
-    descriptions: Mapping[str, str] = _NO_DESCRIPTIONS,
+    descriptions: Mapping[str, str] | None = None,
 ) -> AsyncIterator[Provider]:
     """Yield the provider for one run, and close its connections and its cache at the end.
 
@@ -322,7 +358,7 @@ async def openai_provider(
                 seen = set[str]()
                 for user in users:
                     total += labeller.estimate(await load(user.examples), seen)
-                check_limit(total, settings.max_cost, spec.model, FOR_RUNS)
+                check_limit(total, spec.model, settings, FOR_RUNS)
 
         label = labels_from(labeller.answers, load, LabelMatcher(classes, threshold=settings.match_threshold))
         yield Provider(label, spec.concurrency, labeller.prompt_version, check_cost)

@@ -16,8 +16,9 @@ import numpy as np
 from numpy.typing import NDArray
 from PIL import Image
 
+from fedbus.agents.core.labels.matching import LabelMatcher, Matched
 from fedbus.agents.labeller.json_answers import answers_in, json_values
-from fedbus.data.class_names import as_given
+from fedbus.data.class_names import as_given, synonyms_of
 
 MAX_ENUM = 200
 """Maximum number of classes that the JSON schema lists, because the API may refuse more. The prompt always lists all
@@ -27,6 +28,8 @@ _INSTRUCTIONS = (
     "You label images for training a classifier. For each image choose the one class that names what it shows, and "
     f"write the class exactly as given. If no class fits, or you cannot tell, write: {UNKNOWN}"
 )
+_QUESTION = "Which class does this image show?"
+"""Stands before a single image. After ``image_1:`` alone, a small model goes on with ``image_2:``."""
 _MODES = {1: "L", 2: "LA", 3: "RGB", 4: "RGBA"}
 """Pillow's mode for each number of channels."""
 
@@ -50,11 +53,50 @@ class Prompt:
     @cached_property
     def system(self) -> str:
         """Text of the system message: the instructions and all classes."""
-        return f"{_INSTRUCTIONS}\nClasses, one a line:\n" + "\n".join(self.names)
+        if self._is_long and not any(";" in name for name in self._shown_names.values()):
+            # A word after a blank takes fewer tokens than at the start of a line.
+            classes = "Classes, separated by semicolons:\n" + "; ".join(self._shown_names.values())
+        else:
+            classes = "Classes, one a line:\n" + "\n".join(self._shown_names.values())
+        parts = [_INSTRUCTIONS, classes]
+        if self.described:
+            # Descriptions have their own list, so that a model does not take them for a part of the names.
+            parts.append("\nWhat the classes mean:")
+            parts += [f"{self._shown_names[name]}: {text}" for name, text in self.described.items()]
+        return "\n".join(parts)
+
+    @cached_property
+    def described(self) -> dict[str, str]:
+        """The descriptions of those ``names`` that have one."""
+        return {name: self.descriptions[name] for name in self.names if self.descriptions.get(name)}
+
+    @property
+    def _is_long(self) -> bool:
+        return len(self.names) > MAX_ENUM
+
+    @cached_property
+    def _shown_names(self) -> dict[str, str]:
+        """The text for each of the ``names``. A long list omits synonyms, which are half of ImageNet's tokens."""
+        return {name: self._shortened(name) if self._is_long else name for name in self.names}
+
+    def _shortened(self, name: str) -> str:
+        """Return the first synonym of a class, or its whole name if that answer would not find the class."""
+        first = synonyms_of(name)[0]
+        found = self._matcher.match(first)
+        finds_class = isinstance(found, Matched) and self.classes[found.index] == name
+        return first if finds_class else name
+
+    @cached_property
+    def _matcher(self) -> LabelMatcher:
+        return LabelMatcher(self.classes)
+
+    def is_class(self, answer: str) -> bool:
+        """Return whether an answer names exactly one class."""
+        return isinstance(self._matcher.match(answer), Matched)
 
     @cached_property
     def names(self) -> tuple[str, ...]:
-        """Class names in the prompt.
+        """Class names with their synonyms.
 
         If several classes share a name, fedbus adds their ids, as in ``crane (134)`` and ``crane (517)``. The prompt
         has only ``crane``, once.
@@ -63,9 +105,9 @@ class Prompt:
 
     @cached_property
     def version(self) -> str:
-        """Version of the prompt in events, and part of the keys of the cache."""
-        content = json.dumps([self.system, self.schema(1), self.detail])
-        return f"1-{self.detail}-{hashlib.sha256(content.encode()).hexdigest()[:16]}"
+        """Version of the prompt in events."""
+        content = json.dumps([self.system, _QUESTION, self.schema(1), self.detail])
+        return f"2-{self.detail}-{hashlib.sha256(content.encode()).hexdigest()[:16]}"
 
     @property
     def answer_tokens(self) -> int:
@@ -76,7 +118,7 @@ class Prompt:
     def schema(self, images: int) -> dict[str, Any]:
         """Return the JSON schema of the answer: an object with one class for each image."""
         answer: dict[str, Any] = {"type": "string"}
-        if len(self.names) <= MAX_ENUM:
+        if not self._is_long:
             answer["enum"] = list(dict.fromkeys((*self.names, UNKNOWN)))
         names = [_key(index) for index in range(images)]
         return {
@@ -99,8 +141,13 @@ class Prompt:
             explain_json: also describe the format of the answer, for a server that does not enforce the schema.
         """
         content: list[dict[str, Any]] = []
+        are_numbered = len(images) > 1
+        if not are_numbered:
+            content.append({"type": "text", "text": _QUESTION})
+        # No text may follow the last image. Ollama makes a message of each part, and is only sure to keep the last.
         for index, image in enumerate(images):
-            content.append({"type": "text", "text": f"{_key(index)}:"})
+            if are_numbered:
+                content.append({"type": "text", "text": f"{_key(index)}:"})
             content.append({"type": "image_url", "image_url": {"url": data_url(image), "detail": self.detail}})
         system = self.system
         if explain_json:

@@ -24,7 +24,8 @@ _RESERVE_GROWTH = 4
 STORE = "store"
 """The parameter that asks the provider not to keep a request. It does not change the answers."""
 _LIMITS = ("max_completion_tokens", "max_tokens")
-"""Names of the token limit: OpenAI's present one, and the older one, which some local servers need."""
+"""Names of the token limit: OpenAI's present one, and the older one, which other servers get first.
+Ollama silently ignores the present one, whereas a proxy for OpenAI refuses the older one with an error."""
 Format = Literal["json_schema", "json_object"] | None
 _FORMATS: tuple[Format, ...] = ("json_schema", "json_object", None)
 """The formats of an answer, the strictest first. Each refusal moves on to the next one."""
@@ -40,9 +41,10 @@ class RequestForm:
     Args:
         own: the operator's parameters. They override those of this class, and None as a value removes a parameter.
         reasoning_effort: value of the parameter with this name, or None to leave it out.
+        is_openai: whether the server is OpenAI's own.
     """
 
-    def __init__(self, *, own: Mapping[str, Any], reasoning_effort: str | None) -> None:
+    def __init__(self, *, own: Mapping[str, Any], reasoning_effort: str | None, is_openai: bool) -> None:
         self._most_images: int | None = None
         self._trial_limit: int | None = None
         """Limit for images in a request, which overrides the confirmed limit ``_most_images``.
@@ -55,8 +57,12 @@ class RequestForm:
         if reasoning_effort is not None:
             self._parameters["reasoning_effort"] = reasoning_effort
         self._format: Format = "json_schema"
-        self._explains = False
-        self._limit_name: str | None = _LIMITS[0]
+        # Other servers may ignore the schema.
+        self._explains = not is_openai
+        # If the operator has set or removed the limit, no second one is sent under the other name.
+        prefers_present_name = is_openai or _LIMITS[0] in own
+        self._limit_names = iter(_LIMITS if prefers_present_name else _LIMITS[::-1])
+        self._limit_name = next(self._limit_names, None)
         self._reserve = 0
         """Tokens for reasoning in the next request. They never exceed ``_most_reserve``."""
         self._most_reserve = MOST_RESERVE
@@ -124,9 +130,9 @@ class RequestForm:
             # Take the format after the refused one, unless a parallel request has already moved further.
             self._format = _FORMATS[max(_FORMATS.index(tried) + 1, _FORMATS.index(self._format))]
         elif name in _LIMITS:
-            # Try the older name next, and after that send no limit at all.
+            # Try the other name next, and after that send no limit at all.
             if self._limit_name == name:
-                self._limit_name = "max_tokens" if name == _LIMITS[0] else None
+                self._limit_name = next(self._limit_names, None)
         else:
             self._parameters.pop(name, None)
         if before != (self._format, self._limit_name, len(self._parameters)):

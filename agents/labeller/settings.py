@@ -26,6 +26,11 @@ _RESERVED = ("messages", "model", "n", "stream")
 """Parameters that the operator cannot set: they come from the run, or would change the format of the reply."""
 
 
+def is_openai(base_url: str | None) -> bool:
+    """Return whether an API's address is OpenAI's own, which is the default."""
+    return not base_url or f".{urlsplit(base_url).hostname}".endswith(".openai.com")
+
+
 def _parameters(value: Any) -> Any:
     """Parse the JSON object of an environment variable, and reject reserved parameters."""
     if isinstance(value, str):
@@ -74,6 +79,11 @@ class LabellerSettings(BaseSettings):
         description="JSON object with [further parameters](../guides/labels.md#request-parameters) for each request; "
         "null removes one",
     )
+    sees_all_images: bool = Field(
+        default=False,
+        description="the server at `OPENAI_BASE_URL` never cuts a request silently, so it may get "
+        "[several images at once](../guides/labels.md#other-servers), as OpenAI's does",
+    )
     max_cost: float | None = Field(default=None, gt=0, description="US dollars that one run may spend")
     attempts: int = Field(
         default=6, ge=1, le=20, description="attempts for each request; at most 3 until the API has answered one"
@@ -103,6 +113,15 @@ class LabellerSettings(BaseSettings):
         validation_alias="OPENAI_BASE_URL",
         description="address of the API. Requests to this machine never use a proxy",
     )
+
+    @property
+    def server_sees_all(self) -> bool:
+        """Whether the API is known to refuse a request that exceeds its context. Others may drop images from it."""
+        return self.sees_all_images or is_openai(self.base_url())
+
+    def images_per_request(self, wanted: int) -> int:
+        """Return the number of images in a request. A model makes up answers about images that its server drops."""
+        return wanted if self.server_sees_all else 1
 
     def min_probability_of(self, model: str) -> float:
         """Return the probability below which this image classifier gives no label."""

@@ -75,6 +75,15 @@ class ApiRefusedError(LabellingError):
     code = "openai_refused"
 
 
+class ContextTooSmallError(LabellingError):
+    """The server silently cut a request that exceeds its context, so the model would have made up labels.
+
+    Restart it with [the context that the hint names](guides/labels.md#other-servers), or use fewer classes.
+    """
+
+    code = "openai_context_too_small"
+
+
 class ApiUnavailableError(FedbusError):
     """The API is unreachable, has an error, asks to wait, or exceeds `FEDBUS_LABELLER_REQUEST_TIMEOUT_S`.
 
@@ -85,12 +94,11 @@ class ApiUnavailableError(FedbusError):
 
 
 class UnreadableRepliesError(LabellingError):
-    """The first replies of the model were all unreadable, so labelling stopped to avoid costs.
+    """The first replies of the model were all unreadable or named no class, so labelling stopped to avoid costs.
 
     The message quotes one. If the model uses up its tokens for reasoning, [turn that
-    off](guides/labels.md#request-parameters). Otherwise choose a model that returns JSON, or send fewer images:
-    `--images-per-request` of `fedbus data labels run`, or `images_per_request` under `[labelling]` in a run's settings
-    file.
+    off](guides/labels.md#request-parameters). Otherwise choose a model that answers in JSON or with the name of a
+    class.
     """
 
     code = "openai_unreadable"

@@ -121,7 +121,13 @@ class LabellingSpec(Frozen):
         always_stored=True,
     )
     images_per_request: int = setting(
-        5, "With the labeller openai: images in one request.", ge=1, le=50, labellers=("openai",), always_stored=True
+        5,
+        "With the labeller openai: images in one request. Other servers than OpenAI's get one, unless "
+        "FEDBUS_LABELLER_SEES_ALL_IMAGES is set.",
+        ge=1,
+        le=50,
+        labellers=("openai",),
+        always_stored=True,
     )
     concurrency: int = setting(
         4,

@@ -14,6 +14,7 @@ import os
 import re
 from contextlib import suppress
 
+from fedbus.agents.core.labels.image_size import small_images_warning
 from fedbus.agents.core.rounds.protection_notices import Notice
 from fedbus.agents.core.schemas.run_config import RunConfig
 from fedbus.agents.core.schemas.run_dataset import RunDataset
@@ -93,6 +94,8 @@ def _file_notices(config: RunConfig, sources: RunSources) -> list[Notice]:
             chosen = UserExamples(local_users, config.images_per_user, sources.partition)
             about_unused = unused_in(sources.users, chosen, config.seed)
             lines += [_skipped_in(sources), about_unused]
+            if config.labelling.provider == "openai":
+                lines.append(small_images_warning(manifest_in(sources.users).image))
         elif not edges:
             return []
         elif local_users > 0:

@@ -13,7 +13,6 @@ from __future__ import annotations
 import asyncio
 import sys
 from collections import Counter
-from collections.abc import Sequence
 from datetime import date
 from pathlib import Path
 from typing import Annotated
@@ -21,6 +20,7 @@ from typing import Annotated
 import typer
 
 from fedbus.agents.core.labels.errors import LabelsFileError, NothingLabelledError
+from fedbus.agents.core.labels.image_size import small_images_warning
 from fedbus.agents.core.labels.label_file import LabelFile, answers_about, match_answers
 from fedbus.agents.core.labels.matching import DEFAULT_THRESHOLD
 from fedbus.agents.core.labels.sources import image_digest
@@ -34,13 +34,14 @@ from fedbus.agents.labeller.label_file import (
     read_label_file,
     write_label_file,
 )
+from fedbus.agents.labeller.prompt import Prompt
 from fedbus.agents.labeller.settings import LabellerSettings
 from fedbus.agents.runtime.run_control.resolving import with_absolute_model
 from fedbus.agents.tools.cli.console import console
 from fedbus.agents.tools.cli.data_messages import print_names
 from fedbus.agents.tools.cli.progress_bar import progress_bar
 from fedbus.bus.process.logs import escaped
-from fedbus.data.class_name_files import read_class_names
+from fedbus.data.class_descriptions import DescribedClasses, read_classes
 from fedbus.data.dataset import Dataset, load_dataset, write_labels
 
 app = typer.Typer(help="Label images with a model, and review its answers.", no_args_is_help=True)
@@ -48,8 +49,8 @@ Classes = Annotated[
     Path | None,
     typer.Option(
         "--classes",
-        help="File with class names: one per line, with synonyms after commas, or a JSON list. Default: the dataset's "
-        "classes.",
+        help="File with class names: one per line, with synonyms after commas, or a JSON list. A CSV file with the "
+        "header name,description also describes them. Default: the dataset's classes.",
     ),
 ]
 Out = Annotated[Path, typer.Option("--out", "-o", help="File to write.")]
@@ -85,13 +86,13 @@ def match(
     # ``read_earlier`` returns any label file at ``out``, so that its reviewed labels survive. It takes the images' ids
     # and their digests by id. Without a dataset, the ids are the keys of the answers, and no digests are known.
     if dataset is None:
-        names = _class_names(classes)
+        names = _classes(classes).names
         earlier = read_earlier(out, given_answers, {}, names)
         file = match_answers(given_answers, names, threshold=threshold)
     else:
         opened = load_dataset(dataset)
         ids = [image.id for image in opened.manifest.images]
-        names = _class_names(classes, opened)
+        names = _classes(classes, opened).names
         images = _digests(opened)
         # This has an entry for each image of the dataset, which is None if the image has no answer.
         known_answers = answers_about(ids, given_answers)
@@ -166,7 +167,14 @@ def run(
     ] = _DEFAULTS.model,
     detail: Annotated[str, typer.Option("--detail", help="Image resolution for the model: low or high.")] = "low",
     images_per_request: Annotated[
-        int, typer.Option("--images-per-request", min=1, max=50, help="Images per request.")
+        int,
+        typer.Option(
+            "--images-per-request",
+            min=1,
+            max=50,
+            help="Images per request. Other servers than OpenAI's get one, unless "
+            "FEDBUS_LABELLER_SEES_ALL_IMAGES is set.",
+        ),
     ] = _DEFAULTS.images_per_request,
     concurrency: Annotated[
         int, typer.Option("--concurrency", min=1, max=64, help="Maximum number of parallel requests.")
@@ -181,10 +189,10 @@ def run(
         raise typer.BadParameter(f"--detail is low or high, not {detail!r}")
     check_label_output(out)
     opened = load_dataset(dataset)
-    names = _class_names(classes, opened)
+    described = _classes(classes, opened)
     images = _digests(opened)
     # ``images`` is passed twice: for the ids, which are its keys, and for the digests.
-    earlier = read_earlier(out, images, images, names)
+    earlier = read_earlier(out, images, images, described.names)
     if not len(opened):
         raise NothingLabelledError(f"{dataset} has no images")
     spec = LabellingSpec.model_validate(
@@ -201,7 +209,7 @@ def run(
         settings = settings.model_copy(update={"max_cost": max_cost})
     # If the model is a local folder, resolve its path from the working directory.
     spec = with_absolute_model(spec, Path())
-    file = asyncio.run(_run(opened, names, spec, settings, dry_run=dry_run))
+    file = asyncio.run(_run(opened, described, spec, settings, dry_run=dry_run))
     if file is not None:
         _replace(earlier, file, out)
         if not file.matched:
@@ -246,19 +254,20 @@ def _replace(earlier: LabelFile | None, file: LabelFile, out: Path) -> None:
     _print_summary(file, out)
 
 
-def _class_names(file: Path | None, dataset: Dataset | None = None) -> Sequence[str]:
+def _classes(file: Path | None, dataset: Dataset | None = None) -> DescribedClasses:
     if file is not None:
-        return read_class_names(file)
+        return read_classes(file)
     if dataset is None or len(dataset.classes) < 2:
         raise LabelsFileError("no class names given", hint="pass --classes FILE")
-    return dataset.classes
+    return DescribedClasses(dataset.classes)
 
 
 async def _run(
-    dataset: Dataset, classes: Sequence[str], spec: LabellingSpec, settings: LabellerSettings, *, dry_run: bool
+    dataset: Dataset, classes: DescribedClasses, spec: LabellingSpec, settings: LabellerSettings, *, dry_run: bool
 ) -> LabelFile | None:
     """Print the expected cost of an API, and label the images. Return None for a dry run, and exit after Ctrl-C."""
-    from fedbus.agents.labeller.label_images import estimate_images, label_images
+    from fedbus.agents.labeller.label_images import label_images
+    from fedbus.agents.labeller.openai_provider import estimate_images
     from fedbus.agents.tools.cli.interruption import INTERRUPTED, until_interrupted
 
     total = len(dataset)
@@ -266,7 +275,10 @@ async def _run(
         # Warn if OpenAI has announced the end of this model.
         if notice := shutdown_notice(spec.model, settings):
             typer.echo(f"{notice} (--model)", err=True)
-        estimated = estimate_images(dataset.images, classes, spec, settings)
+        prompt = Prompt(classes.names, spec.detail, classes.descriptions)
+        estimated = estimate_images(dataset.images, prompt, spec, settings)
+        if estimated.images and (warning := small_images_warning(dataset.manifest.image)):
+            typer.echo(warning, err=True)
         typer.echo(
             f"{estimated.images} of {total} images to label, {estimated.requests} requests, "
             f"{estimated.prompt_tokens} + {estimated.completion_tokens} tokens, "
@@ -287,7 +299,10 @@ async def _run(
             show(done)
 
         advance(0)
-        file = await until_interrupted(label_images(images, classes, spec, settings, on_answers=advance))
+        labelling = label_images(
+            images, classes.names, spec, settings, on_answers=advance, descriptions=classes.descriptions
+        )
+        file = await until_interrupted(labelling)
     if file is None:
         typer.echo("interrupted; all answers so far are kept. Run the command again to continue", err=True)
         raise typer.Exit(INTERRUPTED)

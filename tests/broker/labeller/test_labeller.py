@@ -268,6 +268,7 @@ async def test_a_run_that_cannot_be_labelled_ends_and_the_labeller_goes_on(
 def api(monkeypatch: pytest.MonkeyPatch, server: LabelServer, folder: Path) -> None:
     monkeypatch.setenv("OPENAI_API_KEY", "key")
     monkeypatch.setenv("OPENAI_BASE_URL", server.url)
+    monkeypatch.setenv("FEDBUS_LABELLER_SEES_ALL_IMAGES", "1")
     monkeypatch.setenv("FEDBUS_LABELLER_CACHE", str(folder / "labels.sqlite"))
     monkeypatch.setenv("FEDBUS_LABELLER_MAX_BACKOFF_S", "0.05")
 

@@ -44,6 +44,7 @@ class Labelling:
 
     def __init__(self, server: LabelServer, folder: Path, *, classes: tuple[str, ...] = CLASSES) -> None:
         self.classes = classes
+        self.descriptions: dict[str, str] = {}
         self.delays: list[tuple[str, int]] = []
         self.silences: list[str] = []
         self._server = server
@@ -51,6 +52,7 @@ class Labelling:
             cache=folder / "sub" / "labels.sqlite",
             openai_api_key=SecretStr("key-1"),
             openai_base_url=server.url,
+            sees_all_images=True,
             attempts=4,
             max_backoff_s=0.02,
             request_timeout_s=5,
@@ -64,7 +66,9 @@ class Labelling:
             return pixels
 
         command = CommandContext(on_delay=self._note, on_silence=self._note_silence)
-        async with openai_provider(self.classes, labelling, self.settings, load, command) as provider:
+        async with openai_provider(
+            self.classes, labelling, self.settings, load, command, descriptions=self.descriptions
+        ) as provider:
             yield provider
 
     async def label(self, *pixels: int, **spec: object) -> UserLabels:

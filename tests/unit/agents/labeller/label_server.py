@@ -46,7 +46,7 @@ WRAPPERS: dict[str, Callable[[dict[str, str]], str]] = {
     "twice": lambda answers: json.dumps(json.dumps(answers)),
     "prose": lambda answers: f"I see {' and '.join(answers.values())}.",
 }
-"""Formats in which models write their answers. ``prose`` cannot be read."""
+"""Formats in which models write their answers. ``prose`` can only be read if it is about one image."""
 
 
 @dataclass

@@ -9,6 +9,7 @@ from pathlib import Path
 
 import pytest
 
+from fedbus.agents.labeller import prompt
 from fedbus.agents.labeller.cache import adopt_store
 from tests.unit.agents.labeller.conftest import Labelling
 from tests.unit.agents.labeller.label_server import LabelServer
@@ -88,3 +89,35 @@ async def test_a_damaged_old_cache_is_reported_and_labelling_continues(
     assert (await labelling.label(0, model="gpt-4o")).labels == (0,)
     assert server.asked == [0]
     assert "cannot read the paid answers of an older version in .fedbus/labels.sqlite" in caplog.text
+
+
+@pytest.mark.parametrize(
+    ("model", "sees_all", "asked"),
+    [("gpt-4o", False, []), ("anthropic/claude-x", False, []), ("llava:7b", True, []), ("llava:7b", False, [1])],
+)
+async def test_only_old_answers_that_a_self_hosted_model_may_have_made_up_are_requested_again(
+    server: LabelServer, labelling: Labelling, earlier: Path, model: str, sees_all: bool, asked: list[int]
+) -> None:
+    with contextlib.closing(sqlite3.connect(earlier)) as database, database:
+        database.execute("UPDATE answers SET model = ?", (model,))
+    labelling.settings = labelling.settings.model_copy(update={"sees_all_images": sees_all})
+    for _ in range(2):
+        assert (await labelling.label(1, model=model)).labels == (1,)
+    assert server.asked == asked
+
+
+@pytest.mark.usefixtures("earlier")
+async def test_old_and_new_answers_outlive_the_wording_of_the_prompt(
+    server: LabelServer, labelling: Labelling, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    await labelling.label(3, 4, model="gpt-4o")
+    monkeypatch.setattr(prompt, "_INSTRUCTIONS", "Name the class.")
+    await labelling.label(3, 4, 5, model="gpt-4o")
+    assert server.asked == [4, 5]
+
+
+@pytest.mark.usefixtures("earlier")
+async def test_descriptions_reach_the_model_and_need_new_answers(server: LabelServer, labelling: Labelling) -> None:
+    labelling.descriptions = {"beagle": "any small hound"}
+    assert (await labelling.label(1, model="gpt-4o")).labels == (1,)
+    assert "beagle: any small hound" in server.requests[0]["messages"][0]["content"]

@@ -74,11 +74,11 @@ async def test_an_invalid_character_in_an_answer_drops_only_its_image(labelling:
 async def test_when_no_reply_can_be_read_it_stops_early_with_the_reason_and_a_sample(
     labelling: Labelling, server: LabelServer, concurrency: int
 ):
-    server.always = "prose"
-    with pytest.raises(UnreadableRepliesError, match="it is not JSON") as raised:
+    server.always = "missing"
+    with pytest.raises(UnreadableRepliesError, match="its JSON lacks a text") as raised:
         await labelling.label(*range(40), images_per_request=5, concurrency=concurrency)
-    assert ": 'I see " in raised.value.message
-    assert len(server.requests) <= 12
+    assert ": '{}'" in raised.value.message
+    assert len(server.requests) <= 24
 
 
 async def test_labelling_stops_if_every_reply_is_truncated(labelling: Labelling, server: LabelServer):
@@ -96,7 +96,7 @@ async def test_a_truncated_reply_is_requested_again_in_halves(labelling: Labelli
 
 async def test_one_image_without_a_readable_reply_does_not_stop_the_others(labelling: Labelling, server: LabelServer):
     # The replies about all four images, about the first two, and about the first one in each attempt.
-    server.script.extend(["prose"] * (2 + labelling.settings.attempts))
+    server.script.extend(["missing"] * (2 + labelling.settings.attempts))
     result = await labelling.label(0, 1, 2, 3, images_per_request=4, concurrency=1)
     assert result.labels == (None, 1, 2, 3)
 
@@ -123,10 +123,10 @@ async def test_a_name_of_two_classes_is_in_the_prompt_once_and_drops_its_images(
     assert [(image.reason, image.answer) for image in result.dropped] == [("ambiguous", "crane")] * 2
     schema = server.requests[0]["response_format"]["json_schema"]["schema"]
     assert schema["$defs"]["class"]["enum"] == ["crane", "lion", "I don't know"]
-    assert server.requests[0]["messages"][0]["content"].splitlines()[-2:] == ["crane", "lion"]
+    assert ":\ncrane\nlion\n\n" in server.requests[0]["messages"][0]["content"]
 
 
-@pytest.mark.parametrize("trouble", ["truncated", "missing", "empty"])
+@pytest.mark.parametrize("trouble", ["truncated", "missing", "empty", "prose"])
 async def test_an_unreadable_reply_is_requested_again_in_halves(
     labelling: Labelling, server: LabelServer, trouble: str
 ):

@@ -201,7 +201,7 @@ async def test_reasoning_never_costs_more_than_the_limit(labelling: Labelling, s
 
     def think(request: dict[str, Any], _: list[int]) -> Answered:
         """Use the whole token limit up for reasoning."""
-        tokens = request["max_completion_tokens"]
+        tokens = request["max_tokens"]
         spent.append((500 * 2.5 + tokens * 10) / 1e6)
         usage = {"prompt_tokens": 500, "completion_tokens": tokens}
         return Answered(200, {**completion("", finish_reason="length"), "usage": usage})
@@ -239,6 +239,15 @@ async def test_a_model_without_a_known_price_is_refused_under_a_cost_limit(label
     async with labelling.provider(images(0), model="llava") as provider:
         with pytest.raises(CostLimitError, match="llava"):
             await provider.check_cost([UserShard(user="u", shard=ANY_REF)])
+
+
+async def test_held_out_images_are_not_paid_for_at_an_unknown_price(labelling: Labelling, server: LabelServer):
+    labelling.settings = labelling.settings.model_copy(update={"max_cost": 1.0})
+    with pytest.raises(CostLimitError) as raised:
+        await labelling.label(0, model="gpt-7")
+    assert '[models."gpt-7"], input = 2.50' in raised.value.hint
+    assert "FEDBUS_LABELLER_PRICES=prices.toml" in raised.value.hint
+    assert server.requests == []
 
 
 @pytest.mark.parametrize("host", ["127.0.0.1", "localhost"])

@@ -19,13 +19,13 @@ MANY = 24
 @pytest.mark.parametrize(
     ("provider", "refusals"),
     [
-        (providers.openai_reasoning, 1),
+        (providers.openai_reasoning, 2),
         (providers.vllm, 1),
         (providers.vllm_flat, 1),
         (providers.llama_cpp, 1),
         (providers.ollama, 1),
         (providers.lm_studio, 3),
-        (providers.old_server, 4),
+        (providers.old_server, 3),
         (providers.one_image_in_other_words, 2),
     ],
 )
@@ -48,7 +48,7 @@ async def test_parallel_requests_adapt_together(labelling: Labelling, server: La
 async def test_reasoning_gets_more_tokens_which_are_counted(labelling: Labelling, server: LabelServer) -> None:
     server.provider = providers.openai_reasoning
     result = await labelling.label(*range(8), images_per_request=4, concurrency=1)
-    limits = [request["max_completion_tokens"] for request in server.requests[1:]]
+    limits = [request["max_completion_tokens"] for request in server.requests[2:]]
     assert limits[0] < 1_500 < limits[1] == limits[2]
     assert result.completion_tokens > limits[0]
 
@@ -112,7 +112,7 @@ async def test_slow_reasoning_ends_with_the_same_hint(labelling: Labelling, serv
     labelling.settings = labelling.settings.model_copy(update={"request_timeout_s": 0.3, "attempts": 6})
     server.always = "hang"
     server.provider = lambda request, _: (
-        Answered(200, completion("", finish_reason="length")) if request["max_completion_tokens"] < 1_000 else None
+        Answered(200, completion("", finish_reason="length")) if request["max_tokens"] < 1_000 else None
     )
     with pytest.raises(ApiUnavailableError, match="no complete answer") as raised:
         await labelling.label(0)

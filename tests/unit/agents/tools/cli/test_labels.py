@@ -186,6 +186,18 @@ def test_run_asks_about_every_image_once_and_matches_the_answers(dataset: Path, 
     assert len(server.requests) == count
 
 
+def test_a_dry_run_warns_of_tiny_images(dataset: Path, server: LabelServer, tmp_path: Path):
+    output = run("run", dataset, "-o", tmp_path / "labels.json", "--dry-run").output
+    assert "sees only the prepared 4 x 4 grey pixels" in output
+    assert server.requests == []
+
+
+def test_descriptions_in_the_file_of_classes_reach_the_model(dataset: Path, server: LabelServer, tmp_path: Path):
+    (tmp_path / "classes.csv").write_text("name,description\nbeagle,a small hound\ntabby,\n")
+    run("run", dataset, "-o", tmp_path / "labels.json", "--classes", tmp_path / "classes.csv")
+    assert "beagle: a small hound" in server.requests[0]["messages"][0]["content"]
+
+
 def test_a_classifier_labels_without_a_key_or_a_price_and_its_labels_become_those_of_the_dataset(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ):
@@ -311,8 +323,8 @@ def test_a_run_that_labels_nothing_writes_its_file_and_fails(
 
 
 def test_a_run_whose_first_replies_cannot_be_read_stops_and_writes_nothing(server: LabelServer, tmp_path: Path):
-    server.always = "prose"
-    with pytest.raises(UnreadableRepliesError, match="I see"):
+    server.always = "missing"
+    with pytest.raises(UnreadableRepliesError, match="cannot be read"):
         run("run", DEFAULT_HELD_OUT_DATA, "-o", tmp_path / "labels.json")
     assert len(server.requests) <= 12
     assert not (tmp_path / "labels.json").exists()
