@@ -6,6 +6,7 @@
  * are written in privacy/, and only their size is computed here. All formats are little-endian and have no header.
  */
 import { bytesOf } from '../schemas/bytes';
+import { roundToEven } from './rounding';
 
 /** Number of values that share one scale in the int8 encoding. */
 const BLOCK = 1024;
@@ -210,11 +211,4 @@ function isAllFinite(values: Float32Array): boolean {
     if (!Number.isFinite(values[index])) return false;
   }
   return true;
-}
-
-function roundToEven(value: number): number {
-  const floor = Math.floor(value);
-  const rest = value - floor;
-  if (rest === 0.5) return floor % 2 === 0 ? floor : floor + 1;
-  return rest > 0.5 ? floor + 1 : floor;
 }

@@ -2,6 +2,7 @@
 import { CheckError } from '../schemas/checks';
 import type { ImageSpec, Manifest, Resizing } from '../schemas/generated/manifest';
 import { resizingOf, sidesOf } from './manifest';
+import { roundToEven } from './rounding';
 import type { Images } from './shards';
 import { drawShrunk } from './shrink';
 
@@ -96,8 +97,8 @@ function draw(bitmap: ImageBitmap, target: Target, context: OffscreenCanvasRende
   const { height, width } = target;
   const [resizedHeight, resizedWidth] = resizedSides(bitmap, target);
   // Centre the resized image on the canvas, which crops whatever lies outside.
-  const left = Math.ceil((width - resizedWidth) / 2);
-  const top = Math.ceil((height - resizedHeight) / 2);
+  const left = -cropMargin(resizedWidth, width, target.resizing);
+  const top = -cropMargin(resizedHeight, height, target.resizing);
   const area = [left, top, resizedWidth, resizedHeight] as const;
   // Cropping adds black if the resized image is smaller than the model's.
   context.fillStyle = '#000';
@@ -115,11 +116,18 @@ function draw(bitmap: ImageBitmap, target: Target, context: OffscreenCanvasRende
  */
 export function resizedSides(
   image: { readonly height: number; readonly width: number },
-  { height, width, resizing: { shortest_edge: shortestEdge, whole } }: Target,
+  { height, width, resizing: { shortest_edge: shortestEdge, whole, rounded } }: Target,
 ): readonly [height: number, width: number] {
   if (shortestEdge === null) return whole ?? [height, width];
   const short = Math.min(image.height, image.width);
-  return [Math.floor((shortestEdge * image.height) / short), Math.floor((shortestEdge * image.width) / short)];
+  const round = rounded === 'edge' ? roundToEven : Math.floor;
+  return [round((shortestEdge * image.height) / short), round((shortestEdge * image.width) / short)];
+}
+
+/** Return the pixels that a crop removes at the top or left. Libraries round differently, and models notice that. */
+export function cropMargin(resized: number, cropped: number, { rounded }: Resizing): number {
+  const round = rounded === 'crop' ? roundToEven : Math.floor;
+  return round((resized - cropped) / 2);
 }
 
 /** Return the mean value of the outermost pixels, which usually show the background. */

@@ -34,7 +34,7 @@ export function resizingOf({ base }: Manifest): Resizing {
   const processor = base?.processor as { readonly size?: { readonly shortest_edge?: unknown } | null } | null;
   const edge = processor?.size?.shortest_edge;
   const isLength = typeof edge === 'number' && edge > 0;
-  return { shortest_edge: isLength ? edge : null, whole: null };
+  return { shortest_edge: isLength ? edge : null, whole: null, rounded: null };
 }
 
 /**
