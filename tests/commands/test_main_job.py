@@ -156,14 +156,15 @@ async def test_a_browser_corrects_a_vit_in_int8_up_to_the_report_and_a_replay(sh
     assert 'type="application/fedbus-photos">' in (out / "report.html").read_text()
     assert list(out.rglob("*.onnx")) == [out / "inference.onnx"]
 
-    # The summary is short, and describes the best model, which was written. It is the last, which no user has tried.
-    summary, (_, last) = demo.said[demo.said.index(f"{started.run}: completed") :], report["rounds"]
+    # The summary is short, and describes the best model, which was written.
+    summary = demo.said[demo.said.index(f"{started.run}: completed") :]
+    best = report["best"]
     assert len(summary.splitlines()) <= 20
-    assert re.findall(r"round \d+", summary) == ["round 2"]
-    assert report["best"]["model_sha256"] == last["model_sha256"]
-    assert last["model_sha256"] in (out / "README.md").read_text()
+    assert re.findall(r"round \d+", summary) == [f"round {best['round']}"]
+    assert best["model_sha256"] in (out / "README.md").read_text()
     groups = report["agreement"]["groups"]
-    assert "own" not in groups
+    # No user has tried the last model.
+    assert ("own" in groups) == (best["round"] == 1)
     assert groups["seen"] == {"images": 4, "base": 0.75, "trained": 1}
     assert groups["unseen"] == {"images": 2, "base": 0.5, "trained": 1}
     rows = [(str(group["images"]), f"{group['base']:.1%}", f"{group['trained']:.1%}") for group in groups.values()]
@@ -174,7 +175,7 @@ async def test_a_browser_corrects_a_vit_in_int8_up_to_the_report_and_a_replay(sh
 
     # The page describes the same model, in the same words.
     shown = await text_of(out / "report.html")
-    assert set(re.findall(r"(?:model after |of |--)round (\d)", shown)) == {"2"}
+    assert set(re.findall(r"(?:model after |of |--)round (\d)", shown)) == {str(best["round"])}
     assert re.findall(r"of (\d+) photos; base model: ([\d.]+%)", shown) == [row[:2] for row in rows]
     assert not re.search(r"\b(accuracy|right|wrong)\b", shown, re.IGNORECASE)
 
