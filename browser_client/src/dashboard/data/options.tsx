@@ -3,7 +3,7 @@
  * the data, it appears at the option that answers it. option_fields.ts chooses the options.
  */
 import type { JSX } from 'preact';
-import { useEffect, useState } from 'preact/hooks';
+import { useLayoutEffect, useState } from 'preact/hooks';
 import type { DataProblem, DataSummary } from '../../schemas/generated/uploads';
 import { Card, ExternalText } from '../parts/elements';
 import { Table } from '../parts/tables';
@@ -117,7 +117,7 @@ function TextOption(props: {
   const { value, onChange, ...rest } = props;
   const [text, setText] = useState(value);
   // Undoing all choices changes the value from outside.
-  useEffect(() => setText(value), [value]);
+  useLayoutEffect(() => setText(value), [value]);
   return (
     <input
       {...rest}
