@@ -193,5 +193,5 @@ def test_the_form_of_the_dashboard_has_the_notice(own: Path) -> None:
 
 
 def test_a_run_warns_that_a_vision_model_would_see_tiny_images(own: Path) -> None:
-    notices = said(sources={"users": str(own)}, users=2, images_per_user=3, labelling={"provider": "openai"})
+    notices = said(sources={"data": str(own)}, users=2, images_per_user=3, labelling={"provider": "openai"})
     assert any("sees only the prepared 28 x 28 grey pixels" in notice for notice in notices)
