@@ -49,7 +49,7 @@ def run_doubts(view: RunView, details: EvaluationDetails | None) -> tuple[str, .
         details = view.result_details
     of_fit = view.fit_result.warnings if view.fit_result else []
     of_model = model_doubts(view.started, judged, details)
-    if view.has.untrained_base and view.labels and details:
+    if view.has.untrained_base and view.labels and details and not view.unlabelled_users:
         of_model += doubts_of_classes(details.classes, view.labels.given)
     return *of_fit, *of_model, *doubts_of_users(view.real_users.values())
 

@@ -40,7 +40,7 @@ async def find_doubts(bus: EventBus, started: RunStarted, number: int) -> tuple[
     withdrawn = sorted(await withdrawn_sites_in(bus, started, number))
     sites += [RealUserView(site, is_withdrawn=True) for site in withdrawn]
     of_model = model_doubts(started, evaluation, details)
-    if contents_of(started).untrained_base and details:
+    if contents_of(started).untrained_base and details and number > 0:
         of_model += doubts_of_classes(details.classes, await _given_labels(bus, started.run))
     return of_model + doubts_of_users(sites)
 

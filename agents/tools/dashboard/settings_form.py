@@ -145,7 +145,7 @@ def fields(basis: Basis = None) -> tuple[Field, ...]:
         labelling = LabellingSpec.model_validate({"provider": basis.labeller})
         values |= {"labelling.provider": labelling.provider, "labelling.model": labelling.model}
         if basis.has_own_classes:
-            values |= partition_of_all(manifest).by_path() | {"strategy": own_classes.STRATEGY}
+            values |= partition_of_all(manifest).by_path() | {"strategy": own_classes.STRATEGY, "rounds": 1}
     if manifest.image is None:
         settings = [setting for setting in settings if setting.path != "training.augmentations"]
     return tuple(_field(setting, values) for setting in settings)

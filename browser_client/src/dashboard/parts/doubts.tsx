@@ -27,7 +27,9 @@ export function Doubts({ run, details }: { run: OpenRun; details: ClassResults |
   const ofModel = started && estimatesFromAllRows(started) ? [] : doubtsOfModel(view, details);
   const findings = runStartOf(run)?.findings ?? [];
   const ofSites = doubtsOfUsers(view.real_users.values());
-  const ofClasses = view.has.untrained_base && details ? doubtsOfClasses(details.classes, givenLabels(run)) : [];
+  // Before that, a class may still get its first label.
+  const hasLearnedHead = view.has.untrained_base && view.status === 'completed';
+  const ofClasses = hasLearnedHead && details ? doubtsOfClasses(details.classes, givenLabels(run)) : [];
   return [...ofModel, ...findings, ...ofClasses, ...ofSites].map((text) => <Warning key={text} text={text} />);
 }
 

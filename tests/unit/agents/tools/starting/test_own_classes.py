@@ -129,6 +129,17 @@ def test_a_compared_run_file_finds_the_model_and_the_classes_of_the_options(shop
     assert [side.runs[0].config.strategy for side in sides] == ["class-sums", "fedavg"]
 
 
+@pytest.mark.large
+def test_the_classes_of_a_model_settle_an_unclear_layout(shop: Path, server: LabelServer, tmp_path: Path) -> None:
+    server.classes = ("cat", "bee")
+    for thing, path in {"apple": "Pets/Cat/Siamese", "leek": "Insects/Bee/Queen"}.items():
+        write_photos(tmp_path / path, thing, range(5))
+    settings = {"labelling": OPENAI, "sources": {"data": tmp_path, "model": "vit"}}
+    run = RunPreparer(data_folder=shop / "out").prepare(RunRequest.from_settings(settings, RUN_FILE, shop))
+    assert {photo.label for photo in manifest_in(run.files.evaluated_on).images} == {"cat", "bee"}
+    assert run.config.strategy == "fedavg"
+
+
 @pytest.mark.parametrize(
     ("sources", "settings", "problem"),
     [
