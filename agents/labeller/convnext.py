@@ -21,7 +21,7 @@ from fedbus.agents.core.schemas.run_config import CONVNEXT, EXAMPLE_MODEL
 from fedbus.agents.labeller.convnext_graph import PIXELS, convnext_graph
 from fedbus.agents.labeller.int8_cache import int8_graph
 from fedbus.agents.labeller.known_models import CONVNEXT_CONVERSION
-from fedbus.artifacts.engines.sessions import InferenceSession, session_options
+from fedbus.artifacts.engines.sessions import open_derived
 from fedbus.artifacts.sources.hub import fetch_json, loading
 
 SIDE = 224
@@ -48,7 +48,7 @@ class ConvNext:
         self.preprocessing = f"whole picture, {SIDE} pixels"
         self._mean = np.array(settings["mean"], np.float32)
         self._std = np.array(settings["std"], np.float32)
-        self._session = InferenceSession(self._graph, session_options(1))
+        self._session = open_derived(self._graph, threads=1)
 
     def weights(self) -> list[NDArray[Any]]:
         """Return the bytes of the ONNX model."""

@@ -38,13 +38,11 @@ class ModelTraits(NamedTuple):
     Attributes:
         conversion: how it runs without transformers.
         min_probability: its own default for the labeller's setting of this name.
-        has_good_labels: it gives so few wrong labels that plain averaging forgets little (docs/examples/vit.md).
         glance: see ``ZeroShotClassifier``.
     """
 
     conversion: Conversion | None = None
     min_probability: float | None = None
-    has_good_labels: bool = False
     glance: tuple[int, ...] | None = None
 
 
@@ -57,7 +55,7 @@ _SIGLIP_GLANCE = (0, 2, 3, 5, 6, 8, 10, 11, 13)
 Interpolated positions would blur those, and change more labels."""
 _KNOWN = {
     SIGLIP: ModelTraits(glance=_SIGLIP_GLANCE),
-    CONVNEXT: ModelTraits(CONVNEXT_CONVERSION, CONVNEXT_MIN_PROBABILITY, has_good_labels=True),
+    CONVNEXT: ModelTraits(CONVNEXT_CONVERSION, CONVNEXT_MIN_PROBABILITY),
 }
 
 

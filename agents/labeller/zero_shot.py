@@ -20,8 +20,8 @@ from fedbus.agents.labeller.vision_model import as_picture
 from fedbus.artifacts.class_texts import texts_for
 
 NONE_LOGIT = -5.0
-"""The logit of "none of them"."""
-CLEAR_MARGIN = 1.0
+"""The logit of "none of them". A photo's own class gets about -1, or -4 if it is as broad as "bird". Others get -7."""
+CLEAR_MARGIN = 0.75
 """A glance settles an image if its best logit leads by so much. That is about the error of a glance."""
 
 

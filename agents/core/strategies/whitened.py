@@ -11,8 +11,14 @@ updates, weighted by their numbers of examples. G starts at 0 and is the server 
     S = D (G + damping * mean(diag(G)) I)^-1
     weights <- weights + server_learning_rate * sqrt(n) * |D| * S / |S|
 
-|.| is the Frobenius norm. The mean of n unrelated updates is sqrt(n) times shorter than one of them, so the length of a
-step hardly depends on the number of users. The head's bias gets the plain mean.
+|.| is the Frobenius norm. The factor sqrt(n) suits users who correct different classes, because the mean of n unrelated
+updates is so much shorter than one of them. The head's bias gets the plain mean.
+
+If users correct the same classes, their mean stays long, and that step overshoots. ``reach`` shortens it until
+
+    mean(<D_u, step>) <= reach * mean(|D_u|^2)
+
+The step then covers at most this share of the way that each user has gone alone, however many users agree.
 
 A library's matrix products and inverses have other last digits on other CPUs. So this module multiplies only matrices
 of integers, and inverts by elementwise operations.
@@ -59,6 +65,9 @@ class Whitened(StoringStrategy):
     clip: float = Field(
         default=1.5, ge=0, le=1e6, description="scale updates down to this multiple of their median norm; 0: never"
     )
+    reach: float | None = Field(
+        default=None, gt=0, le=1_000, description="the largest share of a user's own update that a step covers"
+    )
 
     def fits(self, shapes: Sequence[tuple[int, ...]]) -> bool:
         """Return whether trained tensors with these shapes are the weights and the bias of a suitable head.
@@ -72,7 +81,7 @@ class Whitened(StoringStrategy):
 
     @one_thread()
     def step(self, updates: StoredUpdates, step: Step, /) -> None:
-        """Apply the three lines of the module's docstring."""
+        """Apply the formulas of the module's docstring."""
         features = updates.parameters // self.classes - 1
         count, size = self.classes * features, features * features
         moments = np.zeros((features, features))
@@ -82,18 +91,30 @@ class Whitened(StoringStrategy):
         norms = [norm_of(updates.changed_rows(user, features)[1], updates.parameters) for user in updates.users]
         limit = median_limit(norms, self.clip) if self.clip else None
         total = np.zeros((math.ceil(updates.parameters / features), features))
+        weighted_squares = []
         for user, norm in zip(updates.users, norms, strict=True):
             changed, values = updates.changed_rows(user, features)
-            rows = values * np.float64(clip_factor(norm, limit) or 1)
+            factor = np.float64(clip_factor(norm, limit) or 1)
+            rows = values * factor
+            weighted_squares.append(np.square(norm * factor) * updates.weights[user])
             total[changed] += rows * updates.weights[user]
             _add_upper_moments(moments, rows[changed < self.classes])
         moments = np.where(np.tri(features, dtype=np.bool_), moments.T, moments)
         mean = total.ravel()[: updates.parameters] / updates.weight
         step.after["moments"][:size] = moments.ravel()
         if mean[:count].any():
-            length = self.server_learning_rate * math.sqrt(len(norms)) * _norm(mean[:count])
-            mean[:count] = length * self._direction(mean[:count].reshape(self.classes, features), moments).ravel()
+            direction = self._direction(mean[:count].reshape(self.classes, features), moments).ravel()
+            mean_square = math.fsum(weighted_squares) / updates.weight
+            mean[:count] = self._length(mean[:count], direction, len(norms), mean_square) * direction
         step.model[:] = step.parent + mean
+
+    def _length(self, mean: _Matrix, direction: _Matrix, users: int, mean_square: float) -> float:
+        """Return the length of the step. ``mean_square`` is mean(|D_u|^2)."""
+        length = self.server_learning_rate * math.sqrt(users) * _norm(mean)
+        if self.reach is None:
+            return length
+        covered = length * math.fsum((mean * direction).data) / mean_square
+        return length * self.reach / max(covered, self.reach)
 
     def _direction(self, mean: _Matrix, moments: _Matrix) -> _Matrix:
         """Return S / |S|."""

@@ -83,7 +83,7 @@ _REMOTE_LABELLER = "openai"
     without=["sources.sites"],
     strategy={"default_text": "fedavg, or one that forgets less for the sample and for a head that knows ImageNet"},
     encoding={"default_text": f"float32, or {ENCODING} in rows of a head that knows ImageNet"},
-    corrections={"default_text": "exact, or fast or fastest for a ViT that knows ImageNet"},
+    corrections={"default_text": "exact, or fastest for a ViT that knows ImageNet"},
 )
 def demo(
     clients: Annotated[

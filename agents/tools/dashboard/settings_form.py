@@ -155,9 +155,7 @@ def recommendations(basis: Basis) -> list[Recommendation]:
     """Return the values that ``fedbus demo`` would choose for uploaded data and their model, which the form offers."""
     if not isinstance(basis, RunSources) or not (basis.artifacts / ARTIFACTS_MANIFEST).is_file():
         return []
-    # Of the run's settings, only the labeller of uploaded photos has been chosen so far.
-    chosen = Draft({"labelling": {"provider": basis.labeller}}) if isinstance(basis, LabelledSources) else Draft()
-    return recommended_settings(chosen, basis.users, basis.artifacts)
+    return recommended_settings(Draft(), basis.users, basis.artifacts)
 
 
 def _field(setting: Setting, values: Mapping[str, Any]) -> Field:

@@ -2,34 +2,35 @@
 
 The defaults cannot change, because released commands must keep their results. So the demo and runs with a pretrained
 model add these settings and say so, and the dashboard's form offers them.
-
-Two aggregation strategies make a pretrained model forget less than plain averaging does. ``Anchored`` pulls it towards
-its initial weights. ``Whitened`` rescales the updates of a linear head by their second moments.
 """
 
 from __future__ import annotations
 
+from collections.abc import Iterator
 from pathlib import Path
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 
 from fedbus.agents.core.rounds.protected_settings import PROTECTION
 from fedbus.agents.core.schemas import fields
-from fedbus.agents.core.schemas.draft import Draft, SettingField
+from fedbus.agents.core.schemas.draft import Draft
+from fedbus.agents.core.schemas.name_value import parse_settings
 from fedbus.agents.core.schemas.setting_list import all_settings
 from fedbus.agents.core.schemas.setting_tables import nested
 from fedbus.agents.core.strategies.fedavg import Anchored, FedAvg
 from fedbus.agents.core.strategies.whitened import Whitened
-from fedbus.agents.labeller.known_models import traits_of
 from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS, is_sample
-from fedbus.artifacts.manifest import VIT_PREFIX, load_manifest
+from fedbus.artifacts.manifest import VIT_PREFIX, ArtifactManifest, load_manifest
 
-Text = TypeVar("Text", bound=str)
 ENCODING = "topk:0.04"
 """Sends the 4 % of an update that change most. A user changes few of ImageNet's classes (docs/examples/vit.md)."""
+WHITENING = {"damping": 6, "reach": 0.1}
+"""Settings of ``Whitened`` that suit users with the same few classes, and users with different ones."""
+AVERAGED_RATE = 0.015
+"""Learning rate for plain averaging. With the model's own, round 1 overshoots if users correct the same classes."""
 
 
 class Recommendation(NamedTuple):
-    """The path of a setting, its value, and what this value does, as the end of a sentence."""
+    """The path of a setting, its value as the form shows it, and what this value does, as the end of a sentence."""
 
     path: str
     value: str
@@ -38,22 +39,31 @@ class Recommendation(NamedTuple):
     @property
     def draft(self) -> Draft:
         """The recommended setting, to add to those of a run."""
-        is_number = all_settings()[self.path].value_type is float
+        setting = all_settings()[self.path]
+        if setting.is_repeated:
+            return Draft(nested({self.path: parse_settings(self.value.split(), setting.key)}))
+        is_number = setting.value_type is float
         return Draft(nested({self.path: float(self.value) if is_number else self.value}))
 
     def sentence(self, subject: str) -> str:
         """Return the note that a subject, such as "the demo", follows the recommendation."""
-        return f"{subject} uses `{all_settings()[self.path].key}={self.value}`, which {self.benefit}"
+        setting = all_settings()[self.path]
+        joiner = "." if setting.is_repeated else "="
+        mentions = " ".join(f"`{setting.key}{joiner}{entry}`" for entry in self.value.split())
+        return f"{subject} uses {mentions}, which {self.benefit}"
+
+
+_FAST = Recommendation(fields.CORRECTIONS.path, "fast", "skips half the patches of each copy")
+_FASTEST = Recommendation(
+    fields.CORRECTIONS.path, "fastest", "skips photos without a label, and 3 of 4 patches of each copy"
+)
 
 
 def recommended_strategy(users: Path, artifacts: Path) -> str | None:
     """Return the name of the strategy for the folders of a dataset and a model, or None to keep the default."""
     if is_sample(users) and artifacts.resolve() == DEFAULT_ARTIFACTS.resolve():
         return Anchored.NAME
-    manifest = load_manifest(artifacts, verify=False)
-    # Whitening is for a linear head that has already learned its classes, and has as many as the strategy expects.
-    can_whiten = not manifest.new_classes and Whitened().fits([tensor.shape for tensor in manifest.trainable])
-    return Whitened.NAME if can_whiten else None
+    return Whitened.NAME if _knows_imagenet(load_manifest(artifacts, verify=False)) else None
 
 
 def recommended_settings(chosen: Draft, users: Path, artifacts: Path) -> list[Recommendation]:
@@ -61,46 +71,64 @@ def recommended_settings(chosen: Draft, users: Path, artifacts: Path) -> list[Re
     strategy = recommended_strategy(users, artifacts)
     if strategy is None:
         return []
-    if chosen.is_on(PROTECTION):
-        # With secure aggregation, the server sees only the sum of the updates, but whitening needs each of them.
-        strategy = Anchored.NAME
-    found = []
+    # With secure aggregation, the server sees only the sum of the updates, but whitening needs each of them.
+    if strategy == Anchored.NAME or chosen.is_on(PROTECTION):
+        return list(_strategy(chosen, Anchored.NAME))
+    manifest = load_manifest(artifacts, verify=False)
+    if _allows_whitening(chosen):
+        return [*_strategy(chosen, Whitened.NAME), *_whitening(chosen), *_savings(chosen, manifest, _FASTEST)]
+    if chosen.get(fields.STRATEGY) in (None, FedAvg.NAME):
+        return [*_averaged_rate(chosen), *_savings(chosen, manifest, _FASTEST)]
+    return []
 
-    def recommend(field: SettingField[Text] | SettingField[float], value: Text, benefit: str) -> None:
-        if field not in chosen:
-            found.append(Recommendation(field.path, value, benefit))
 
-    corrects_head = strategy == Whitened.NAME
-    # With few wrong labels, plain averaging forgets little, and learns more (docs/examples/vit.md).
-    has_good_labels = corrects_head and traits_of(_label_model(chosen)).has_good_labels
-    if has_good_labels and chosen.get(fields.STRATEGY) != Whitened.NAME:
-        strategy = FedAvg.NAME
-    else:
-        recommend(fields.STRATEGY, strategy, "forgets less than fedavg")
-    is_overruled = fields.STRATEGY in chosen and chosen.get(fields.STRATEGY) != strategy
-    if corrects_head and not is_overruled:
-        if strategy == FedAvg.NAME:
-            recommend(fields.LEARNING_RATE_DECAY, "1", "learns more of the labels")
-        manifest = load_manifest(artifacts, verify=False)
+def recommended_for_visitors(chosen: Draft, artifacts: Path) -> list[Recommendation]:
+    """Return recommendations that keep the strategy. With the few examples of a round, FedAvg learns the most."""
+    manifest = load_manifest(artifacts, verify=False)
+    has_other_strategy = chosen.get(fields.STRATEGY) not in (None, Whitened.NAME)
+    if has_other_strategy or chosen.is_on(PROTECTION) or not _knows_imagenet(manifest):
+        return []
+    return list(_savings(chosen, manifest, _FAST))
+
+
+def _knows_imagenet(manifest: ArtifactManifest) -> bool:
+    """Return whether the model trains only a linear head, which has learned as many classes as ImageNet has."""
+    return not manifest.new_classes and Whitened().fits([tensor.shape for tensor in manifest.trainable])
+
+
+def _allows_whitening(chosen: Draft) -> bool:
+    if fields.STRATEGY in chosen:
+        return chosen.get(fields.STRATEGY) == Whitened.NAME
+    # Whitening would ignore this setting.
+    return not chosen.is_on(fields.CLIP_TO_MEDIAN)
+
+
+def _strategy(chosen: Draft, name: str) -> Iterator[Recommendation]:
+    if fields.STRATEGY not in chosen:
+        yield Recommendation(fields.STRATEGY.path, name, "forgets less than fedavg")
+
+
+def _whitening(chosen: Draft) -> Iterator[Recommendation]:
+    own_settings = chosen.table(fields.STRATEGY_SETTINGS)
+    entries = [f"{name}={value}" for name, value in WHITENING.items() if name not in own_settings]
+    if entries:
+        yield Recommendation(fields.STRATEGY_SETTINGS.path, " ".join(entries), "keeps a round from overshooting")
+
+
+def _averaged_rate(chosen: Draft) -> Iterator[Recommendation]:
+    if fields.LEARNING_RATE not in chosen:
+        yield Recommendation(fields.LEARNING_RATE.path, str(AVERAGED_RATE), "keeps fedavg from overshooting")
+
+
+def _savings(chosen: Draft, manifest: ArtifactManifest, corrections: Recommendation) -> Iterator[Recommendation]:
+    """Yield the settings that make updates small, and copies cheap."""
+    if fields.ENCODING not in chosen:
         # With "/ROW_LENGTH", the encoding keeps or drops all weights of a class together. A partly sent row would no
         # longer point in the directions of the user's features, and whitening would magnify that error.
         head_weights = manifest.trainable[0]
         encoding = f"{ENCODING}/{head_weights.shape[1]}"
-        recommend(fields.ENCODING, encoding, "sends only the classes that change most")
-        # Clients that train only on misclassified images add augmented copies of them, unless that is turned off.
-        has_copies = chosen.written(fields.AUGMENTED_COPIES) != 0 and chosen.get(fields.TRAIN_ON) != "all"
-        has_frozen_vit_layers = VIT_PREFIX in manifest.files
-        can_skip_patches = has_copies and has_frozen_vit_layers
-        if can_skip_patches and has_good_labels:
-            recommend(fields.CORRECTIONS, "fastest", "skips photos without a label, and 3 of 4 patches of each copy")
-        elif can_skip_patches:
-            recommend(fields.CORRECTIONS, "fast", "skips half the patches of each copy")
-    return found
-
-
-def _label_model(chosen: Draft) -> str:
-    """Return the name of the labeller's model, in either of the two ways to write it, or else an empty text."""
-    provider = chosen.written(fields.LABELLER)
-    if isinstance(provider, str) and provider.startswith("model:"):
-        return provider.removeprefix("model:")
-    return chosen.get(fields.LABEL_MODEL) or ""
+        yield Recommendation(fields.ENCODING.path, encoding, "sends only the classes that change most")
+    has_copies = chosen.written(fields.AUGMENTED_COPIES) != 0 and chosen.get(fields.TRAIN_ON) != "all"
+    can_skip_patches = has_copies and VIT_PREFIX in manifest.files
+    if can_skip_patches and fields.CORRECTIONS not in chosen:
+        yield corrections

@@ -20,7 +20,6 @@ from fedbus.agents.core.rounds.protected_settings import PROTECTION
 from fedbus.agents.core.schemas import fields
 from fedbus.agents.core.schemas.class_sums import CLASS_SUMS
 from fedbus.agents.core.schemas.visitors import NO_LAST_ROUND
-from fedbus.agents.runtime.bundled_files import DEFAULT_USERS_DATA
 from fedbus.agents.runtime.errors import WrongUsageError
 from fedbus.agents.runtime.run_control.data_checks import DataMismatchError, check_fit, check_labelled
 from fedbus.agents.runtime.run_control.pretrained_artifacts import DEFAULT_MODEL, build_pretrained
@@ -30,7 +29,7 @@ from fedbus.agents.tools.starting.given_classes import given_classes
 from fedbus.agents.tools.starting.labelled_files import read_labelled
 from fedbus.agents.tools.starting.listener import PreparationListener
 from fedbus.agents.tools.starting.raw_sources import is_raw
-from fedbus.agents.tools.starting.recommended import recommended_settings
+from fedbus.agents.tools.starting.recommended import recommended_for_visitors
 from fedbus.agents.tools.starting.request import RunRequest
 from fedbus.agents.tools.starting.run_kind import RunKind
 from fedbus.agents.tools.starting.site_model import artifacts_for, dataset_fields
@@ -92,11 +91,7 @@ class RunWithVisitors(RunKind):
 
     def _with_recommendations(self, request: RunRequest, artifacts: Path) -> RunRequest:
         """Return the request with the training settings that are recommended for its model, and report each one."""
-        # The function requires a dataset. This run has none, so the path of the bundled sample stands in.
-        for recommendation in recommended_settings(request.draft, DEFAULT_USERS_DATA, artifacts):
-            if recommendation.path == fields.STRATEGY.path:
-                # Keep FedAvg. With the few examples of a round, the recommended strategies learn much less.
-                continue
+        for recommendation in recommended_for_visitors(request.draft, artifacts):
             self._listener.note(recommendation.sentence("this model"))
             request = request.changed(recommendation.draft)
         return request

@@ -19,7 +19,7 @@ from fedbus.agents.core.strategies.fedavg import FedAvg
 from fedbus.agents.core.strategies.whitened import Whitened
 from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS, DEFAULT_USERS_DATA
 from fedbus.agents.tools.cli.demo_outputs import MOST_RECORDED_BYTES
-from fedbus.agents.tools.starting.recommended import ENCODING, recommended_settings, recommended_strategy
+from fedbus.agents.tools.starting.recommended import ENCODING, WHITENING, recommended_settings, recommended_strategy
 from fedbus.artifacts.manifest import MANIFEST_NAME, TRAINABLE, VIT_PREFIX, TrainableTensor, load_manifest
 from tests.builders import config
 
@@ -95,6 +95,19 @@ def test_other_examples_change_less_than_with_fedavg():
     assert side_effect(combined(updates)) < 0.5 * side_effect(combined(updates, strategy=FedAvg()))
 
 
+@pytest.mark.parametrize("users", [1, 5, 100])
+def test_reach_gives_the_same_step_however_many_users_agree(users):
+    (update,) = random_updates(1)
+    step = head(combined([update] * users, **WHITENING).model)
+    assert np.vdot(step, head(update)) == pytest.approx(WHITENING["reach"] * np.vdot(update, update), rel=1e-4)
+
+
+def test_reach_does_not_lengthen_the_step_of_users_who_contradict_each_other():
+    (update,) = random_updates(1)
+    updates = [update, -0.99 * update]
+    np.testing.assert_allclose(combined(updates, reach=0.1).model, combined(updates).model, rtol=1e-6)
+
+
 def test_a_huge_update_counts_as_one_and_a_half_usual_ones():
     updates = random_updates(5)
     honest = np.linalg.norm(combined(updates).model)
@@ -140,7 +153,7 @@ def test_the_demo_chooses_it_for_heads_that_know_imagenet(tmp_path, manifest, ex
 @pytest.mark.parametrize(
     ("given", "training"),
     [
-        ({}, {"encoding": f"{ENCODING}/768", "corrections": "fast"}),
+        ({}, {"encoding": f"{ENCODING}/768", "corrections": "fastest"}),
         ({"training": {"encoding": "int8", "corrections": "exact"}}, {"encoding": "int8", "corrections": "exact"}),
         ({"training": {"augmentations": 0}}, {"encoding": f"{ENCODING}/768", "augmentations": 0}),
         ({"strategy": "median"}, None),
@@ -155,8 +168,8 @@ def test_the_demo_adds_small_updates_and_cheap_copies_unless_told_otherwise(tmp_
     assert tables_merged(given, chosen).get("training") == training
 
 
-@pytest.mark.parametrize("labelling", [{"provider": f"model:{CONVNEXT}"}, {"provider": "model", "model": CONVNEXT}])
-def test_the_labeller_of_the_main_job_brings_its_settings_unless_others_are_chosen(tmp_path, labelling):
+@pytest.mark.parametrize("labelling", [{"provider": f"model:{CONVNEXT}"}, {"provider": "openai"}, {}])
+def test_every_labeller_gets_the_same_settings_unless_others_are_chosen(tmp_path, labelling):
     manifest = with_head(1000, 768)
     manifest.files[VIT_PREFIX] = manifest.files["step"]
     (tmp_path / MANIFEST_NAME).write_text(manifest.model_dump_json())
@@ -165,10 +178,14 @@ def test_the_labeller_of_the_main_job_brings_its_settings_unless_others_are_chos
         draft = Draft({"labelling": labelling, **given})
         return draft.changed(*(advice.draft for advice in recommended_settings(draft, tmp_path, tmp_path))).as_tables()
 
-    training = {"corrections": "fastest", "encoding": f"{ENCODING}/768", "learning_rate_decay": 1}
-    assert completed() == {"labelling": labelling, "training": training}
+    training = {"corrections": "fastest", "encoding": f"{ENCODING}/768"}
+    whitening = {"strategy": "whitened", "strategy_settings": WHITENING}
+    assert completed() == completed(strategy="whitened") == {"labelling": labelling, "training": training, **whitening}
     assert completed(training={"corrections": "exact"})["training"] == {**training, "corrections": "exact"}
-    assert completed(strategy="whitened")["training"].keys() == {"corrections", "encoding"}
+    assert completed(strategy_settings={"reach": 1})["strategy_settings"] == {**WHITENING, "reach": 1}
+    for averaging in ({"strategy": "fedavg"}, {"clip_to_median": 2}):
+        slower = {**training, "learning_rate": 0.015}
+        assert completed(**averaging) == {"labelling": labelling, "training": slower, **averaging}
     assert "training" not in completed(strategy="median")
 
 
