@@ -17,13 +17,14 @@ from PIL import Image
 from safetensors.numpy import load_file
 from transformers.utils import cached_file
 
-from fedbus.agents.core.schemas.run_config import CONVNEXT, EXAMPLE_MODEL
+from fedbus.agents.core.schemas.run_config import CONVNEXT
 from fedbus.agents.labeller.convnext_graph import PIXELS, convnext_graph
 from fedbus.agents.labeller.int8_cache import int8_graph
-from fedbus.agents.labeller.known_models import CONVNEXT_CONVERSION
 from fedbus.artifacts.engines.sessions import open_derived
 from fedbus.artifacts.sources.hub import fetch_json, loading
 
+NAMES_FROM = "microsoft/resnet-50"
+"""ConvNeXt's own files do not name ImageNet's classes, so the names come from those of this model."""
 SIDE = 224
 """Height and width of the model's images, in pixels."""
 _BUILD = 1
@@ -38,9 +39,8 @@ class ConvNext:
     """
 
     def __init__(self, graph: bytes | None = None) -> None:
-        # The model's own files do not name ImageNet's classes, so the names come from those of ResNet-50.
-        with loading(EXAMPLE_MODEL):
-            names = fetch_json(EXAMPLE_MODEL, "config.json")["id2label"]
+        with loading(NAMES_FROM):
+            names = fetch_json(NAMES_FROM, "config.json")["id2label"]
         with loading(CONVNEXT):
             settings = fetch_json(CONVNEXT, "config.json")["pretrained_cfg"]
             self._graph = graph or _int8_graph()
@@ -78,9 +78,4 @@ def _weights_file() -> Path:
 
 def _int8_graph() -> bytes:
     key = hashlib.sha256(f"{_BUILD} {_weights_file()}".encode()).hexdigest()
-    return int8_graph(CONVNEXT_CONVERSION.file(key[:12]), float32_graph)
-
-
-if __name__ == "__main__":
-    # The demo runs this module to fill the cache early.
-    _int8_graph()
+    return int8_graph(f"convnext-{key[:12]}", float32_graph)

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import hashlib
-import importlib
 import json
 import logging
 from collections.abc import Sequence
@@ -15,8 +14,8 @@ from scipy.special import softmax
 from fedbus.agents.core.labels.errors import LabelModelError
 from fedbus.agents.core.labels.labels import Answer
 from fedbus.agents.core.labels.matching import match_classes
-from fedbus.agents.core.schemas.run_config import SIGLIP
-from fedbus.agents.labeller.known_models import traits_of
+from fedbus.agents.core.schemas.run_config import CONVNEXT, SIGLIP
+from fedbus.agents.labeller.convnext import ConvNext
 from fedbus.agents.labeller.vision_model import VisionModel, as_picture
 from fedbus.data.wording import listed, short
 
@@ -93,10 +92,8 @@ class ImageClassifier:
 
 def open_model(source: str) -> VisionModel:
     """Load a classifier, and import only the libraries that it needs. Raise ExportError or LabelModelError."""
-    if conversion := traits_of(source).conversion:
-        module = importlib.import_module(conversion.module)
-        model: VisionModel = getattr(module, conversion.model_class)()
-        return model
+    if source == CONVNEXT:
+        return ConvNext()
     from fedbus.agents.labeller.transformers_model import TransformersModel
 
     return TransformersModel(source)

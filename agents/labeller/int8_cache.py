@@ -3,15 +3,16 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from pathlib import Path
 
+from fedbus.agents.runtime.machine import cache_folder
 from fedbus.artifacts.quantize import write_quantized
 from fedbus.bus.process.files import write_atomically
 from fedbus.bus.process.temporary_folders import temporary_folder
 
 
-def int8_graph(cached: Path, float32_graph: Callable[[], bytes]) -> bytes:
-    """Return an ONNX model with its matrix products in int8. Write the file ``cached`` if it is missing."""
+def int8_graph(name: str, float32_graph: Callable[[], bytes]) -> bytes:
+    """Return an ONNX model with its matrix products in int8. Convert it unless the cache has this name."""
+    cached = cache_folder() / "models" / f"{name}.onnx"
     if not cached.exists():
         cached.parent.mkdir(parents=True, exist_ok=True)
         with temporary_folder("labeller") as folder:

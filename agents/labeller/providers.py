@@ -12,10 +12,9 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import math
-from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Mapping, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from importlib.util import find_spec
-from itertools import chain
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
@@ -34,6 +33,7 @@ from fedbus.agents.labeller.settings import LabellerSettings
 from fedbus.agents.runtime.machine import available_cores
 from fedbus.artifacts.errors import ExportError
 from fedbus.bus.process.installation import install_command
+from fedbus.bus.process.tasks import gather_or_cancel
 from fedbus.bus.schemas.values import Ref
 from fedbus.data.encodings import read_text
 
@@ -173,23 +173,29 @@ class ModelLabeller:
         if answers:
             self._on_answers(len(answers))
         new = [digest for digest in by_digest if digest not in answers]
-        at_once = _BATCH_SIZE * available_cores()
-        for start in range(0, len(new), at_once):
-            group = new[start : start + at_once]
-            # The last group can be smaller. Smaller batches then still give each core some work.
-            batch_size = math.ceil(len(group) / available_cores())
-            batches = [
-                [by_digest[digest] for digest in group[first : first + batch_size]]
-                for first in range(0, len(group), batch_size)
-            ]
-            batch_answers = await asyncio.gather(
-                *(asyncio.to_thread(self._classifier.classify, batch) for batch in batches)
-            )
-            classified = dict(zip(group, chain(*batch_answers), strict=True))
-            self._cache.keep(classified)
-            self._on_answers(len(classified))
-            answers |= classified
+        batches = _batches(new)
+
+        async def work() -> None:
+            # Some images take longer than others, so each core takes the next batch when it is free.
+            for batch in batches:
+                found = await asyncio.to_thread(self._classifier.classify, [by_digest[digest] for digest in batch])
+                classified = dict(zip(batch, found, strict=True))
+                self._cache.keep(classified)
+                self._on_answers(len(classified))
+                answers.update(classified)
+
+        await gather_or_cancel(work() for _ in range(available_cores()))
         return [answers[digest] for digest in digests]
+
+
+def _batches(digests: Sequence[str]) -> Iterator[Sequence[str]]:
+    """Yield batches that shrink at the end, so that all cores finish at about the same time."""
+    start = 0
+    while start < len(digests):
+        share = math.ceil((len(digests) - start) / available_cores())
+        end = start + min(_BATCH_SIZE, share)
+        yield digests[start:end]
+        start = end
 
 
 @contextlib.asynccontextmanager

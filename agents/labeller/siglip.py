@@ -26,7 +26,7 @@ from fedbus.agents.labeller.siglip_graph import (
     image_graph,
     text_graph,
 )
-from fedbus.agents.runtime.machine import available_cores, cache_folder
+from fedbus.agents.runtime.machine import available_cores
 from fedbus.artifacts.engines.sessions import InferenceSession, open_derived
 from fedbus.artifacts.sources.hub import fetch_file, fetch_json, loading
 from fedbus.data.wording import short
@@ -68,8 +68,7 @@ class Siglip:
             self._positions = positions.reshape(self.grid, self.grid, -1)
             self._scale = np.exp(self._weight("logit_scale"))
             self._bias = self._weight("logit_bias")
-            cached = cache_folder() / "models" / f"siglip-{self.version}.onnx"
-            self._session = open_derived(int8_graph(cached, self._float32_graph), threads=1)
+            self._session = open_derived(int8_graph(f"siglip-{self.version}", self._float32_graph), threads=1)
 
     def logits(self, image: Floats, texts: Floats) -> Floats:
         """Return the log odds that each text is the caption of an image, from their embeddings."""

@@ -58,11 +58,8 @@ def loading(source: str, stage: Stage | None = None) -> Iterator[None]:
     """
     disable_progress_bar()
     check_exists(source)
-    weights = [f"{name}{end}" for name in _WEIGHT_FILES.values() for end in _WEIGHT_ENDINGS]
-    if stage and not Path(source).is_dir() and not any(_is_cached(source, name) for name in weights):
-        with repeating(stage) as progress:
-            _download_weights(source, progress)
     if stage:
+        download_weights(source, stage)
         stage(f"loading {source}")
     verbosity = get_verbosity()
     # Hide transformers' warning about missing weights, such as those of a head. The callers check what is missing.
@@ -82,6 +79,14 @@ def loading(source: str, stage: Stage | None = None) -> Iterator[None]:
         raise ExportError(f"cannot load {source!r}: {' '.join(str(error).split())}", hint=_HINT) from error
     finally:
         set_verbosity(verbosity)
+
+
+def download_weights(source: str, stage: Stage) -> None:
+    """Download the weights of a model on the hub unless they are cached, and show the progress."""
+    weights = [f"{name}{end}" for name in _WEIGHT_FILES.values() for end in _WEIGHT_ENDINGS]
+    if not Path(source).is_dir() and not any(_is_cached(source, name) for name in weights):
+        with repeating(stage) as progress:
+            _download_weights(source, progress)
 
 
 def load_config(source: str) -> Any:

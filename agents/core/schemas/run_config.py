@@ -64,8 +64,6 @@ CONVNEXT = "timm/convnext_tiny.fb_in22k_ft_in1k"
 """The image classifier that labels the photos of the main job."""
 SIGLIP = "google/siglip2-base-patch16-224"
 """The model of images and texts that labels photos with the user's own classes."""
-EXAMPLE_MODEL = "microsoft/resnet-50"
-"""An ordinary classifier of ImageNet. Messages do not suggest it, because it is worse than ViT-base."""
 MAX_LABEL_MODEL = 1_000
 """Maximum characters of the name of a model that labels. It can be the path of a folder."""
 UNCLIPPED = "Every client can ruin the model of a run, unless the run has --clip-to-median 1.5 or a robust strategy."

@@ -10,15 +10,17 @@ end, and writes the results.
 from __future__ import annotations
 
 import asyncio
-from contextlib import ExitStack, suppress
+from contextlib import AbstractContextManager, ExitStack, nullcontext, suppress
 from pathlib import Path
 from typing import Annotated, Any
 
 import typer
 
 from fedbus.agents.core.rounds.early_start import starts_early
+from fedbus.agents.core.schemas import fields
 from fedbus.agents.core.schemas.events import RoundStarted, RunStarted
-from fedbus.agents.core.schemas.run_config import RunConfig
+from fedbus.agents.core.schemas.run_config import LabellingSpec, RunConfig
+from fedbus.agents.labeller.known_models import traits_of
 from fedbus.agents.labeller.providers import check_provider
 from fedbus.agents.labeller.settings import LabellerSettings
 from fedbus.agents.runtime.connection import shared_connection
@@ -52,11 +54,13 @@ from fedbus.agents.tools.cli.started_clients import StartedClients
 from fedbus.agents.tools.cli.terminal_listener import TerminalListener
 from fedbus.agents.tools.cli.watch import follow_to_the_end, run_display
 from fedbus.agents.tools.starting.held_out_features import computing_features
-from fedbus.agents.tools.starting.labeller_ahead import preparing_labeller
+from fedbus.agents.tools.starting.labeller_ahead import LabellingAhead, labelling_ahead
+from fedbus.agents.tools.starting.own_classes import own_classes
+from fedbus.agents.tools.starting.photo_labels import download_labeller
 from fedbus.agents.tools.starting.preparer import RunPreparer
 from fedbus.agents.tools.starting.raw_sources import is_raw
 from fedbus.agents.tools.starting.recommended import ENCODING
-from fedbus.agents.tools.starting.request import DEMO
+from fedbus.agents.tools.starting.request import DEMO, RunRequest
 from fedbus.agents.tools.starting.server_run import check_sources
 from fedbus.agents.tools.system.chromium import check_page, find_chromium
 from fedbus.agents.tools.system.client_mix import ClientMix
@@ -69,6 +73,7 @@ from fedbus.bus.process.logs import configure
 from fedbus.bus.process.tasks import background
 from fedbus.bus.recording.files import check_recording_output
 from fedbus.bus.schemas.subjects import events_of_type
+from fedbus.data.class_descriptions import DescribedClasses
 from fedbus.data.errors import PreparationError
 
 NO_CLIENT = "no client is connected; open the dashboard at the address above and let the tab train"
@@ -157,11 +162,13 @@ def demo(
                 _print(expected)
 
         def before_labels(prepared: PreparedRun) -> None:
+            during_build.close()
             announce(prepared)
             if model and labelling.provider == _REMOTE_LABELLER:
                 during_labels.enter_context(computing_features(prepared.files))
 
-        with preparing_labeller(labelling), ExitStack() as during_labels:
+        with ExitStack() as during_build, ExitStack() as during_labels:
+            during_build.enter_context(_labelling_ahead(request, labelling))
             prepared = RunPreparer(TerminalListener(), out / DATA_FOLDER).prepare(request, before_labels)
         config = prepared.config
         sources = prepared.files
@@ -182,6 +189,20 @@ def demo(
             raise typer.Exit(INTERRUPTED)
     if status != "completed":
         raise typer.Exit(1)
+
+
+def _labelling_ahead(request: RunRequest, labelling: LabellingSpec) -> AbstractContextManager[None]:
+    """Label photos during a block, if the request has a labeller that starts quickly."""
+    photos = request.source(fields.DATA)
+    model = request.pretrained_model
+    if photos is None or model is None or labelling.provider != "model" or traits_of(labelling.model).needs_torch:
+        return nullcontext()
+    download_labeller(labelling, TerminalListener())
+    classes = own_classes(request) or DescribedClasses(())
+    job = LabellingAhead(
+        photos=photos, model=model, labelling=labelling, classes=classes.names, descriptions=dict(classes.descriptions)
+    )
+    return labelling_ahead(job)
 
 
 def default_clients(browsers: int = 2) -> ClientMix:

@@ -1,30 +1,88 @@
-"""Download and convert the labeller's model while the demo builds the trained one, which leaves a core idle."""
+"""Label photos while the demo builds the trained model, which leaves the other cores idle for up to a minute.
+
+A second process does this, because the build holds Python's global lock. It only fills caches. Whatever it gets wrong
+or leaves undone, the run's labeller does later, and reports any error.
+"""
 
 from __future__ import annotations
 
+import asyncio
 import subprocess
 import sys
+import tempfile
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
+from itertools import islice
+from pathlib import Path
+
+import numpy as np
+from numpy.typing import NDArray
 
 from fedbus.agents.core.schemas.run_config import LabellingSpec
-from fedbus.agents.labeller.known_models import traits_of
+from fedbus.agents.labeller.providers import model_labeller
+from fedbus.agents.labeller.settings import LabellerSettings
+from fedbus.agents.runtime.machine import available_cores
+from fedbus.artifacts.model_input import ModelInput, read_model_input
+from fedbus.bus.process.children import die_with_parent
+from fedbus.bus.schemas.values import Frozen
+from fedbus.data.errors import ImageFileError
+from fedbus.data.image_processors import FILE_NAME
+from fedbus.data.images.decoding import read_image
+from fedbus.data.images.recognising import image_suffixes
+
+
+class LabellingAhead(Frozen):
+    """The work of the second process. Without ``classes``, those of the trained ``model`` apply."""
+
+    photos: Path
+    model: str
+    labelling: LabellingSpec
+    classes: tuple[str, ...]
+    descriptions: dict[str, str]
 
 
 @contextmanager
-def preparing_labeller(labelling: LabellingSpec) -> Iterator[None]:
-    """Fill the cache for the labeller's model during the block, if that model has to be converted.
+def labelling_ahead(job: LabellingAhead) -> Iterator[None]:
+    """Run the second process until the block ends."""
+    command = [sys.executable, "-P", "-m", __name__]
+    quiet = subprocess.DEVNULL
+    with tempfile.TemporaryFile() as file:
+        file.write(job.model_dump_json().encode())
+        file.seek(0)
+        with subprocess.Popen(command, stdin=file, stdout=quiet, stderr=quiet, preexec_fn=die_with_parent) as process:
+            try:
+                yield
+            finally:
+                process.kill()
 
-    A process does this, because the build holds Python's global lock. If it fails or is late, the labeller does the
-    work itself, and reports any error. The labeller also converts again if the cached file is outdated.
-    """
-    conversion = traits_of(labelling.model).conversion
-    if conversion is None or conversion.is_cached():
-        yield
-        return
-    command = [sys.executable, "-P", "-m", conversion.module]
-    with subprocess.Popen(command, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL) as process:
-        try:
-            yield
-        finally:
-            process.kill()
+
+async def _label(job: LabellingAhead) -> None:
+    expected = _input_of(job.model)
+    classes = job.classes or expected.classes
+    images = _images(job.photos, expected)
+    idle_cores = max(1, available_cores() - 1)
+    async with model_labeller(classes, job.labelling, LabellerSettings(), descriptions=job.descriptions) as labeller:
+        while group := list(islice(images, idle_cores)):
+            await labeller.answers(group)
+
+
+def _input_of(model: str) -> ModelInput:
+    # Imported here, because it needs the extra "export".
+    from fedbus.artifacts.sources.hub import fetch_file
+
+    fetch_file(model, FILE_NAME)
+    config = fetch_file(model, "config.json")
+    assert config is not None
+    return read_model_input(config.parent)
+
+
+def _images(folder: Path, expected: ModelInput) -> Iterator[NDArray[np.uint8]]:
+    """Yield the photos with the pixels that the datasets will have, by which the cache finds their labels."""
+    for path in sorted(folder.rglob("*")):
+        if path.suffix.lower() in image_suffixes() and path.is_file():
+            with suppress(ImageFileError):
+                yield read_image(path, expected.image, expected.resizing)
+
+
+if __name__ == "__main__":
+    asyncio.run(_label(LabellingAhead.model_validate_json(sys.stdin.buffer.read())))

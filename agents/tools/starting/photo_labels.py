@@ -12,6 +12,7 @@ from pathlib import Path
 
 from fedbus.agents.core.labels.image_size import small_images_warning
 from fedbus.agents.core.schemas.run_config import CONVNEXT, SIGLIP, LabellingSpec
+from fedbus.agents.labeller.providers import check_provider
 from fedbus.agents.labeller.settings import LabellerSettings
 from fedbus.agents.runtime.run_control.pretrained_artifacts import DEFAULT_MODEL
 from fedbus.agents.tools.starting.listener import PreparationListener
@@ -41,6 +42,18 @@ def check_labels(dataset: DatasetManifest, labelling: LabellingSpec) -> None:
         )
 
 
+def download_labeller(labelling: LabellingSpec, listener: PreparationListener) -> None:
+    """Download the model of a local labeller with its progress. The labeller itself would do that in silence."""
+    if labelling.provider != "model":
+        return
+    check_provider(labelling.provider, LabellerSettings(), model=labelling.model)
+    # Imported here, because it needs the packages that were just checked.
+    from fedbus.artifacts.sources.hub import download_weights
+
+    with listener.building() as stage:
+        download_weights(labelling.model, stage)
+
+
 def label_held_out(
     folder: Path,
     labelling: LabellingSpec,
@@ -55,6 +68,7 @@ def label_held_out(
     # Imported here, because the client of the API takes seconds to import.
     from fedbus.agents.labeller.label_images import label_dataset, measure_labeller, why_unlabelled
 
+    download_labeller(labelling, listener)
     settings = LabellerSettings()
     manifest = load_dataset(folder, verify=False).manifest
     total = len(manifest.images)

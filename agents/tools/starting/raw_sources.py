@@ -22,10 +22,11 @@ from fedbus.agents.tools.starting.listener import PreparationListener
 from fedbus.artifacts.manifest import load_manifest
 from fedbus.bus.process.temporary_folders import temporary_folder
 from fedbus.data.class_descriptions import DescribedClasses
-from fedbus.data.class_names import labels_in, sorted_names
+from fedbus.data.class_names import FolderLookup, labels_in, sorted_names
 from fedbus.data.dataset import JOURNAL_NAME, MANIFEST_NAME, USERS
 from fedbus.data.errors import PreparationError, QuestionError
 from fedbus.data.formats.archives import is_archive, unpack
+from fedbus.data.formats.part_names import TEST
 from fedbus.data.images.recognising import image_suffixes
 from fedbus.data.preparing.options import HELD_OUT_SHARE, Preparation, SourceOptions
 from fedbus.data.preparing.sources import read_source, read_sources
@@ -75,6 +76,8 @@ def prepare_raw(
         preparation = replace(preparation, known_classes=classes.names)
     elif model is not None:
         artifacts = _build_for(preparation, model, listener, has_labels=has_labels)
+        if not has_labels:
+            preparation = _with_sorted_test_part(preparation, artifacts)
     # Without a pretrained model, one will be built to suit the data. `for_new_model` then keeps the photos' colours,
     # instead of reducing them to the small grey images of the bundled model.
     preparation = replace(preparation, model=artifacts, default_share=HELD_OUT_SHARE, for_new_model=model is None)
@@ -89,6 +92,15 @@ def prepare_raw(
             data = prepare_data(replace(preparation, known_classes=known_classes), progress=progress)
     listener.prepared(preparation, data, has_labels=has_labels)
     return data, artifacts
+
+
+def _with_sorted_test_part(preparation: Preparation, artifacts: Path) -> Preparation:
+    """Keep a part ``test/`` whose folders name the model's classes, even if those of ``train/`` are albums."""
+    assert isinstance(preparation.source, Path)
+    classes = load_manifest(artifacts, verify=False).model.classes
+    lookup = FolderLookup(classes)
+    named = [folder for folder in preparation.source.glob(f"{TEST}/*/") if lookup.find(folder.name)]
+    return replace(preparation, known_classes=classes) if len(named) > 1 else preparation
 
 
 def _build_for(preparation: Preparation, model: str, listener: PreparationListener, *, has_labels: bool) -> Path:

@@ -11,14 +11,21 @@ from huggingface_hub.constants import HF_HUB_CACHE
 from matplotlib.cbook import get_sample_data
 from PIL import Image
 from safetensors.torch import load_file
-from transformers import ConvNextConfig, ConvNextForImageClassification
+from transformers import ConvNextConfig, ConvNextForImageClassification, ViTConfig
 from transformers.utils import cached_file
 
 from fedbus.agents.core.labels.labels import Answer
+from fedbus.agents.core.labels.sources import image_digest
 from fedbus.agents.core.schemas.run_config import CONVNEXT, LabellingSpec
+from fedbus.agents.labeller.cache import open_cache
+from fedbus.agents.labeller.classifiers import open_classifier
 from fedbus.agents.labeller.convnext import ConvNext, float32_graph
 from fedbus.agents.labeller.image_classifier import ImageClassifier
-from fedbus.agents.tools.starting.labeller_ahead import preparing_labeller
+from fedbus.agents.labeller.settings import LabellerSettings
+from fedbus.agents.runtime.run_control.data_preparation import prepare_data
+from fedbus.agents.tools.starting.labeller_ahead import LabellingAhead, labelling_ahead
+from fedbus.data.dataset import load_dataset
+from fedbus.data.preparing.options import Preparation
 from tests.dask_cluster import until
 from tests.hub import hub_model
 
@@ -77,13 +84,23 @@ def test_a_photo_gets_its_class_also_in_grey_and_an_empty_picture_gets_none(offi
     assert empty.failure == "unknown"
 
 
-def test_another_process_converts_the_model_ahead(tmp_path, monkeypatch):
+def test_another_process_labels_the_pixels_that_the_dataset_will_have(tmp_path, monkeypatch, officer):
     monkeypatch.setenv("HF_HUB_CACHE", HF_HUB_CACHE)
-    monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path))
-    with preparing_labeller(LabellingSpec(provider="model", model=CONVNEXT)):
-        (converted,) = until(lambda: list(tmp_path.rglob("convnext-*.onnx")))
-    (weights,) = ConvNext().weights()
-    assert weights.tobytes() == converted.read_bytes()
+    classes = ("zebra", "military uniform")
+    model, photos = tmp_path / "model", tmp_path / "photos"
+    ViTConfig(id2label=dict(enumerate(classes))).save_pretrained(model)
+    photos.mkdir()
+    officer.save(photos / "officer.png")
+    (folder,) = prepare_data(Preparation(photos, tmp_path / "data", model=model)).folders
+    (image,) = load_dataset(folder).images
+    (photos / "damaged.png").write_text("no photo")
+    settings = LabellerSettings()
+    version = open_classifier(CONVNEXT, classes, settings.min_probability_of(CONVNEXT)).version
+    labelling = LabellingSpec(provider="model", model=CONVNEXT)
+    job = LabellingAhead(photos=photos, model=str(model), labelling=labelling, classes=(), descriptions={})
+    with open_cache(settings.cache, model=CONVNEXT, prompt=version) as cache, labelling_ahead(job):
+        (answer,) = until(lambda: cache.find([image_digest(image)])).values()
+    assert answer.text == "military uniform"
 
 
 def test_opening_it_does_not_import_torch():

@@ -6,7 +6,7 @@ import pytest
 from pydantic import ValidationError
 
 from fedbus.agents.core.labels.errors import ApiKeyUnusableError
-from fedbus.agents.core.schemas.run_config import CONVNEXT, EXAMPLE_MODEL
+from fedbus.agents.core.schemas.run_config import CONVNEXT
 from fedbus.agents.labeller.settings import LabellerSettings
 from fedbus.agents.runtime.environment_checks import wrong_setting
 
@@ -53,6 +53,6 @@ def test_invalid_request_parameters_are_reported_with_their_variable(
 
 def test_convnext_must_be_surer_than_other_classifiers_unless_the_operator_sets_a_limit(monkeypatch):
     assert LabellerSettings().min_probability_of(CONVNEXT) == 0.6
-    assert LabellerSettings().min_probability_of(EXAMPLE_MODEL) == 0.4
+    assert LabellerSettings().min_probability_of("microsoft/resnet-50") == 0.4
     monkeypatch.setenv("FEDBUS_LABELLER_MIN_PROBABILITY", "0.4")
     assert LabellerSettings().min_probability_of(CONVNEXT) == 0.4
