@@ -53,5 +53,5 @@ def measure_pace(manifest: ArtifactManifest, folder: Path) -> Pace:
 
 
 def _seconds_of(work: Callable[[], object]) -> float:
-    # Processor time leaves out the conversion of the labeller's model, which may be running beside this.
+    # Processor time leaves out programs that happen to run beside this one.
     return min(timeit.repeat(work, timer=time.thread_time, number=1, repeat=2))

@@ -1,7 +1,7 @@
 """Label photos while the demo builds the trained model, which leaves the other cores idle for up to a minute.
 
-A second process does this, because the build holds Python's global lock. It only fills caches. Whatever it gets wrong
-or leaves undone, the run's labeller does later, and reports any error.
+A second process does this, because the build holds Python's global lock. It only fills caches. If it fails or is
+late, the run's labeller does the work, and reports any error.
 """
 
 from __future__ import annotations

@@ -21,9 +21,10 @@ from fedbus.agents.tools.cli.demo_folder import STATE_FOLDER, demo_folder
 from fedbus.agents.tools.experiments.sides import both_sides
 from fedbus.agents.tools.starting.listener import PreparationListener
 from fedbus.agents.tools.starting.preparer import RunPreparer
+from fedbus.agents.tools.starting.raw_sources import prepare_raw
 from fedbus.agents.tools.starting.request import RUN_FILE, RunRequest
 from fedbus.data.preparing.folder_layout import Roles, roles_for_classes
-from fedbus.data.preparing.options import SourceOptions
+from fedbus.data.preparing.options import Preparation, SourceOptions
 from fedbus.data.preparing.sources import read_sources
 from tests.unit.agents.labeller.label_server import LabelServer, label_server
 
@@ -202,3 +203,17 @@ def test_a_demo_does_not_continue_after_its_classes_were_edited(tmp_path: Path) 
             raise typer.Exit
         record.write_text(json.dumps(json.loads(record.read_text()) | {"process": no_process}))
     assert continued == [False, True, False, False]
+
+
+@pytest.mark.large
+def test_sorted_test_photos_are_held_out_beside_albums_with_the_classes_of_the_model(tmp_path: Path) -> None:
+    from tests.unit.agents.labeller.test_model_provider import saved
+
+    model = saved(tmp_path / "vit", num_hidden_layers=1)
+    classes = json.loads((model / "config.json").read_text())["id2label"].values()
+    for thing, album, name in zip(COLOURS, ("monday", "friday"), classes, strict=False):
+        write_photos(tmp_path / "photos/train" / album, thing, range(0, 24, 6))
+        write_photos(tmp_path / "photos/test" / name, thing, range(3, 21, 6))
+    preparation = Preparation(tmp_path / "photos", tmp_path / "data")
+    data, _ = prepare_raw(preparation, str(model), PreparationListener(), has_labels=False)
+    assert [len(manifest.images) for manifest in data.manifests] == [8, 6]
