@@ -55,6 +55,10 @@ check_class_file() {
 }
 
 check_class_list() {
+    case $classes in
+    *,*) ;;
+    *.txt | *.csv | *.json) refuse "CLASSES=$classes is not a file that exists." ;;
+    esac
     check_names "$(printf '%s' "$classes" | LC_ALL=C tr ',' '\n')"
     # Without the further bytes of UTF-8, each character is one byte.
     if printf '%s\n' "$names" | LC_ALL=C tr -d '\200-\277' | LC_ALL=C grep -qE "^.{$LONGEST_NAME}."; then
@@ -130,7 +134,7 @@ echo
 echo "  disk: about $((6 + labeller_gb + used / 1250)) GB, here and in ${XDG_CACHE_HOME:-~/.cache}"
 echo "  time: measured on this machine, and announced before the labelling starts"
 [ "$labeller" != openai ] || echo "  the API receives up to $used photos${options:+, unless ARGS asks for more}; OpenAI charges for them (docs/guides/labels.md)"
-[ "$used" -le 250 ] || echo "USERS=10 is shorter. After Ctrl-C, the same command continues."
+[ "$used" -le 500 ] || echo "USERS=10 is shorter. After Ctrl-C, the same command continues."
 
 sh .ci/needs.sh demo "$options"
 # MAKEFLAGS would pass the variables on, and this make would expand them.

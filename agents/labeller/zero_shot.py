@@ -1,6 +1,7 @@
 """Label images with a model of images and texts, which needs only the names of the classes.
 
-Each class becomes a caption. The captions compete with one another, and with the answer "none of them".
+Each class becomes a caption. The captions compete with one another, and with the answer "none of them". That answer
+is as likely as the best of some broad captions. A banana is more like "fruit" than like "apple", so it gets no label.
 """
 
 from __future__ import annotations
@@ -19,8 +20,10 @@ from fedbus.agents.labeller.siglip_graph import Floats
 from fedbus.agents.labeller.vision_model import as_picture
 from fedbus.artifacts.class_texts import texts_for
 
-NONE_LOGIT = -5.0
-"""The logit of "none of them". A photo's own class gets about -1, or -4 if it is as broad as "bird". Others get -7."""
+BROAD_NAMES = ("food", "fruit", "vegetables", "an animal", "a plant", "a person", "a place")
+NONE_LOGITS = (-6.0, -4.0)
+"""The range of the logit of "none of them". A photo's own class gets about -1, or -5 if it is as vague as "metal".
+Unrelated classes get about -9."""
 CLEAR_MARGIN = 0.75
 """A glance settles an image if its best logit leads by so much. That is about the error of a glance."""
 
@@ -48,7 +51,7 @@ class ZeroShotClassifier:
         self._glance = glance
         captions = captions_of(classes, descriptions)
         self._captions = model.embed_texts(captions)
-        settings = (model.version, list(classes), captions, min_probability, glance, NONE_LOGIT, CLEAR_MARGIN)
+        settings = (model.version, list(classes), captions, min_probability, glance, NONE_LOGITS, CLEAR_MARGIN)
         self.version = hashlib.sha256(repr(settings).encode()).hexdigest()
 
     def classify(self, images: Sequence[NDArray[np.uint8]]) -> list[Answer]:
@@ -57,20 +60,26 @@ class ZeroShotClassifier:
 
     def answer(self, logits: Floats) -> Answer:
         """Return the answer for the logits of the captions."""
-        best = int(logits.argmax())
-        probabilities = softmax(np.append(logits, NONE_LOGIT))
+        probabilities = softmax(self._of_answers(logits))
+        best = int(probabilities[:-1].argmax())
         is_sure = probabilities[best] >= self._min_probability
         return Answer(self._classes[best], "" if is_sure else "unknown")
+
+    def _of_answers(self, logits: Floats) -> Floats:
+        """Return the logits of the classes, and then that of "none of them"."""
+        of_classes, of_broad_names = np.split(logits, [len(self._classes)])
+        return np.append(of_classes, np.clip(of_broad_names.max(), *NONE_LOGITS))
 
     def _logits(self, picture: Image.Image) -> Floats:
         if self._glance:
             logits = self._model.logits(self._model.embed_image(picture, self._glance), self._captions)
-            second, best = np.sort(np.append(logits, NONE_LOGIT))[-2:]
+            second, best = np.sort(self._of_answers(logits))[-2:]
             if best - second >= CLEAR_MARGIN:
                 return logits
         return self._model.logits(self._model.embed_image(picture), self._captions)
 
 
 def captions_of(classes: Sequence[str], descriptions: Mapping[str, str]) -> list[str]:
-    """Return a sentence for each class, in the form of transformers' pipeline for zero-shot classification."""
-    return [f"this is a photo of {text.replace('-', ' ').rstrip('.')}." for text in texts_for(classes, descriptions)]
+    """Return a sentence for each class, and then one for each of the ``BROAD_NAMES``."""
+    names = [text.replace("-", " ").rstrip(".") for text in texts_for(classes, descriptions)]
+    return [f"this is a photo of {name}." for name in (*names, *BROAD_NAMES)]

@@ -76,7 +76,7 @@ class Outcome(NamedTuple):
 def simulated(preparer: RunPreparer, settings: Settings) -> Outcome:
     """Prepare and simulate a run."""
     prepared = preparer.prepare(RunRequest.from_settings(settings, DEMO))
-    run = simulate("benchmark", prepared.config, prepared.sources, SimulationOptions())
+    run = simulate("benchmark", prepared.config, prepared.sources, SimulationOptions(workers=1))
     view = RunView.of(run.bus.log.without_envelopes())
     base, *trained = (view.scored[number].score.accuracy or 0.0 for number in sorted(view.scored))
     labeller = run.started.labeller_score

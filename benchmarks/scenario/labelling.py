@@ -44,7 +44,7 @@ class InTorch:
         self._texts = torch.nn.functional.normalize(self._model.text_model(**tokens).pooler_output)
 
     def logits(self, pictures: list[Image.Image]) -> Floats:
-        """Return the logits [n, classes]."""
+        """Return the logits [n, captions]."""
         pixels = self._processor(images=pictures, return_tensors="pt")
         images = torch.nn.functional.normalize(self._model.vision_model(**pixels).pooler_output)
         return np.asarray(images @ self._texts.T * self._model.logit_scale.exp() + self._model.logit_bias)

@@ -61,7 +61,8 @@ def build_pretrained(
     if _is_built(folder):
         _record_descriptions(folder, descriptions)
         return folder
-    report(f"building {model} for the training, once on this machine: {folder}")
+    how_often = "once for these classes" if classes else "once on this machine"
+    report(f"building {model} for the training, {how_often}: {folder}")
     try:
         from fedbus.artifacts.building.build import Buildable, build_artifacts
         from fedbus.artifacts.sources.image_classifier import load_base

@@ -68,6 +68,7 @@ def score_in_words(model: RunModel) -> str:
     text = pooled if model.scored_by else _held_out_sentences(model.score, _metric(model))
     if model.labeller:
         text += f" The training examples are model-labelled, so this model can repeat mistakes of {model.labeller}."
+        text += " It gives one of its classes also to an example that shows none of them."
     return f"{text} {_comparison_with_best(model, model.score, model.best)}"
 
 

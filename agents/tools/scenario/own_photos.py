@@ -179,7 +179,7 @@ def _linked(root: Path, by_link: dict[Path, Path]) -> Path:
     """Return a folder with these links to photos below ``root``."""
     # The same photos get the same folder, so that an interrupted demo continues.
     digest = hashlib.sha256(repr((root, by_link)).encode()).hexdigest()
-    links = cache_folder() / "photos" / digest[:12]
+    links = cache_folder() / "photos" / digest[:12] / root.name
     for name, photo in by_link.items():
         link = links / name
         link.parent.mkdir(parents=True, exist_ok=True)

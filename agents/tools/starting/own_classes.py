@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import re
 from collections import Counter
+from collections.abc import Sequence
 from pathlib import Path
 
 from fedbus.agents.core.rounds.class_sum_settings import OPTION, NoLinearHeadError, head_shape
@@ -28,6 +30,8 @@ STRATEGY = CLASS_SUMS
 """The default for own classes, in commands, Python and the dashboard."""
 _HEADINGS = ("name", "names", "class", "classes", "label", "labels", "category", "categories")
 """Words that head a column of names, and are hardly a class."""
+_DESCRIBED = re.compile(r"(.+?)(?::| [-–=]) \S+ \S")
+"""A name, a separator, and at least two further words."""
 
 
 def own_classes(request: RunRequest) -> DescribedClasses | None:
@@ -46,11 +50,22 @@ def checked_for_labeller(classes: DescribedClasses) -> DescribedClasses:
             f"the first class, {quoted(first)}, looks like a heading",
             hint="remove it, or move it down if it is a class",
         )
+    if not classes.descriptions and _have_descriptions(classes.names):
+        raise ClassNamesError(
+            f"the class {quoted(first)} looks like a name with its description",
+            hint="write a CSV file with the header name,description",
+        )
     name, count = Counter(map(lookup_key, as_given(classes.names))).most_common(1)[0]
     if count > 1:
         raise ClassNamesError(f"the class {quoted(name)} is listed {count} times", hint="list each class once")
     descriptions = {_with_plain_blanks(name): text for name, text in classes.descriptions.items()}
     return DescribedClasses(tuple(map(_with_plain_blanks, classes.names)), descriptions)
+
+
+def _have_descriptions(names: Sequence[str]) -> bool:
+    """Return whether all names are like "glass: a bottle or jar". "apple: red" beside "apple: green" is a name."""
+    starts = {match[1] for match in map(_DESCRIBED.match, names) if match}
+    return len(starts) == len(names)
 
 
 def _with_plain_blanks(name: str) -> str:

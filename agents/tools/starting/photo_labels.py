@@ -108,6 +108,6 @@ def _note_on_folders(folders: FolderClasses, total: int) -> str:
     if folders.others:
         note += (
             f"; left out: {total - len(folders.labels):,} whose folders name no class or several "
-            f"({some_of(folders.others, _SHOWN_FOLDERS)}). To count a folder, give it the name of its class"
+            f"({some_of(folders.others, _SHOWN_FOLDERS)}). A folder counts if it is spelt like its class"
         )
     return note

@@ -107,4 +107,6 @@ def _notes(report: RunReport) -> list[str]:
         unlabelled = sum(report.labels.dropped.values())
         effect = "are not trained on" if report.true_classes else "do not count"
         notes.append(f"Photos without a label {effect}; the users have {unlabelled:,} of them.")
+        if report.untrained_base:
+            notes.append("If many of those show your classes, describe these in a CSV file: name,description.")
     return notes

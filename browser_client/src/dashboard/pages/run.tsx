@@ -84,6 +84,7 @@ function Breakdown({ run, loaded }: { run: OpenRun; loaded: Loadable<ClassResult
   // A comparison needs scores of the base model and of a later one. `keptRounds` lists the rounds with scores. If web
   // pages use one of the run's models, it leaves out the rounds after that one.
   const hasComparison = keptRounds(view).length > 1;
+  const showsUsers = hasComparison && view.has.labels && !view.has.untrained_base;
   // `areComparable` is false if different sites have scored two rounds, and so on different examples.
   // `ReservedCards` are empty cards that keep the page from jumping while the details load.
   return (
@@ -98,7 +99,7 @@ function Breakdown({ run, loaded }: { run: OpenRun; loaded: Loadable<ClassResult
         )}
         {details !== null && hasComparison && <Confusion details={details} hasClasses={view.has.classes} />}
       </div>
-      {hasComparison && view.has.labels && <UserResults run={run} details={details} isLoading={isLoading} />}
+      {showsUsers && <UserResults run={run} details={details} isLoading={isLoading} />}
     </>
   );
 }

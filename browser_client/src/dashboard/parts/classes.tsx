@@ -47,7 +47,8 @@ export function Classes({ run, details }: { run: OpenRun; details: ClassResults 
   const needsMeasures = measureOf(view.best_by) !== null || leadingClasses(classes, view).length > 0;
   const rounds = scoredRounds(view).map((scored) => scored.round);
   // A change needs two scores, of which the base model's (round 0) is the first.
-  const byDefault = needsMeasures || rounds.length < 2 ? 'measures' : 'change';
+  const hasChange = rounds.length >= 2 && !view.has.untrained_base;
+  const byDefault = needsMeasures || !hasChange ? 'measures' : 'change';
   const shown = chosen ?? byDefault;
   const roundOfPage = shownModel(view)?.round ?? 0;
   const shownRound = round !== null && rounds.includes(round) ? round : roundOfPage;

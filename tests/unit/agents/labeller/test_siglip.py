@@ -10,7 +10,7 @@ from fedbus.agents.core.labels.labels import Answer
 from fedbus.agents.core.schemas.run_config import SIGLIP
 from fedbus.agents.labeller.classifiers import open_classifier
 from fedbus.agents.labeller.siglip import Siglip
-from fedbus.agents.labeller.zero_shot import NONE_LOGIT, ZeroShotClassifier, captions_of
+from fedbus.agents.labeller.zero_shot import ZeroShotClassifier, captions_of
 from fedbus.agents.runtime.feature_store import shared_features
 from tests.hub import hub_model
 
@@ -56,7 +56,7 @@ class GivenLogits:
         return texts
 
     def embed_image(self, picture, lines=None):
-        return np.array(self.at_a_glance if lines else [-9, 0])
+        return np.array(self.at_a_glance if lines else [-9, 0, -9])
 
     def logits(self, image, texts):
         return image
@@ -65,13 +65,17 @@ class GivenLogits:
 @pytest.mark.parametrize(
     ("at_a_glance", "expected"),
     [
-        ([0, -2], Answer("leek", "")),
-        ([-8, -9], Answer("leek", "unknown")),
-        ([0, -0.5], Answer("onion", "")),
-        ([NONE_LOGIT, -9], Answer("onion", "")),
+        # The logits are those of leek, onion and a broad name.
+        ([0, -2, -9], Answer("leek", "")),
+        ([-8, -9, -9], Answer("leek", "unknown")),
+        ([-5, -9, -9], Answer("leek", "")),
+        ([-5, -9, -1], Answer("leek", "unknown")),
+        ([-3, -9, -1], Answer("leek", "")),
+        ([0, -0.5, -9], Answer("onion", "")),
+        ([-6, -9, -9], Answer("onion", "")),
     ],
 )
-def test_only_an_unclear_glance_is_followed_by_a_full_pass(at_a_glance, expected):
+def test_a_clear_glance_decides_and_an_unclear_one_is_followed_by_a_full_pass(at_a_glance, expected):
     classifier = ZeroShotClassifier(GivenLogits(at_a_glance), ("leek", "onion"), 0.4, {}, glance=(0, 1))
     assert classifier.classify([np.zeros((4, 4, 3), np.uint8)]) == [expected]
 

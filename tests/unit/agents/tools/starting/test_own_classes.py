@@ -20,9 +20,11 @@ from fedbus.agents.runtime.run_control.manifest_cache import manifest_in
 from fedbus.agents.tools.cli.demo_folder import STATE_FOLDER, demo_folder
 from fedbus.agents.tools.experiments.sides import both_sides
 from fedbus.agents.tools.starting.listener import PreparationListener
+from fedbus.agents.tools.starting.own_classes import checked_for_labeller
 from fedbus.agents.tools.starting.preparer import RunPreparer
 from fedbus.agents.tools.starting.raw_sources import prepare_raw
 from fedbus.agents.tools.starting.request import RUN_FILE, RunRequest
+from fedbus.data.class_descriptions import DescribedClasses
 from fedbus.data.preparing.folder_layout import Roles, roles_for_classes
 from fedbus.data.preparing.options import Preparation, SourceOptions
 from fedbus.data.preparing.sources import read_sources
@@ -217,3 +219,10 @@ def test_sorted_test_photos_are_held_out_beside_albums_with_the_classes_of_the_m
     preparation = Preparation(tmp_path / "photos", tmp_path / "data")
     data, _ = prepare_raw(preparation, str(model), PreparationListener(), has_labels=False)
     assert [len(manifest.images) for manifest in data.manifests] == [8, 6]
+
+
+def test_descriptions_after_colons_are_not_taken_for_names() -> None:
+    with pytest.raises(fedbus.FedbusError, match="a name with its description"):
+        checked_for_labeller(DescribedClasses(("glass: a bottle or jar", "metal - a can")))
+    varieties = DescribedClasses(("apple: Pink Lady", "apple: Royal Gala"))
+    assert checked_for_labeller(varieties) == varieties
