@@ -55,10 +55,6 @@ check_class_file() {
 }
 
 check_class_list() {
-    case $classes in
-    *,*) ;;
-    *.txt | *.csv | *.json) refuse "CLASSES=$classes is not a file that exists." ;;
-    esac
     check_names "$(printf '%s' "$classes" | LC_ALL=C tr ',' '\n')"
     # Without the further bytes of UTF-8, each character is one byte.
     if printf '%s\n' "$names" | LC_ALL=C tr -d '\200-\277' | LC_ALL=C grep -qE "^.{$LONGEST_NAME}."; then

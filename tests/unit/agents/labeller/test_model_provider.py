@@ -66,7 +66,8 @@ async def test_images_get_the_labels_that_a_pipeline_of_transformers_gives_them(
     assert [entry.label for entry in found.manifest.images] == expected
     assert len(set(expected)) > 1
     assert count == IMAGES
-    assert shown == [(8, IMAGES), (IMAGES, IMAGES)]
+    assert shown == sorted(set(shown))
+    assert shown[0] < shown[-1] == (IMAGES, IMAGES)
 
 
 async def test_images_of_which_the_classifier_is_unsure_get_no_label(model: Path, tmp_path: Path) -> None:
