@@ -21,21 +21,21 @@ from fedbus.data.true_classes import classes_of_folders
 
 LABELLED_SHARE = 0.8
 """Share of the photos about which a labeller is sure."""
-WRONG_SHARE = 0.2
+WRONG_SHARE = 0.12
 """Share of the labelled examples that the model gets wrong in some round. Only these get augmented copies."""
 BROWSER_PASSES = 3.0
 """A browser runs frozen layers with onnxruntime-web."""
-KERNELS_SPEEDUP = 12.0
+KERNELS_SPEEDUP = 18.0
 """How many times as fast as the reference product fedbus's WebAssembly kernels for a ViT multiply."""
-CLASSIFIER_PRODUCTS = 5.5
+CLASSIFIER_PRODUCTS = 3.3
 """An image classifier such as ConvNeXt-tiny labels a photo."""
-SIGLIP_PRODUCTS = 7.0
+SIGLIP_PRODUCTS = 4.5
 """SigLIP labels a photo."""
 CLASS_TEXT_PRODUCTS = 4.0
 """SigLIP reads the name of a class."""
-TASK_PRODUCTS = 0.8
+TASK_PRODUCTS = 1.0
 """A client carries out a task whose features are cached, and the server takes its update."""
-START_AND_REPORT_PRODUCTS = 600.0
+START_AND_REPORT_PRODUCTS = 450.0
 """The processes start and load their models, and the demo writes its files."""
 SHORTEST_S = 60.0
 """Runs that label and train in less time need no estimate."""
