@@ -24,8 +24,8 @@ BROAD_NAMES = ("food", "fruit", "vegetables", "an animal", "a plant", "a person"
 NONE_LOGITS = (-6.0, -4.0)
 """The range of the logit of "none of them". A photo's own class gets about -1, or -5 if it is as vague as "metal".
 Unrelated classes get about -9."""
-CLEAR_MARGIN = 0.75
-"""A glance settles an image if its best logit leads by so much. That is about the error of a glance."""
+CLEAR_MARGIN = 1.25
+"""A glance settles an image if its best logit leads by so much. Its logits are off by about 0.9."""
 
 
 class ZeroShotClassifier:

@@ -68,9 +68,9 @@ class GivenLogits:
         # The logits are those of leek, onion and a broad name.
         ([0, -2, -9], Answer("leek", "")),
         ([-8, -9, -9], Answer("leek", "unknown")),
-        ([-5, -9, -9], Answer("leek", "")),
-        ([-5, -9, -1], Answer("leek", "unknown")),
-        ([-3, -9, -1], Answer("leek", "")),
+        ([-4.5, -9, -9], Answer("leek", "")),
+        ([-5.5, -9, -1], Answer("leek", "unknown")),
+        ([-2.5, -9, -1], Answer("leek", "")),
         ([0, -0.5, -9], Answer("onion", "")),
         ([-6, -9, -9], Answer("onion", "")),
     ],
