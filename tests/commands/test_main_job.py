@@ -142,7 +142,7 @@ async def test_a_browser_corrects_a_vit_in_int8_up_to_the_report_and_a_replay(sh
 
     (started,), final = events(RunStarted), events(ModelPublished)[-1]
     assert started.config.strategy == "whitened"
-    assert (started.config.encoding, started.config.training.corrections) == (f"{ENCODING}/{FEATURES}", "fast")
+    assert (started.config.encoding, started.config.training.corrections) == (f"{ENCODING}/{FEATURES}", "fastest")
     (log,) = out.glob("logs/*browser*")
     assert re.findall(r"onnxruntime-web .*? \(([\w-]+):", log.read_text())[-1] == "vit-wasm"
     assert final.model.sha256 != started.base_model.sha256
