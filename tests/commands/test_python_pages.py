@@ -17,7 +17,8 @@ from fedbus.agents.runtime.connection import InstanceInfo
 from tests.collector import collecting
 from tests.commands.conftest import ROOT, Shell, write_own_modules
 
-PROGRAMS = re.findall(r"```python\n(.*?)```", (ROOT / "docs" / "python.md").read_text(), re.DOTALL)
+# A comment "not run" exempts the program below it.
+PROGRAMS = re.findall(r"(?<!-->\n)```python\n(.*?)```", (ROOT / "docs" / "python.md").read_text(), re.DOTALL)
 EXPORTS = (ROOT / "docs" / "guides" / "results.md").read_text()
 
 
