@@ -17,7 +17,7 @@ FEWEST_CLASSES = 2
 """A single match can always be chance, and a constant answer would be right on all of its photos."""
 MANY_CLASSES = 5
 FOLDERS_PER_CLASS = 10
-"""``MANY_CLASSES`` matches are no chance, unless there are more folders than this for each of them."""
+"""``MANY_CLASSES`` matches count only if at least one folder in so many matches."""
 NO_FOLDER = "(no folder)"
 
 
@@ -66,7 +66,10 @@ def _telling_folders(photos: Sequence[ImageEntry]) -> list[list[str]]:
     paths = [photo.source.split("/")[:-1] for photo in photos]
     names_by_level = map(set, zip(*paths, strict=False))
     shared = len(list(takewhile(lambda names: len(names) == 1, names_by_level)))
-    return [[name for name in path[shared:] if name != photo.user] for photo, path in zip(photos, paths, strict=True)]
+    folders = []
+    for photo, path in zip(photos, paths, strict=True):
+        folders.append([name for name in path[shared:] if name != photo.user])
+    return folders
 
 
 def _is_beyond_chance(named_classes: int, other_folders: int, all_classes: int) -> bool:

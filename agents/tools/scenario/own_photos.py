@@ -140,7 +140,7 @@ def _divide(root: Path, photos: list[Path], size: JobSize, classes: Sequence[str
 
 
 def _scored(photos: list[Path], classes: Sequence[str]) -> list[Path]:
-    """Return the photos whose folders give their true class, or all if the folders are no classes."""
+    """Return the photos whose folders give their true class, or all if the folders do not name classes."""
     # Nothing is decoded yet, so the manifest has only what is needed to judge the folders.
     entries = tuple(ImageEntry.model_construct(id=str(photo), source=photo.as_posix()) for photo in photos)
     listing = DatasetManifest.model_construct(
