@@ -18,6 +18,7 @@ from nats.js.api import AckPolicy, ConsumerConfig
 
 from fedbus.bus.broker.connection import BrokerConnection, open_connection
 from fedbus.bus.broker.pipelining import Pipeline
+from fedbus.bus.broker.reader_consumers import claim_reader_consumer
 from fedbus.bus.broker.settings import BusSettings
 from fedbus.bus.broker.stream_contents import stream_state
 from fedbus.bus.broker.stream_setup import prepare_streams
@@ -28,12 +29,13 @@ from fedbus.bus.objects.gc import GarbageCollector, Rule
 from fedbus.bus.objects.reader import ref_of
 from fedbus.bus.objects.store import ObjectStore
 from fedbus.bus.schemas.envelope import Event, Stored, new_event
-from fedbus.bus.schemas.payload import Live, Payload
+from fedbus.bus.schemas.payload import READER, Live, Payload
 from fedbus.bus.schemas.subjects import EVENT_STREAM, event_subject, filter_of, live_subject, valid_token
 from fedbus.bus.schemas.values import Ref
 from fedbus.bus.stream.dead_letter_index import list_dead_letters, read_dead_letters
 from fedbus.bus.stream.dead_letters import DeadLetter, send_to_dlq
 from fedbus.bus.stream.event_reader import EventReader
+from fedbus.bus.stream.foreign_checks import ForeignChecks
 from fedbus.bus.stream.live_reader import LiveReader
 from fedbus.bus.stream.publisher import Publisher
 from fedbus.bus.stream.valid_events import event_in, find_event
@@ -92,11 +94,12 @@ class Bus:
         self.connection = link
         self._source = f"fedbus/{name}/{os.getpid()}"
         self.pipeline = Pipeline(link)
-        self._publisher = Publisher(link, self.pipeline)
         self._unsent = 0
         self._reported_cpu_ms = _cpu_ms()
         self.consumers: set[PullConsumer] = set()
         self.objects = ObjectStore(link, self.pipeline)
+        self._checks = ForeignChecks(link, self.objects)
+        self._publisher = Publisher(link, self.pipeline, self._checks)
         self.tokens = TokenStore(link)
 
     @staticmethod
@@ -187,7 +190,7 @@ class Bus:
 
     async def find(self, subject: str) -> Stored | None:
         """Return the event on ``subject``, or ``None``. If there are several, the first valid one counts."""
-        stored, _last_sequence = await find_event(self.connection, subject)
+        stored, _last_sequence = await find_event(self.connection, subject, self._checks.is_possible)
         return stored
 
     async def newest(self, filter: str) -> Stored | None:
@@ -196,7 +199,8 @@ class Bus:
         It is also ``None`` if the newest matching message is not a valid event. The request goes to the stream's
         leader, because a replica may be behind.
         """
-        return event_in(await self.connection.last_message(EVENT_STREAM, filter))
+        stored = event_in(await self.connection.last_message(EVENT_STREAM, filter))
+        return stored if stored and await self._checks.is_possible(stored) else None
 
     async def send_to_dlq(self, stored: Stored, reason: str, *, by: str) -> bool:
         """Send an event to the dead-letter queue because the consumer ``by`` cannot handle it.
@@ -281,8 +285,8 @@ class Bus:
     ) -> AsyncIterator[AsyncIterator[Stored | CaughtUp]]:
         """Iterate over the events that match ``filter``, in stream order.
 
-        The iterator yields ``CaughtUp`` once, after all events that existed when it started. Malformed messages are
-        sent to the dead-letter queue and skipped.
+        The iterator yields ``CaughtUp`` once, after all events that existed when it started. Malformed messages and
+        impossible foreign events are sent to the dead-letter queue and skipped.
 
         Args:
             filter: one or several NATS subjects, with wildcards. ``fedbus.bus.schemas.subjects`` builds them.
@@ -290,7 +294,7 @@ class Bus:
             live: continue with new events. Without it, the iterator ends after ``CaughtUp``.
         """
         filters = (filter,) if isinstance(filter, str) else tuple(filter)
-        reader = EventReader(self.connection, filters, after=after, live=live)
+        reader = EventReader(self.connection, filters, after=after, live=live, checks=self._checks)
         try:
             yield reader
         finally:
@@ -313,8 +317,8 @@ class Bus:
 
         Args:
             durable: name of the consumer, which is created if it does not exist. On a broker with a login for each
-                role, agents may only use the name of their role. Edge sites, which connect through a broker of their
-                own, may use any name that is not a role.
+                role, agents may only use the names of their role, and edge sites any other. The login ``reader`` may
+                pass any name, and gets the numbered consumer that stands for it.
             filter: one or several NATS subjects, with wildcards.
             ack_wait_s: seconds after which an event without acknowledgement is delivered again.
             max_deliver: how often an event is delivered at most; -1 for no limit.
@@ -329,7 +333,9 @@ class Bus:
             max_ack_pending=max_ack_pending,
             filter_subjects=[filter] if isinstance(filter, str) else list(filter),
         )
-        async with PullConsumer(self.connection, config, backoff).open() as consumer:
+        if self.connection.settings.user == READER:
+            config = await claim_reader_consumer(self.connection, config)
+        async with PullConsumer(self.connection, config, backoff, self._checks).open() as consumer:
             self.consumers.add(consumer)
             try:
                 yield consumer

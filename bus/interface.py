@@ -106,6 +106,20 @@ class Objects(Protocol):
         """Give random access to an object's bytes until the end of the block."""
 
 
+class History(Protocol):
+    """What the check of an event may consult. An ``EventBus`` is the history of the event that is published next."""
+
+    @property
+    def objects(self) -> Objects:
+        """The objects."""
+
+    async def find(self, subject: str) -> Stored | None:
+        """Return the event on ``subject`` if it comes before the checked one, or else ``None``."""
+
+    async def newest(self, filter: str) -> Stored | None:
+        """Return the newest event that matches ``filter``, even a later one. Use it only to learn of deletions."""
+
+
 class EventBus(Protocol):
     """Durable events that are written once, and the objects that they refer to.
 

@@ -6,6 +6,7 @@ the user downloads them. Events call such an object a shard.
 
 from __future__ import annotations
 
+import json
 from typing import Any, NamedTuple
 
 import numpy as np
@@ -23,6 +24,10 @@ MAX_CHANNELS = 4
 """Maximum number of colour channels of an image, including transparency."""
 TENSOR_ERRORS = (SafetensorError, ValueError, KeyError, TypeError, AttributeError)
 """Exceptions of safetensors for malformed bytes, and for types that numpy lacks (bfloat16, float8)."""
+HEADER_BYTES = 4_096
+"""Bytes at the start of an object that contain its header. That of two tensors takes less than 200."""
+_LENGTH_BYTES = 8
+"""Bytes of the integer before a safetensors header, which is its length."""
 _LABELS = "labels"
 
 
@@ -87,6 +92,17 @@ def decode_examples(content: bytes, name: str | None = "images") -> tuple[NDArra
         name = next((form for form in FORMS if form in tensors), "images")
     _check(name, tensors)
     return tensors[name], tensors.get(_LABELS)
+
+
+def count_examples(start: bytes) -> int | None:
+    """Return the number of examples from an object's first `HEADER_BYTES`, or None if they are no valid header."""
+    length = int.from_bytes(start[:_LENGTH_BYTES], "little")
+    try:
+        header = json.loads(start[_LENGTH_BYTES : _LENGTH_BYTES + length])
+        (name,) = FORMS.keys() & header.keys()
+        return int(header[name]["shape"][0])
+    except (*TENSOR_ERRORS, IndexError):
+        return None
 
 
 def _check(name: str, tensors: dict[str, NDArray[Any]]) -> None:

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import functools
 import hashlib
+import re
 from dataclasses import dataclass
 from datetime import UTC, datetime
 from typing import Literal
@@ -28,6 +29,8 @@ MAX_EVENT_BYTES = 320 * 1024
 Larger data belongs in the object store."""
 _HEADER_BYTES = 1024
 """Bytes of a message that are reserved for its headers, which count against the stream's limit as well."""
+_OWN_SOURCE = re.compile(r"fedbus/(simulate|.+/\d+)")
+"""The source of a simulation's events, and that of a ``Bus``, which ends with the id of its process."""
 
 
 class Event(BaseModel):
@@ -56,6 +59,14 @@ class Event(BaseModel):
     cpums: int | None = Field(default=None, ge=0)
     data: SerializeAsAny[Payload]
 
+    @property
+    def is_foreign(self) -> bool:
+        """Whether another program than fedbus has written the event.
+
+        Such a program may have copied the envelope of the event that it answers. That has another subject.
+        """
+        return not (_OWN_SOURCE.fullmatch(self.source) and self.subject == event_subject(self.data))
+
     def to_json(self) -> bytes:
         """Return the message body."""
         return self.model_dump_json(exclude_none=True).encode()
@@ -63,11 +74,18 @@ class Event(BaseModel):
 
 @dataclass(frozen=True)
 class Stored:
-    """An event from the stream, with its sequence number and the time at which the broker stored it."""
+    """An event from the stream, with its sequence number and the time at which the broker stored it.
+
+    CloudEvents makes an event's own time optional. One without it gets the broker's, so that no reader has to check.
+    """
 
     sequence: int
     time: datetime
     event: Event
+
+    def __post_init__(self) -> None:
+        if self.event.time is None:
+            object.__setattr__(self, "event", self.event.model_copy(update={"time": self.time}))
 
 
 def new_event(data: Payload, *, source: str, cause: Event | None = None, cpu_ms: int = 0) -> Event:

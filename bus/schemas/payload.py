@@ -26,6 +26,8 @@ GATEWAY = "gateway"
 """The role that accepts connections from clients. It may read the records of their join tokens."""
 GC = "gc"
 """The role of garbage collection. It deletes objects that no event refers to, and publishes no events."""
+READER = "reader"
+"""The role of programs that only watch, such as notifiers. It writes neither events nor objects."""
 EDGE = "site"
 """The role that all processes of an edge site share. An edge site is another location with a broker of its own, which
 forwards their messages to the central broker over one connection (``fedbus.bus.broker.leaf``)."""
@@ -156,6 +158,20 @@ _messages: dict[str, type[BusMessage]] = {}
 """The registry: all message classes by their ``TYPE``."""
 _roles = dict.fromkeys((OPERATOR, GATEWAY, EDGE, GC))
 """The declared roles. The dictionary serves as an ordered set."""
+_rules: list[str] = []
+
+
+def declare_rules(name: str) -> None:
+    """Name a class of ``fedbus.bus.stream.foreign_checks.Rules`` as ``module:Class``.
+
+    It is imported when a reader meets its first foreign event, so that other programs start no slower.
+    """
+    _rules.append(name)
+
+
+def declared_rules() -> tuple[str, ...]:
+    """Return the names of the classes that check foreign events."""
+    return tuple(_rules)
 
 
 def new_role(name: str) -> str:
@@ -199,7 +215,7 @@ def roles() -> tuple[str, ...]:
     for message in _messages.values():
         if message.PUBLISHERS != EVERY_ROLE:
             publishers += message.PUBLISHERS
-    return (*dict.fromkeys(publishers), GC)
+    return (*dict.fromkeys([*publishers, READER]), GC)
 
 
 def messages_of(role: str) -> list[type[BusMessage]]:

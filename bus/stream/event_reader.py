@@ -33,6 +33,7 @@ from fedbus.bus.interface import CaughtUp
 from fedbus.bus.schemas.envelope import Stored, parse_event
 from fedbus.bus.schemas.subjects import EVENT_STREAM, EVENTS, event_subject, matches
 from fedbus.bus.stream.dead_letters import send_to_dlq
+from fedbus.bus.stream.foreign_checks import ForeignChecks
 from fedbus.bus.stream.pull_reader import ConsumerGone, MessageMetadata, PullReader, metadata_of
 from fedbus.bus.stream.valid_events import event_in
 
@@ -47,18 +48,21 @@ IDLE_S = 3.0
 log = logging.getLogger(__name__)
 
 
-def read_event(message: Msg, metadata: MessageMetadata) -> Stored:
+async def read_event(message: Msg, metadata: MessageMetadata, checks: ForeignChecks | None) -> Stored:
     """Return the event in a message of the event stream.
 
     Raises:
-        MalformedEventError: the message is not a valid event, or is on another event's subject.
+        MalformedEventError: the message is not a valid event, is on another event's subject, or fails the checks.
     """
     if is_broker_reply(message):
         raise MalformedEventError("the broker wrote it here as a reply to a request")
     event = parse_event(message.data)
     if event_subject(event.data) != message.subject:
         raise MalformedEventError(f"an event of {event_subject(event.data)} on {message.subject}")
-    return Stored(metadata.sequence, metadata.time, event)
+    stored = Stored(metadata.sequence, metadata.time, event)
+    if checks:
+        await checks.check(stored)
+    return stored
 
 
 class EventReader:
@@ -73,7 +77,16 @@ class EventReader:
             with a filter cannot know the subject of a missing event, and lists all that may have matched.
     """
 
-    def __init__(self, connection: BrokerConnection, filters: tuple[str, ...], *, after: int, live: bool) -> None:
+    def __init__(
+        self,
+        connection: BrokerConnection,
+        filters: tuple[str, ...],
+        *,
+        after: int,
+        live: bool,
+        checks: ForeignChecks | None = None,
+    ) -> None:
+        self._checks = checks
         self._connection = connection
         self._filters = filters
         self._live = live
@@ -129,7 +142,7 @@ class EventReader:
             await self._recover(metadata.sequence)
             return None
         try:
-            stored = read_event(message, metadata)
+            stored = await read_event(message, metadata, self._checks)
         except MalformedEventError as error:
             await send_to_dlq(self._connection, metadata.sequence, message.subject, error.message, message.data)
             stored = None
@@ -215,7 +228,7 @@ class EventReader:
                 self._report_missing(sequence)
             elif any(matches(filter_, message.subject or "") for filter_ in self._filters):
                 stored = event_in(message)
-                if stored:
+                if stored and (self._checks is None or await self._checks.is_possible(stored)):
                     self._recovered.append(stored)
             self._last = sequence
 

@@ -22,6 +22,7 @@ from fedbus.bus.interface import Published, conflict_error
 from fedbus.bus.process.crash_points import crash_point
 from fedbus.bus.schemas.envelope import Event, message_body
 from fedbus.bus.schemas.subjects import event_subject
+from fedbus.bus.stream.foreign_checks import ForeignChecks
 from fedbus.bus.stream.valid_events import find_event
 
 WINDOW = 256
@@ -49,7 +50,8 @@ class Publisher:
         conflicts: events that were refused because their subject has one with other data.
     """
 
-    def __init__(self, connection: BrokerConnection, pipeline: Pipeline) -> None:
+    def __init__(self, connection: BrokerConnection, pipeline: Pipeline, checks: ForeignChecks) -> None:
+        self._checks = checks
         self._connection = connection
         self._pipeline = pipeline
         self.published = 0
@@ -138,7 +140,7 @@ class Publisher:
                 if error.err_code != WRONG_LAST_SEQUENCE:
                     raise
             # The subject has messages. Look for a valid event among them, and get the sequence of the last one.
-            existing, expected = await find_event(self._connection, item.subject)
+            existing, expected = await find_event(self._connection, item.subject, self._checks.is_possible)
             # If no message on the subject is a valid event, write this one after them: the first valid event counts.
             if existing is not None:
                 return self._compare(item, existing.event, existing.sequence)

@@ -1,13 +1,13 @@
 """Find the valid event among the messages that the event stream has on a subject.
 
 A subject is the NATS address of one event, and a sequence is a message's position in the stream. The stream can also
-
 contain malformed messages, and replies of the broker that a client has directed to an event's subject.
 """
 
 from __future__ import annotations
 
 import contextlib
+from collections.abc import Awaitable, Callable
 
 from nats.js.api import RawStreamMsg
 
@@ -21,11 +21,13 @@ _MESSAGES_PER_READ = 16
 """Messages on one subject that are read at a time. There is usually one."""
 
 
-async def find_event(connection: BrokerConnection, subject: str) -> tuple[Stored | None, int]:
+async def find_event(
+    connection: BrokerConnection, subject: str, is_possible: Callable[[Stored], Awaitable[bool]]
+) -> tuple[Stored | None, int]:
     """Return the event that counts on ``subject``, and the sequence of the last message there, or 0.
 
-    The first valid event counts. Malformed messages and replies of the broker are skipped. Otherwise, a client that may
-    not publish an event could forge it, by using the event's subject as the reply subject of a request.
+    The first valid and possible event counts. Replies of the broker are skipped too. Otherwise, a client that may not
+    publish an event could forge it, by using the event's subject as the reply subject of a request.
     """
     last = await connection.last_message(EVENT_STREAM, subject)
     if last is None:
@@ -35,8 +37,11 @@ async def find_event(connection: BrokerConnection, subject: str) -> tuple[Stored
     async with contextlib.aclosing(stored) as messages:
         async for message in messages:
             event = _parsed(message.data, subject)
-            if event is not None and not await is_broker_reply_at(connection, EVENT_STREAM, message.sequence):
-                return Stored(message.sequence, message.time, event), last.seq
+            if event is None or await is_broker_reply_at(connection, EVENT_STREAM, message.sequence):
+                continue
+            candidate = Stored(message.sequence, message.time, event)
+            if await is_possible(candidate):
+                return candidate, last.seq
     return None, last.seq
 
 

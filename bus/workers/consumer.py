@@ -26,6 +26,7 @@ from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.subjects import EVENT_STREAM
 from fedbus.bus.stream.dead_letters import send_to_dlq
 from fedbus.bus.stream.event_reader import read_event
+from fedbus.bus.stream.foreign_checks import ForeignChecks
 from fedbus.bus.stream.pull_reader import ConsumerGone, PullReader, metadata_of
 from fedbus.bus.workers.backlogs import Backlog, backlog_in
 
@@ -95,12 +96,17 @@ class PullConsumer:
     stream = EVENT_STREAM
 
     def __init__(
-        self, connection: BrokerConnection, config: ConsumerConfig, backoff: Sequence[float] | None = None
+        self,
+        connection: BrokerConnection,
+        config: ConsumerConfig,
+        backoff: Sequence[float] | None = None,
+        checks: ForeignChecks | None = None,
     ) -> None:
         assert config.durable_name is not None
         self.name = config.durable_name
         self.connection = connection
         self._config = config
+        self._checks = checks
         self._backoff = tuple(backoff or BACKOFF_S)
         self.reader = PullReader(connection, self.stream, self.name)
         # The fallbacks are JetStream's defaults, in which -1 means no limit.
@@ -151,7 +157,7 @@ class PullConsumer:
         """Parse a message for the worker. Send a malformed one to the DLQ, and return None for it."""
         metadata = metadata_of(message)
         try:
-            return EventDelivery(read_event(message, metadata), metadata.delivered, message, self)
+            return EventDelivery(await read_event(message, metadata, self._checks), metadata.delivered, message, self)
         except MalformedEventError as error:
             await self.send_to_dlq(message, error.message, malformed=True)
             return None

@@ -62,6 +62,7 @@ from fedbus.bus.schemas.payload import (
     Payload,
     Token,
     Upgrades,
+    declare_rules,
     new_role,
     roles,
 )
@@ -80,6 +81,8 @@ from fedbus.bus.schemas.values import (
 from fedbus.data.labeller_score import LabellerScore
 
 LABELLER, DISPATCHER, AGGREGATOR, EVALUATOR = map(new_role, ("labeller", "dispatcher", "aggregator", "evaluator"))
+# Declared here, so that no process can read these events without their rules.
+declare_rules("fedbus.agents.runtime.foreign_events:RunRules")
 MAX_OPEN_RUNS = 400
 """Most runs that one ``runs.settled`` can list: 400 long names take 64 KiB. While more runs are open, the
 dispatcher does not publish the event."""
@@ -635,6 +638,9 @@ class ModelEvaluated(RoundPayload):
         (), "the real users whose scores are pooled; only evaluations with the same ones are comparable"
     )
     by_code: bool = optional(False, "true if the own code of a simulation has computed the scores")
+    evaluator: Name | None = optional(
+        None, "name of an evaluator that replaces the built-in one; it may use other examples than the held-out ones"
+    )
     calibration: Calibration | None = optional(
         None,
         "only in fits, whose newest model counts as the best: groups of held-out rows; empty before the last model",
