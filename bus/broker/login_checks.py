@@ -1,7 +1,6 @@
 """Tell what this version allows a login, to explain why a broker refuses it.
 
 A login's user name is its *role*, such as the gateway or the operator. A broker keeps the permissions with which it
-
 was started. So if it denies what ``permissions.py`` allows, its config comes from an earlier version.
 """
 
@@ -10,13 +9,13 @@ from __future__ import annotations
 from fedbus.bus.broker.permissions import denied_subjects, writable_subjects
 from fedbus.bus.broker.settings import BusSettings, inbox_prefix
 from fedbus.bus.errors import BrokerOutdatedError, NoWordsError
-from fedbus.bus.schemas.payload import EDGE, GC, OPERATOR, roles
+from fedbus.bus.schemas.payload import EDGE, GC, OPERATOR, READER, roles
 from fedbus.bus.schemas.subjects import (
     matches,
 )
 
-_ADDED_ROLES = (EDGE, GC)
-"""The logins of edge sites (remote brokers) and of the garbage collector. Brokers of the first version refuse them."""
+_ADDED_ROLES = (EDGE, GC, READER)
+"""Logins that the brokers of some earlier versions lack."""
 
 
 def outdated_error(address: str) -> BrokerOutdatedError:

@@ -1,4 +1,4 @@
-"""Derive the NATS permissions of each role, so that a compromised agent cannot act as another one.
+"""Derive the NATS permissions of each role, so that the broker refuses an agent the requests of another one.
 
 An agent is a server process of fedbus, and logs in with its role as the user name. An edge site is a remote location
 whose own broker connects to the central one, the hub. A dead letter records a message that could not be handled, in
@@ -9,10 +9,10 @@ such a subject is the permission to make that request.
 
 - An agent may publish only the messages whose classes name its role (``fedbus.bus.schemas.payload``), and dead letters
   only for malformed messages and for events of its own consumer. Edge sites may publish them for any consumer.
-- Every role may read the event stream, and put and get objects. Objects are safe to share: stored chunks cannot be
-  overwritten, and every reader checks the digest.
-- The durable consumer of an agent has the name of its role, and only that role may use it. Edge sites and the operator
-  may use all names that are not a role.
+- Every role may read events and objects, and all but ``reader`` may put objects. Objects are safe to share: stored
+  chunks cannot be overwritten, and fedbus checks the digest of what it reads.
+- Only a role may use the durable consumer with its name, and its ``numbered_consumers``. Edge sites and the operator
+  may use all other names. Agents may create and pull from those too, because ``Bus.follow`` needs random names.
 - Only ``cli``, the operator, may create or change streams and request retries of dead letters.
 - The operator and edge sites may record for any consumer that it handled a dead letter. Other roles may do so only for
   their own consumer.
@@ -22,6 +22,9 @@ such a subject is the permission to make that request.
 
 The inboxes for replies have a separate prefix for each role (``inbox_prefix``). A role that could subscribe to
 another's inbox would receive its events and objects.
+
+NATS checks the subject of a request, but neither its body nor its reply subject. A hostile login can have the broker
+reply on a subject that is denied here: see "What logins do not prevent" in docs/security.md.
 """
 
 from __future__ import annotations
@@ -33,7 +36,7 @@ from collections.abc import Mapping
 from fedbus.bus.broker.leaf import map_to_hub_domain
 from fedbus.bus.broker.settings import inbox_prefix
 from fedbus.bus.schemas.audit import ALL_AUDIT_ENTRIES, AUDIT_STREAM, GATEWAY_ACTIONS, audit_filter
-from fedbus.bus.schemas.payload import EDGE, GATEWAY, GC, OPERATOR, live_messages, messages_of, roles
+from fedbus.bus.schemas.payload import EDGE, GATEWAY, GC, OPERATOR, READER, live_messages, messages_of, roles
 from fedbus.bus.schemas.subjects import (
     ALL_DELETIONS,
     ALL_TOKENS,
@@ -50,12 +53,13 @@ from fedbus.bus.schemas.subjects import (
     flood_subject,
 )
 
+READER_CONSUMERS = 32
+AGENT_CONSUMERS = 4
+"""Numbered consumers of ``reader``, and of each agent's role. Every name lengthens the other roles' denied subjects,
+which a hub sends to its edges in one line of the protocol."""
 _API = "$JS.API"
 _SHARED_SUBJECTS = (
     f"{_API}.STREAM.INFO.*",
-    # The consumer's name is either a reader's random one (``fedbus.bus.stream.event_reader``) or that of the role.
-    f"{_API}.CONSUMER.CREATE.{EVENT_STREAM}.>",
-    f"{_API}.CONSUMER.MSG.NEXT.{EVENT_STREAM}.*",
     # These two kinds of request read single messages without a consumer.
     *(
         f"{_API}.DIRECT.GET.{stream}{rest}"
@@ -63,17 +67,31 @@ _SHARED_SUBJECTS = (
         for rest in ("", ".>")
     ),
     *(f"{_API}.STREAM.MSG.GET.{stream}" for stream in (EVENT_STREAM, OBJECT_STREAM, DLQ_STREAM, DELETION_STREAM)),
-    # New metadata of an object does not replace older metadata. Readers use the one that matches the bytes.
-    f"$O.{BUCKET}.M.>",
     # Any role may report a malformed message. If one sender causes many, their reports share one "flood" subject.
     dlq_filter("malformed"),
     flood_subject(),
 )
 """Subjects that every role may publish on."""
-_INSPECTION = (
+_FOLLOWING = (
+    # Never allow this request without a name in its subject. The broker then takes the name from the body, and updates
+    # an existing consumer of that name.
+    f"{_API}.CONSUMER.CREATE.{EVENT_STREAM}.>",
+    f"{_API}.CONSUMER.MSG.NEXT.{EVENT_STREAM}.*",
+)
+"""Requests of the temporary consumers with random names, through which ``Bus.follow`` reads."""
+_STOCK_READING = (
     f"{_API}.INFO",
-    f"{_API}.STREAM.LIST",
     f"{_API}.STREAM.NAMES",
+    # All consumers of objects are temporary. Their names are random, and only the operator may list them.
+    f"{_API}.CONSUMER.CREATE.{OBJECT_STREAM}",
+    f"{_API}.CONSUMER.CREATE.{OBJECT_STREAM}.>",
+    f"{_API}.CONSUMER.DELETE.{OBJECT_STREAM}.*",
+    # Without replies to flow control, a download stalls after a few megabytes.
+    f"$JS.FC.{OBJECT_STREAM}.>",
+)
+"""Requests with which stock NATS clients find a stream and get an object."""
+_INSPECTION = (
+    f"{_API}.STREAM.LIST",
     *(
         subject
         for stream in (EVENT_STREAM, DLQ_STREAM, OBJECT_STREAM, DELETION_STREAM)
@@ -125,8 +143,11 @@ _COLLECTOR_SUBJECTS = (
 
 def writable_subjects(role: str) -> list[str]:
     """Return the subjects, with wildcards, that ``role`` may publish on, except those in ``denied_subjects``."""
-    # The last subject lets the role upload chunks of objects, but only under its own name.
-    subjects = [*_own_messages(role), *_SHARED_SUBJECTS, *_own_consumers(role), f"$O.{BUCKET}.C.{role}.>"]
+    subjects = [*_own_messages(role), *_SHARED_SUBJECTS, *_own_consumers(role)]
+    if role != READER:
+        subjects += [*_FOLLOWING, *_uploads(role)]
+    if role != EDGE:
+        subjects += _STOCK_READING
     if role == GATEWAY:
         subjects += [*_TOKEN_READING, *map(audit_filter, GATEWAY_ACTIONS)]
     if role == OPERATOR:
@@ -144,15 +165,44 @@ def denied_subjects(role: str) -> list[str]:
 
     Creating a consumer of the same name would change it, and pulling from it would take away its events.
     """
+    if role == READER:
+        # None of its permissions has a wildcard for these names.
+        return []
     other_roles = [other for other in roles() if other != role]
     subjects = []
     for other in other_roles:
-        for stream in (EVENT_STREAM, DLQ_STREAM):
-            for verb in ("CREATE", "DURABLE.CREATE", "MSG.NEXT", "DELETE"):
-                subjects.append(f"{_API}.CONSUMER.{verb}.{stream}.{other}")
-            subjects.append(f"{_API}.CONSUMER.CREATE.{stream}.{other}.>")
-            subjects.append(f"$JS.ACK.{stream}.{other}.>")
+        for name in (other, *numbered_consumers(other)):
+            subjects += _consumer_requests("*", name)
     return [*map_to_hub_domain(subjects), LINK_SUBJECT] if role == EDGE else subjects
+
+
+def numbered_consumers(role: str) -> list[str]:
+    """Return the names of the durable consumers that ``role`` owns besides the one with its own name.
+
+    The list is fixed, because a permission matches whole tokens, and cannot cover all names with one beginning. The
+    underscore keeps them apart from the consumers of edges, such as ``labeller-1`` of an edge named 1.
+    """
+    if role in (OPERATOR, EDGE, GC):
+        return []
+    count = READER_CONSUMERS if role == READER else AGENT_CONSUMERS
+    return [f"{role}_{number}" for number in range(1, count + 1)]
+
+
+def _consumer_requests(stream: str, name: str) -> list[str]:
+    """Return the subjects that create, change or delete a consumer, or take its messages."""
+    return [
+        *(f"{_API}.CONSUMER.{verb}.{stream}.{name}" for verb in ("CREATE", "DURABLE.CREATE", "MSG.NEXT", "DELETE")),
+        f"{_API}.CONSUMER.CREATE.{stream}.{name}.>",
+        f"$JS.ACK.{stream}.{name}.>",
+    ]
+
+
+def _uploads(role: str) -> list[str]:
+    """Return the subjects with which a role stores objects: chunks under its own name, and any metadata.
+
+    New metadata of an object does not replace older metadata. fedbus uses the one that matches the bytes.
+    """
+    return [f"$O.{BUCKET}.C.{role}.>", f"$O.{BUCKET}.M.>"]
 
 
 def _own_messages(role: str) -> list[str]:
@@ -173,18 +223,20 @@ def _own_consumers(role: str) -> list[str]:
     The consumers of edge sites have names that the broker's config cannot list, so the subjects for edges have a
     wildcard in place of the name. ``denied_subjects`` excludes the consumers of other roles.
     """
-    name = "*" if role == EDGE else role
-    return [
-        *(
-            f"{_API}.CONSUMER.{verb}.{stream}.{name}"
-            for stream in (EVENT_STREAM, DLQ_STREAM)
-            for verb in ("DURABLE.CREATE", "MSG.NEXT", "INFO")
-        ),
-        *(f"$JS.ACK.{stream}.{name}.>" for stream in (EVENT_STREAM, DLQ_STREAM)),
+    names = ["*"] if role == EDGE else [role, *numbered_consumers(role)]
+    subjects = []
+    for name in names:
+        for stream in (EVENT_STREAM, DLQ_STREAM):
+            subjects.append(f"{_API}.CONSUMER.INFO.{stream}.{name}")
+            if role == EDGE:
+                # With a wildcard, allow no more than fedbus's own workers need.
+                subjects += [f"{_API}.CONSUMER.{verb}.{stream}.*" for verb in ("DURABLE.CREATE", "MSG.NEXT")]
+                subjects.append(f"$JS.ACK.{stream}.*.>")
+            else:
+                subjects += [*_consumer_requests(stream, name), f"$JS.FC.{stream}.{name}.*"]
         # These record that the consumer has given up on an event, and that it has handled one after a retry.
-        dlq_filter("given_up", name),
-        dlq_filter("handled", name),
-    ]
+        subjects += [dlq_filter("given_up", name), dlq_filter("handled", name)]
+    return subjects
 
 
 def readable_subjects(role: str) -> list[str]:
