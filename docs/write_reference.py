@@ -19,13 +19,17 @@ from unittest.mock import MagicMock, patch
 
 import typer
 from pydantic import BaseModel
+from pydantic.json_schema import models_json_schema
 from pydantic_settings import BaseSettings
 from starlette.routing import Mount, Route, WebSocketRoute
 from tables import cell, table, type_of  # beside this script
 from written_page import keep
 
 import fedbus
+from fedbus.agents.core.learning.evaluation import EvaluationDetails
 from fedbus.agents.core.schemas.__main__ import DESCRIPTION
+from fedbus.agents.core.schemas.real_users import UserSums
+from fedbus.agents.core.schemas.run_dataset import RunDataset
 from fedbus.agents.core.schemas.setting_list import GROUPS, Setting, all_settings, settings_with_options
 from fedbus.agents.gateway import web
 from fedbus.agents.gateway.settings import GatewaySettings
@@ -57,16 +61,33 @@ DURABLE = """## Durable events
 [CloudEvents](https://cloudevents.io) in JSON. The fields below are those of their `data`. Each event has its own
 subject in the stream `EVENTS`, and the broker rejects a second write."""
 LIVE = "## Live events\n\nPublished to current subscribers and not stored."
+OBJECTS = """## Objects
+
+A [Ref](#ref) with the bucket `objects` gives the `name` of an object in that JetStream object store. Other buckets stay
+at an edge. Compare the SHA-256 of what you read with the reference.
+
+| reference | content |
+| --- | --- |
+| `dataset` of `run.started` | JSON: [RunDataset](#rundataset) |
+| `shard` of a user | [safetensors with one tensor](../protocol.md#examples): `images`, `vectors` or `tokens` |
+| `held_out` of the dataset | the same, with the second tensor `labels`: `I64`, `[n]` |
+| `truth` of the dataset | JSON: a list of class indices for each user's name |
+| `artifacts` of `run.started` | JSON: the [manifest](../protocol.md#model). Each file is the object `sha256-DIGEST` |
+| `base_model`, `model` | the trainable parameters, little-endian float32, in the manifest's order |
+| `sums` of `user.evaluated` | JSON: [UserSums](#usersums) |
+| `details` of `model.evaluated` | JSON: [EvaluationDetails](#evaluationdetails). An evaluator may leave it out |"""
+DOCUMENTS = (RunDataset, UserSums, EvaluationDetails)
 VALUES = """## Values
 
-Types that several events use. `RunConfig` has the [settings of a run](run_settings.md), a few of them under other
+Types in events and objects. `RunConfig` has the [settings of a run](run_settings.md), a few of them under other
 names than run files have."""
 
 
 def events() -> str:
     """Return every event with its subject, publishers and fields, and the types of its values."""
     described = document(DESCRIPTION)
-    schemas = described["components"]["schemas"]
+    _, documents = models_json_schema([(model, "validation") for model in DOCUMENTS])
+    schemas = documents["$defs"] | described["components"]["schemas"]
     parts = ["# Events", f"{WRITTEN} Programs can read the same as a schema: [asyncapi.json](../asyncapi.json)."]
     channels = described["channels"].values()
     addresses = {name: channel["address"] for channel in channels for name in channel["messages"]}
@@ -81,7 +102,7 @@ def events() -> str:
                 f"Subject `{addresses[event.__name__]}`, published by {publishers}.",
                 fields(schemas[event.__name__], schemas),
             ]
-    parts.append(VALUES)
+    parts += [OBJECTS, VALUES]
     for name, schema in sorted(schemas.items()):
         if name not in addresses and "properties" in schema:
             parts += [f"### {name}", prose(schema.get("description")), fields(schema, schemas)]
@@ -395,8 +416,8 @@ def _methods(kind: type) -> Iterator[tuple[str, str, Any]]:
     """Yield the name, signature and function of each method and property for users. Properties have no signature."""
     members = dict(vars(kind))
     for base in kind.__bases__:
-        # Private base classes have no section of their own, so their members are listed here, unless overridden.
-        if base.__name__.startswith("_"):
+        # Private and abstract base classes have no section of their own, so their members are listed here.
+        if base.__name__.startswith("_") or inspect.isabstract(base):
             for name, member in vars(base).items():
                 members.setdefault(name, member)
     public_names = [name for name in members if not name.startswith("_")]

@@ -31,6 +31,10 @@ decisions of every agent in a recorded run and compares them with the recorded o
 
     assert fedbus.replay("runs/shop/recording.jsonl.gz").differences == []
 
+``Notifier``, ``Labeller`` and ``Evaluator`` turn a function into an agent of your own::
+
+    fedbus.Notifier("log", print, on=[fedbus.events.RunFinished]).run()
+
 ``Model`` describes the inputs of a torch module as ``Images``, ``Vectors`` or ``Text``, so that
 ``fedbus artifacts build --model FILE.py:function`` can prepare it for training. ``fedbus.strategies`` has the classes
 for writing a strategy, ``fedbus.events`` the classes of events, ``fedbus.settings`` the types of settings, and
@@ -58,6 +62,9 @@ if TYPE_CHECKING:
     from fedbus.bus.errors import FedbusError
     from fedbus.datasets import Dataset, SuggestedModel, prepare
     from fedbus.experiments import Comparison, CrossValidation, Sweep, compare, cross_validate, sweep
+    from fedbus.own_agents.evaluating import Evaluator, Predictions, RoundModel
+    from fedbus.own_agents.labelling import Labeller, UserExamples
+    from fedbus.own_agents.notifying import Notifier
     from fedbus.recordings import Recording, load_recording, recording, replay
     from fedbus.results import Event, Report, RunFailedError
     from fedbus.run_settings import ProtectionWarning
@@ -71,15 +78,20 @@ __all__ = [
     "CrossValidation",
     "Dataset",
     "Difference",
+    "Evaluator",
     "Event",
     "Fedbus",
     "FedbusError",
     "Images",
+    "Labeller",
     "Model",
+    "Notifier",
+    "Predictions",
     "ProtectionWarning",
     "Recording",
     "Replay",
     "Report",
+    "RoundModel",
     "Run",
     "RunConfig",
     "RunFailedError",
@@ -87,6 +99,7 @@ __all__ = [
     "SuggestedModel",
     "Sweep",
     "Text",
+    "UserExamples",
     "UserTask",
     "Vectors",
     "__version__",
@@ -114,6 +127,9 @@ _MODULES = {
     "fedbus.bus.errors": ("FedbusError",),
     "fedbus.datasets": ("Dataset", "SuggestedModel", "prepare"),
     "fedbus.experiments": ("Comparison", "CrossValidation", "Sweep", "compare", "cross_validate", "sweep"),
+    "fedbus.own_agents.evaluating": ("Evaluator", "Predictions", "RoundModel"),
+    "fedbus.own_agents.labelling": ("Labeller", "UserExamples"),
+    "fedbus.own_agents.notifying": ("Notifier",),
     "fedbus.run_settings": ("ProtectionWarning",),
     "fedbus.session": ("Fedbus", "Run", "connect", "local"),
     "fedbus.simulation": ("Simulation", "simulate"),

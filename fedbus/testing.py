@@ -12,6 +12,8 @@ A user is a simulated participant, who trains on one device. A task is one user'
 server processes of fedbus.
 
 Equal arguments give equal events, with the same times and the same models.
+
+``feed(agent, recording)`` runs an agent of your own on a recording, and returns the events that it has published.
 """
 
 from __future__ import annotations
@@ -26,7 +28,7 @@ from datetime import UTC, datetime
 from functools import cache
 from math import ceil, inf
 from pathlib import Path
-from typing import TYPE_CHECKING, Unpack
+from typing import TYPE_CHECKING, Any, Unpack
 
 from fedbus.bus.process.server_features import require_server_features
 
@@ -38,6 +40,7 @@ from fedbus.agents.core.schemas.events import TaskAssigned
 from fedbus.agents.core.schemas.run_config import RunConfig
 from fedbus.agents.runtime.run_control.run_data import user_name
 from fedbus.agents.runtime.run_control.run_sources import RunSources
+from fedbus.agents.tools.simulation.blocking import run_to_end
 from fedbus.agents.tools.simulation.custom_training import TrainUser
 from fedbus.agents.tools.simulation.device_faults import DeviceFault, FaultyFleet, LostUpdate, Offline, SlowDevice
 from fedbus.agents.tools.simulation.devices_by_name import open_fleet
@@ -48,7 +51,9 @@ from fedbus.agents.tools.simulation.simulate import simulate as simulate_run
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.payload import payloads
 from fedbus.data.dataset import load_dataset, write_dataset
-from fedbus.results import Event
+from fedbus.own_agents.agent import OwnAgent, feed_recording
+from fedbus.recordings import Recording, load_recording
+from fedbus.results import Event, public_event
 from fedbus.run_settings import Settings, prepared_run
 from fedbus.simulation import Simulation
 
@@ -62,6 +67,7 @@ __all__ = [
     "Fleet",
     "Trial",
     "crash",
+    "feed",
     "go_offline",
     "lose_update",
     "simulate",
@@ -176,6 +182,25 @@ def simulate(
         simulated = simulate_run("trial", file.config, sources, options)
     _check_effects([*restarts, *faulty], simulated)
     return Trial(simulated, has_updates=True)
+
+
+def feed(agent: OwnAgent[Any], recording: Recording | Simulation | str | os.PathLike[str]) -> list[Event]:
+    """Give a recorded or simulated run to an agent of your own, and return the events that it has published.
+
+    The agent does not see the recorded events of the one that it replaces. Its results do not change later events.
+
+    Raises:
+        AgentFunctionError: The function raised an error, which is the cause of this one. Nothing is retried.
+        AgentResultError: The function returned something impossible.
+        ObjectMissingError: The recording lacks the examples or the model. ``--include all`` records them.
+    """
+    if not isinstance(agent, OwnAgent):
+        raise TypeError('feed takes an agent, such as fedbus.Labeller("mine", function), and then a recording')
+    if isinstance(recording, Simulation):
+        recording = recording.recording
+    elif not isinstance(recording, Recording):
+        recording = load_recording(recording)
+    return list(map(public_event, run_to_end(feed_recording(agent, recording._recorded))))
 
 
 def _check_event_type(name: str) -> None:

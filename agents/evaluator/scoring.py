@@ -40,6 +40,7 @@ class HeldOutScorer:
         values: the most input values, such as pixels, in one batch.
 
     Attributes:
+        examples: the held-out examples.
         labels: the true classes, int64 [n].
         classes: the names of all classes.
     """
@@ -62,7 +63,7 @@ class HeldOutScorer:
         self._engine = engine
         self._keeps_predictions = keeps_predictions
         self._task_type = task_type
-        self._examples = examples
+        self.examples = examples
         self._is_unseen = np.isin(np.arange(len(labels)), unseen)
         self._features: dict[int, Tensor] = {}
         """The inputs of the trainable layers for the first batches, by the index of their first example."""
@@ -103,6 +104,20 @@ class HeldOutScorer:
             outputs.append(self._predict(start))
         return np.concatenate(outputs)
 
+    def outputs_for(self, examples: Tensor, parameters: NDArray[np.float32]) -> NDArray[np.float32]:
+        """Return the same as ``outputs_now``, for any examples of the same form."""
+        if np.array_equal(examples, self.examples):
+            return self.outputs_now(parameters)
+        unknown_labels = np.zeros(len(examples), np.int64)
+        other = HeldOutScorer(self._engine, self._task_type, examples, unknown_labels, classes=self.classes)
+        return other.outputs_now(parameters)
+
+    def scores_for(self, outputs: NDArray[np.float32], labels: NDArray[np.int64]) -> ModelScores:
+        """Score any outputs. Only those for the held-out labels get the results on single examples."""
+        if np.array_equal(labels, self.labels):
+            return self._scores_of(outputs)
+        return self._task_type.scores(outputs, labels)
+
     def _scores_of(self, outputs: NDArray[np.float32]) -> ModelScores:
         scores = self._task_type.scores(outputs, self.labels)
         if self._keeps_predictions:
@@ -114,19 +129,19 @@ class HeldOutScorer:
     @property
     def _starts(self) -> range:
         """The index of the first example of each batch."""
-        return range(0, len(self._examples), self._batch)
+        return range(0, len(self.examples), self._batch)
 
     @cached_property
     def _batch(self) -> int:
         """The number of examples in a batch, within the limits for its inputs and for its outputs (``at_once``)."""
-        values: int = self._examples[0].size
+        values: int = self.examples[0].size
         return max(1, min(self._batch_values // values, self._task_type.at_once))
 
     def _predict(self, start: int) -> NDArray[np.float32]:
         """Return the outputs of the batch from ``start`` on. Cache its features while ``KEPT_BYTES`` has room."""
         features = self._features.get(start)
         if features is None:
-            features = self._engine.features(self._task_type.inputs(self._examples[start : start + self._batch]))
+            features = self._engine.features(self._task_type.inputs(self.examples[start : start + self._batch]))
             if features.nbytes * (len(self._features) + 1) <= KEPT_BYTES:
                 self._features[start] = features
         # Keep only the outputs that are scored. For text, those at all positions would take gigabytes.

@@ -37,7 +37,7 @@ from fedbus.agents.runtime.pooling import pooled_evaluation
 from fedbus.artifacts.manifest import ArtifactManifest
 from fedbus.bus.client import Bus
 from fedbus.bus.errors import ConflictingEventError, FedbusError, ObjectCorruptError, ObjectMissingError
-from fedbus.bus.interface import put_document
+from fedbus.bus.interface import EventBus, put_document
 from fedbus.bus.process.crash_points import crash_point
 from fedbus.bus.process.tasks import run_until
 from fedbus.bus.process.temporary_folders import temporary_folder
@@ -47,6 +47,7 @@ from fedbus.bus.schemas.subjects import event_subject, events_of_type, filter_of
 from fedbus.bus.schemas.values import MAX_SHORT_TEXT, Ref
 from fedbus.bus.workers.worker import work
 
+INPUTS = (RunStarted, ModelPublished, UserEvaluated)
 MODELS_KEPT = 2
 """Loaded models kept in memory, each with its held-out examples. Two runs can then alternate without reloading."""
 RUNS_KEPT = 16
@@ -63,10 +64,10 @@ log = logging.getLogger(__name__)
 
 
 class EvaluationError(FedbusError):
-    """The evaluator cannot compare the models: held-out data has no labels or other classes, or a model has the wrong
-    size.
+    """The evaluator cannot compare the models: held-out data has no labels or other classes, a model has the wrong
+    size, or the base model was scored by another evaluator or on other examples.
 
-    Correct the dataset and start another run.
+    Correct the dataset or the evaluator, and start another run.
     """
 
     code = "evaluation_impossible"
@@ -75,12 +76,28 @@ class EvaluationError(FedbusError):
 class Evaluator:
     """Evaluates models and publishes the scores. ``cache`` is a folder for the files of the artifacts."""
 
-    def __init__(self, bus: Bus, cache: Path) -> None:
+    def __init__(self, bus: EventBus, cache: Path) -> None:
         self._bus = bus
         self._cache = cache
         self._scorers: OrderedDict[tuple[str, str], HeldOutScorer] = OrderedDict()
         self._started: OrderedDict[str, RunStarted] = OrderedDict()
         self._base: OrderedDict[str, ModelScores] = OrderedDict()
+
+    async def serve(self, bus: Bus, stop: asyncio.Event, *, permanent: tuple[type[Exception], ...] = ()) -> None:
+        """Handle the broker's events until ``stop`` is set. Errors in ``permanent`` get no second attempt."""
+        filters = [events_of_type(kind.TYPE) for kind in INPUTS]
+        # The worker counts the attempts, and the broker has no limit (max_deliver=-1). With one, a crash in the last
+        # attempt would leave the model without evaluation.failed, and the run would keep waiting.
+        async with bus.pull("evaluator", filters, ack_wait_s=ACK_WAIT_S, max_ack_pending=8, max_deliver=-1) as consumer:
+            working = work(
+                consumer,
+                self.handle,
+                concurrency=1,
+                permanent=(EvaluationError, *permanent),
+                attempts=ATTEMPTS,
+                on_dead_letter=self.give_up,
+            )
+            await run_until(stop, working)
 
     async def handle(self, stored: Stored) -> None:
         """Evaluate a base model or a round's model, or pool the sites' answers. Publish ``model.evaluated``."""
@@ -181,16 +198,18 @@ class Evaluator:
     async def _evaluate(self, started: RunStarted, number: int, model: Ref) -> ModelEvaluated:
         """Score a model, store the details, and return the event that compares it with the base model."""
         scorer = await self._scorer(started)
-        base = await self._published_base_scores(started.run)
+        base = await self._published_base_scores(started)
         if base is None:
-            base = await scorer.scores(await self._parameters(started.base_model))
+            base = await self._scores(started, 0, started.base_model)
         updated = base
         if model.sha256 != started.base_model.sha256:
-            updated = await scorer.scores(await self._parameters(model))
+            updated = await self._scores(started, number, model)
+        if updated.by_class.examples != base.by_class.examples:
+            raise EvaluationError(f"round {number} was scored on other examples than the base model")
         crash_point("evaluator.evaluated")
         details = details_of(scorer.classes, base, updated)
         ref = await put_document(self._bus.objects, details)
-        return evaluation_of(
+        evaluated = evaluation_of(
             started.run,
             number,
             model.sha256,
@@ -200,15 +219,29 @@ class Evaluator:
             best_by=started.config.best_by,
             classes=scorer.classes,
         )
+        return evaluated.model_copy(update={"evaluator": self._own_name(started)})
 
-    async def _published_base_scores(self, run: str) -> ModelScores | None:
+    def _own_name(self, started: RunStarted) -> str | None:
+        """Return the name of the own evaluator that scores this run, or None for the built-in method."""
+        return None
+
+    async def _scores(self, started: RunStarted, number: int, model: Ref) -> ModelScores:
+        """Score the model of round ``number``. An own evaluator replaces this step."""
+        scorer = await self._scorer(started)
+        return await scorer.scores(await self._parameters(model))
+
+    async def _published_base_scores(self, started: RunStarted) -> ModelScores | None:
         """Return the base model's scores from the evaluation of round 0, or None if they are missing or unreadable."""
+        run = started.run
         if run in self._base:
             return self._base[run]
         stored = await self._bus.find(event_subject(_PAYLOAD.model_construct(run=run, round=0)))
         evaluated = stored.event.data if stored else None
         if not isinstance(evaluated, ModelEvaluated) or not evaluated.details:
             return None
+        if evaluated.evaluator != self._own_name(started):
+            first = f"the evaluator {evaluated.evaluator}" if evaluated.evaluator else "the built-in evaluator"
+            raise EvaluationError(f"{first} has scored this run's base model, so only it can score the other models")
         try:
             details = EvaluationDetails.model_validate_json(await self._bus.objects.get(evaluated.details))
             # In round 0, both results belong to the base model. The second is more complete, because details have the
@@ -284,17 +317,4 @@ def _keep(kept: OrderedDict[K, V], key: K, value: V, most: int) -> None:
 async def serve(bus: Bus, stop: asyncio.Event) -> None:
     """Run the evaluator until ``stop`` is set."""
     with temporary_folder("evaluator") as cache:
-        evaluator = Evaluator(bus, cache)
-        filters = [events_of_type(kind.TYPE) for kind in (RunStarted, ModelPublished, UserEvaluated)]
-        # The worker counts the attempts, and the broker has no limit (max_deliver=-1). With one, a crash in the last
-        # attempt would leave the model without evaluation.failed, and the run would keep waiting.
-        async with bus.pull("evaluator", filters, ack_wait_s=ACK_WAIT_S, max_ack_pending=8, max_deliver=-1) as consumer:
-            working = work(
-                consumer,
-                evaluator.handle,
-                concurrency=1,
-                permanent=(EvaluationError,),
-                attempts=ATTEMPTS,
-                on_dead_letter=evaluator.give_up,
-            )
-            await run_until(stop, working)
+        await Evaluator(bus, cache).serve(bus, stop)

@@ -7,7 +7,8 @@ from collections.abc import AsyncIterator
 import httpx2
 from openai import DefaultAsyncHttpxClient
 
-from fedbus.agents.runtime.network import uses_proxy
+from fedbus.agents.runtime.network import is_this_machine
+from fedbus.agents.runtime.proxies import bypasses_proxy
 
 MOST_RESPONSE_BYTES = 8 << 20
 """Maximum bytes of an uncompressed response, far more than an answer about labels has."""
@@ -47,5 +48,10 @@ async def _limit_size(response: httpx2.Response) -> None:
 
 def size_limited_client(timeout_s: float, base_url: str | None = None) -> httpx2.AsyncClient:
     """Return an HTTP client for ``AsyncOpenAI``, which closes it. It uses no proxy for a server on this machine."""
-    direct = base_url is not None and not uses_proxy(base_url)
-    return DefaultAsyncHttpxClient(timeout=timeout_s, event_hooks={"response": [_limit_size]}, trust_env=not direct)
+    is_local = base_url is not None and is_this_machine(base_url)
+    is_direct = base_url is not None and bypasses_proxy(base_url)
+    # Without `trust_env`, httpx would also ignore SSL_CERT_FILE. These mounts switch off only the proxies.
+    mounts = dict.fromkeys(("http://", "https://", "all://")) if is_direct else None
+    return DefaultAsyncHttpxClient(
+        timeout=timeout_s, event_hooks={"response": [_limit_size]}, mounts=mounts, trust_env=not is_local
+    )

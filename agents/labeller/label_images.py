@@ -15,12 +15,12 @@ from pathlib import Path
 import numpy as np
 from numpy.typing import NDArray
 
-from fedbus.agents.core.labels.errors import LabelsFileError, NothingLabelledError
+from fedbus.agents.core.labels.errors import LabelsFileError, NothingLabelledError, own_labeller_needed
 from fedbus.agents.core.labels.label_file import LabelFile, SetAside, match_answers
 from fedbus.agents.core.labels.labels import Answer
 from fedbus.agents.core.labels.scoring import score_labeller
 from fedbus.agents.core.labels.sources import Images, image_digest
-from fedbus.agents.core.schemas.run_config import LabellingSpec
+from fedbus.agents.core.schemas.run_config import OWN_LABELLER, LabellingSpec
 from fedbus.agents.labeller.command_context import FOR_DATA_LABELS
 from fedbus.agents.labeller.openai_provider import batch_labeller
 from fedbus.agents.labeller.providers import model_labeller, read_recorded
@@ -68,6 +68,8 @@ async def _answers(
     descriptions: Mapping[str, str],
 ) -> list[Answer]:
     """Return the provider's answer for each image, in the order of the images."""
+    if spec.provider == OWN_LABELLER:
+        raise own_labeller_needed()
     if spec.provider == "recorded":
         return read_recorded(settings.labels_file).about(images, f"the {len(images)} images")
     if spec.provider == "model":

@@ -99,6 +99,7 @@ class Provider:
         prompt_version: version of the prompt, or None if the provider has no prompt.
         check_cost: raises ``CostLimitError`` if labelling these users is expected to cost more than the limit.
         notice: what the operator has to know about the labels, or an empty text.
+        own_name: the name of an own labeller, which takes the place of the source in the run's settings.
     """
 
     label: LabelUser
@@ -106,6 +107,7 @@ class Provider:
     prompt_version: str | None = None
     check_cost: Callable[[Sequence[UserShard]], Awaitable[None]] = _accept_any_cost
     notice: str = ""
+    own_name: str = ""
 
 
 def truth_provider(labeller: SimulatedLabeller) -> Provider:

@@ -23,11 +23,12 @@ import numpy as np
 from numpy.typing import NDArray
 from pydantic import ValidationError
 
-from fedbus.agents.core.labels.errors import ApiUnavailableError, LabellingError, TruthMissingError
+from fedbus.agents.core.labels.errors import ApiUnavailableError, LabellingError, TruthMissingError, own_labeller_needed
 from fedbus.agents.core.labels.labels import UserLabels, fitting, images_labelled
 from fedbus.agents.core.labels.matching import LabelMatcher
 from fedbus.agents.core.labels.simulated import SimulatedLabeller
 from fedbus.agents.core.schemas.events import ImagesLabelled, RunFinished, RunStarted
+from fedbus.agents.core.schemas.run_config import OWN_LABELLER
 from fedbus.agents.core.schemas.run_dataset import RunDataset, UserShard
 from fedbus.agents.labeller.command_context import CommandContext
 from fedbus.agents.labeller.costs import shutdown_notice
@@ -82,6 +83,21 @@ class Labeller:
 
         The broker may deliver a run that this labeller already helps to label."""
 
+    async def serve(self, bus: Bus, stop: asyncio.Event, *, permanent: tuple[type[Exception], ...] = ()) -> None:
+        """Handle the broker's runs until ``stop`` is set. Errors in ``permanent`` make a run's start a dead letter."""
+        # The number of deliveries is unlimited, so that a run gets its labels even if the API is down for hours.
+        async with (
+            bus.pull(
+                self._location.consumer("labeller"),
+                events_of_type("run.started"),
+                ack_wait_s=ACK_WAIT_S,
+                max_ack_pending=RUNS_AT_ONCE,
+                max_deliver=-1,
+            ) as consumer,
+            background(self.help_others()),
+        ):
+            await run_until(stop, work(consumer, self.handle, concurrency=RUNS_AT_ONCE, permanent=permanent))
+
     async def handle(self, stored: Stored) -> None:
         """Label the users of a new run that have no labels yet.
 
@@ -93,8 +109,7 @@ class Labeller:
         # At a crash point, tests can end the process.
         crash_point("labeller.received")
         try:
-            async with self._locks.setdefault(started.run, asyncio.Lock()):
-                await self._label(started, stored.event)
+            await self.label_run(stored)
         except (LabellingError, UserDatasetError, ObjectMissingError, ObjectCorruptError) as error:
             log.error("%s [%s] %s", error.message, error.code, error.hint, extra={"run": started.run})
             reason = f"labelling: {error.message}" + (f" ({error.hint})" if error.hint else "")
@@ -104,6 +119,13 @@ class Labeller:
                     RunFinished(run=started.run, status="failed", reason=reason[:MAX_SHORT_TEXT], rounds=0),
                     cause=stored.event,
                 )
+
+    async def label_run(self, stored: Stored) -> None:
+        """Label as ``handle`` does, but raise every error."""
+        started = stored.event.data
+        assert isinstance(started, RunStarted)
+        async with self._locks.setdefault(started.run, asyncio.Lock()):
+            await self._label(started, stored.event)
 
     async def help_others(self) -> None:
         """Help to label each run, ``HELP_AFTER_S`` seconds after its start at the earliest, until cancelled.
@@ -210,7 +232,7 @@ class Labeller:
 
     @contextlib.asynccontextmanager
     async def _provider(self, started: RunStarted, dataset: RunDataset) -> AsyncIterator[Provider]:
-        """Open the provider that the run's settings name."""
+        """Open the provider that the run's settings name. An own labeller replaces this step."""
         spec = started.config.labelling
         if spec.provider == "truth":
             # The dataset's true labels, of which a share is made wrong on purpose.
@@ -218,6 +240,8 @@ class Labeller:
             seed = started.config.seed
             classes = len(dataset.classes)
             yield truth_provider(SimulatedLabeller(truth, classes=classes, error_rate=spec.error_rate, seed=seed))
+        elif spec.provider == OWN_LABELLER:
+            raise own_labeller_needed()
         elif spec.provider == "recorded":
             # Texts from a file of earlier answers. The matcher turns each text into one of the run's classes.
             matcher = LabelMatcher(dataset.classes, threshold=self._settings.match_threshold)
@@ -286,15 +310,11 @@ class Labeller:
         cause: Event,
     ) -> None:
         run = started.run
+        event_of = partial(
+            images_labelled, prompt_version=provider.prompt_version, notice=provider.notice, own_name=provider.own_name
+        )
         # If an event is too large, ``fitting`` truncates the model's answers about images without a label.
-        events = [
-            fitting(
-                images_labelled(
-                    started, user, user_labels, prompt_version=provider.prompt_version, notice=provider.notice
-                )
-            )
-            for user, user_labels in zip(users, labels, strict=True)
-        ]
+        events = [fitting(event_of(started, user, of_user)) for user, of_user in zip(users, labels, strict=True)]
         crash_point("labeller.decided")
         try:
             await self._bus.publish_many(events, cause=cause)
@@ -303,7 +323,8 @@ class Labeller:
             # Another labeller was faster. The first labels of a user count.
             log.info("%s", error.message, extra={"run": run})
         dropped = sum(len(user_labels.dropped) for user_labels in labels)
-        log.info("labelled %d users, %d images dropped", len(events), dropped, extra={"run": run})
+        who = users[0].user if len(users) == 1 else f"{len(users)} users"
+        log.info("labelled %s, %d images dropped", who, dropped, extra={"run": run})
 
 
 def _retry_notice(error: ApiUnavailableError) -> str:
@@ -317,20 +338,7 @@ def _may_wait(started: RunStarted) -> bool:
 
 async def serve(bus: Bus, stop: asyncio.Event) -> None:
     """Run the labeller until ``stop`` is set."""
-    location = Location.here()
-    labeller = Labeller(bus, LabellerSettings(), location)
-    # The number of deliveries is unlimited, so that a run gets its labels even if the API is down for hours.
-    async with (
-        bus.pull(
-            location.consumer("labeller"),
-            events_of_type("run.started"),
-            ack_wait_s=ACK_WAIT_S,
-            max_ack_pending=RUNS_AT_ONCE,
-            max_deliver=-1,
-        ) as consumer,
-        background(labeller.help_others()),
-    ):
-        await run_until(stop, work(consumer, labeller.handle, concurrency=RUNS_AT_ONCE))
+    await Labeller(bus, LabellerSettings(), Location.here()).serve(bus, stop)
 
 
 @contextlib.asynccontextmanager

@@ -84,7 +84,7 @@ def raise_first(failures: BaseExceptionGroup[BaseException]) -> NoReturn:
     first = failures.exceptions[0]
     while isinstance(first, BaseExceptionGroup):
         first = first.exceptions[0]
-    raise first from (failures if len(failures.exceptions) > 1 else None)
+    raise first from (failures if len(failures.exceptions) > 1 else first.__cause__)
 
 
 @contextlib.contextmanager

@@ -24,7 +24,7 @@ from tests.commands.conftest import ROOT, write_own_modules
 from tests.unit.data.pictures import picture, save
 
 PAGES = sorted([*ROOT.glob("*.md"), *(ROOT / "docs").rglob("*.md")])
-ELSEWHERE = {"docs/python.md", "docs/examples/smollm.md", "docs/guides/other_data.md"}
+ELSEWHERE = {"docs/python.md", "docs/examples/smollm.md", "docs/guides/agents.md", "docs/guides/other_data.md"}
 """Pages that need more than one folder, or whose results are checked. Other modules of this folder run them."""
 STARTS = re.compile(r"^fedbus (up|broker)\b", re.MULTILINE)
 """Matches a block that starts a fedbus, as some pages do."""

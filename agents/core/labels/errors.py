@@ -11,6 +11,14 @@ class LabellingError(FedbusError):
     code = "labelling_impossible"
 
 
+def own_labeller_needed() -> LabellingError:
+    """Return the error for built-in code that is asked for the labels of an own labeller."""
+    return LabellingError(
+        "the labeller 'own' is a program of yours, which labels live runs in place of the built-in labeller",
+        hint="start it beside fedbus up --without labeller; see docs/guides/agents.md",
+    )
+
+
 class LabelsFileError(LabellingError):
     """The file of recorded labels is missing, malformed, or does not contain every image of the run's users.
 

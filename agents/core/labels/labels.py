@@ -13,6 +13,7 @@ from dataclasses import dataclass, replace
 from fedbus.agents.core.labels.matching import LabelMatcher, Matched
 from fedbus.agents.core.schemas.events import ImagesLabelled, RunStarted
 from fedbus.agents.core.schemas.results import DroppedImage
+from fedbus.agents.core.schemas.run_config import OWN_LABELLER
 from fedbus.agents.core.schemas.run_dataset import UserShard
 
 _MAX_ANSWER = 500
@@ -117,23 +118,31 @@ def reconstruct_answers(labelled: ImagesLabelled, classes: Sequence[str]) -> lis
 
 
 def images_labelled(
-    started: RunStarted, user: UserShard, labels: UserLabels, *, prompt_version: str | None = None, notice: str = ""
+    started: RunStarted,
+    user: UserShard,
+    labels: UserLabels,
+    *,
+    prompt_version: str | None = None,
+    notice: str = "",
+    own_name: str = "",
 ) -> ImagesLabelled:
     """Return the event that publishes a user's labels in this run.
 
     Args:
         prompt_version: the version of the prompt, if a vision model gave the labels.
         notice: what the operator has to know about the labels.
+        own_name: the name of an own labeller, if one gave the labels.
     """
     spec = started.config.labelling
+    model = spec.model if spec.provider in ("model", "openai") else None
     return ImagesLabelled(
         run=started.run,
         user=user.user,
         shard=user.shard,
         labels=labels.labels,
         dropped=labels.dropped,
-        provider=spec.provider,
-        model=spec.model if spec.provider in ("model", "openai") else None,
+        provider=OWN_LABELLER if own_name else spec.provider,
+        model=own_name or model,
         prompt_version=prompt_version,
         prompt_tokens=labels.prompt_tokens,
         completion_tokens=labels.completion_tokens,

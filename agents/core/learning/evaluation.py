@@ -109,6 +109,9 @@ def scores_in(evaluated: ModelEvaluated, details: EvaluationDetails) -> tuple[Mo
     """
     base = _restored(details.base, evaluated.base, evaluated.base_halves)
     updated = _restored(details.updated, evaluated.updated, evaluated.updated_halves)
+    if evaluated.evaluator:
+        base = replace(base, metrics=evaluated.base.metrics)
+        updated = replace(updated, metrics=evaluated.updated.metrics)
     if unseen := evaluated.unseen:
         base = replace(base, unseen=Tally(unseen.images, unseen.base))
         updated = replace(updated, unseen=Tally(unseen.images, unseen.updated))

@@ -12,7 +12,7 @@ one number for each measure. ``Halves`` is a pair of such summaries.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from functools import lru_cache
 from itertools import compress
@@ -144,6 +144,7 @@ class ModelScores:
             always did that, so replays of their runs need these scores.
         calibration: predicted against observed outcomes in groups, only for a regression that is fitted from sums.
         unseen: the result on the photos of things that no user has, if the run knows any.
+        metrics: further numbers by name, from an own evaluator.
     """
 
     by_class: ClassScores
@@ -156,6 +157,7 @@ class ModelScores:
     by_probability: ModelScores | None = field(default=None, compare=False)
     calibration: tuple[CalibrationGroup, ...] | None = None
     unseen: Tally | None = None
+    metrics: Mapping[str, float] = field(default_factory=dict)
 
     @property
     def examples(self) -> int:
@@ -168,7 +170,8 @@ class ModelScores:
         if self.fit is not None:
             return self.fit.score(self.loss)
         counts = self.by_class.counts
-        return _classifier_score(counts, measures_of(counts, self.by_class.auc), self.loss, self.backdoor)
+        score = _classifier_score(counts, measures_of(counts, self.by_class.auc), self.loss, self.backdoor)
+        return score.model_copy(update={"metrics": dict(self.metrics)}) if self.metrics else score
 
     def with_predictions(self, predicted: Sequence[int]) -> ModelScores:
         """Return these scores with the predicted class of each example."""

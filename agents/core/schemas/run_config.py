@@ -42,7 +42,8 @@ from fedbus.bus.schemas.values import MAX_IMAGES_PER_USER, MAX_SIMULATED_USERS, 
 
 Select = Literal["mismatched", "all"]
 """Labelled examples to train on: those whose prediction differs from their label, or all."""
-LabelSource = Literal["truth", "model", "recorded", "openai"]
+LabelSource = Literal["truth", "model", "recorded", "openai", "own"]
+OWN_LABELLER: LabelSource = "own"
 NormAction = Literal["refuse", "clip"]
 DEFAULT_BATCH_SIZE = 10
 MAX_ROUNDS = 10_000
@@ -91,7 +92,8 @@ class LabellingSpec(Frozen):
     provider: LabelSource = setting(
         "truth",
         "Source of the labels: truth (the dataset's labels), model or model:NAME (an image classifier, or a model of "
-        "images and texts, on the labeller's machine), recorded (a file) or openai (a vision model behind an API).",
+        "images and texts, on the labeller's machine), recorded (a file), openai (a vision model behind an API) or "
+        "own (your own agent).",
         option="--labeller",
         is_main=True,
         always_stored=True,

@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING
 
 from fedbus.agents.core.rounds.model_requirements import check_methods
 from fedbus.agents.core.rounds.protection_notices import check_protected_start
-from fedbus.agents.core.schemas.run_config import RunConfig
+from fedbus.agents.core.schemas.run_config import OWN_LABELLER, RunConfig
 from fedbus.agents.core.schemas.run_dataset import UserShard
 from fedbus.agents.runtime.location import read_edge
 from fedbus.agents.runtime.run_control.data_checks import (
@@ -161,6 +161,8 @@ def read_data(
     elif not at_edges:
         unseen = unseen_photos((users.manifest.images[index] for index in used), held_out.manifest.images)
     findings = doubtful_findings(config, users.manifest, held_out.manifest)
+    # An own labeller never sees the held-out examples, so their labels cannot be its own.
+    is_own_labeller = config.labelling.provider == OWN_LABELLER
     return ReadData(
         users,
         held_out,
@@ -168,7 +170,7 @@ def read_data(
         at_edges,
         findings,
         unseen,
-        true_classes=has_labeller and has_true_classes(held_out.manifest),
+        true_classes=is_own_labeller or (has_labeller and has_true_classes(held_out.manifest)),
         keeps_predictions=has_labeller,
     )
 

@@ -169,8 +169,10 @@ def _print_replay(recording: RecordingContent, roles: Sequence[Role], *, are_cho
         count = sum(difference.role == role for difference in outcome.differences)
         console.print(f"{role:<11}{outcome.checked[role]:>6} replayed, {count or 'none'} differ")
     note = _note_on_scores(started, why_no_held_out, has_examples=held_out is not None)
-    if note and "evaluator" in roles:
+    if note and "evaluator" in roles and "evaluator" not in outcome.own_agents:
         console.print(note, soft_wrap=True)
+    for role, name in outcome.own_agents.items():
+        console.print(f"The {role} {name!r} is not built in, so its results were taken as recorded.", soft_wrap=True)
     _print_verdict(outcome, roles, has_updates=has_updates)
 
 

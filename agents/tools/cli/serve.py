@@ -9,6 +9,7 @@ from __future__ import annotations
 import asyncio
 import logging
 import shlex
+from collections.abc import Collection
 from contextlib import AbstractAsyncContextManager
 from pathlib import Path
 from typing import Annotated
@@ -47,8 +48,10 @@ from fedbus.bus.broker.settings import DEFAULT_BROKER_PORT, REPLICAS
 from fedbus.bus.client import Bus
 from fedbus.bus.process.logs import configure, without_login
 from fedbus.bus.process.tasks import background
-from fedbus.bus.schemas.payload import GC
+from fedbus.bus.schemas.payload import GATEWAY, GC
 
+OPTIONAL_AGENTS = tuple(name for name in AGENTS if name != GATEWAY)
+"""The agents that ``fedbus up`` can leave out. It needs the gateway's address for its dashboard and clients."""
 MAX_AGGREGATORS = 16
 """Maximum number of aggregators. It also limits --metrics-port, because each agent has a port of its own."""
 NatsPort = Annotated[
@@ -128,6 +131,15 @@ def up(
             help="Number of aggregators. Several aggregators split large rounds.",
         ),
     ] = 1,
+    without: Annotated[
+        list[str] | None,
+        typer.Option(
+            "--without",
+            metavar="AGENT",
+            help=f"Leave out an agent that you replace or start yourself: {', '.join(OPTIONAL_AGENTS)}. "
+            "Repeat it for several.",
+        ),
+    ] = None,
     reload: Annotated[
         bool,
         typer.Option(
@@ -137,6 +149,7 @@ def up(
     ] = False,
 ) -> None:
     """Run broker, agents and dashboard until Ctrl-C."""
+    agents = _agents_without(without or (), aggregators)
     mix = given_clients(clients)
     check_clients(mix)
     labelling = LabellerSettings()
@@ -158,8 +171,18 @@ def up(
         cluster=cluster,
         edges_port=edges_port,
         aggregators=aggregators,
+        agents=agents,
     )
     asyncio.run(until_interrupted(_up(system, mix, threads, reload, host)))
+
+
+def _agents_without(left_out: Collection[str], aggregators: int) -> list[str]:
+    for name in left_out:
+        if name not in OPTIONAL_AGENTS:
+            raise typer.BadParameter(f"--without is one of {', '.join(OPTIONAL_AGENTS)}, not {name!r}")
+    if "aggregator" in left_out and aggregators > 1:
+        raise typer.BadParameter("choose either --without aggregator or --aggregators")
+    return [name for name in AGENTS if name not in left_out]
 
 
 async def _up(
@@ -201,6 +224,8 @@ def _print_addresses(system: System) -> None:
     """Print where the dashboard, the broker, the port for edges and the metrics are."""
     console.print(f"dashboard  {system.connection.page()}", soft_wrap=True)
     console.print(f"broker     {system.connection.nats_url}   logs  {system.logs}", soft_wrap=True)
+    if left_out := [name for name in AGENTS if name not in system.agents]:
+        console.print(f"left out   {', '.join(left_out)}; runs wait until you start your own", soft_wrap=True)
     # ``hub`` is the address to which the brokers of edge sites connect. It is set only with --sites.
     if system.connection.hub:
         where = without_login(system.connection.hub)

@@ -11,13 +11,13 @@ from collections.abc import Mapping
 from pathlib import Path
 
 from fedbus.agents.core.labels.image_size import small_images_warning
-from fedbus.agents.core.schemas.run_config import CONVNEXT, SIGLIP, LabellingSpec
+from fedbus.agents.core.schemas.run_config import CONVNEXT, OWN_LABELLER, SIGLIP, LabellingSpec
 from fedbus.agents.labeller.providers import check_provider
 from fedbus.agents.labeller.settings import LabellerSettings
 from fedbus.agents.runtime.run_control.pretrained_artifacts import DEFAULT_MODEL
 from fedbus.agents.tools.starting.listener import PreparationListener
 from fedbus.data.class_names import labels_in
-from fedbus.data.dataset import DatasetManifest, load_dataset
+from fedbus.data.dataset import DatasetManifest, load_dataset, write_labels
 from fedbus.data.errors import PreparationError
 from fedbus.data.true_classes import FolderClasses, classes_of_folders
 from fedbus.data.wording import some_of
@@ -65,6 +65,9 @@ def label_held_out(
 
     If its folders name classes, these are the labels, and the run's labeller is only measured against them.
     """
+    if labelling.provider == OWN_LABELLER:
+        _label_by_folders(folder, listener)
+        return
     # Imported here, because the client of the API takes seconds to import.
     from fedbus.agents.labeller.label_images import label_dataset, measure_labeller, why_unlabelled
 
@@ -93,6 +96,20 @@ def label_held_out(
         line = f"{total - labelled} of {total} held-out examples got no label, and are left out"
         reason = why_unlabelled(labelling, settings)
         listener.note(f"{line} ({reason})" if reason else line)
+
+
+def _label_by_folders(folder: Path, listener: PreparationListener) -> None:
+    """Give held-out photos the classes of their folders, for a labeller that cannot be asked before the run."""
+    dataset = load_dataset(folder)
+    folders = classes_of_folders(dataset.manifest)
+    if folders.labels:
+        listener.note(_note_on_folders(folders, len(dataset)))
+        write_labels(dataset, folders.labels, dataset.classes, drop_unlabelled=True)
+    elif any(entry.label is None for entry in dataset.manifest.images):
+        raise PreparationError(
+            "the held-out photos have no labels, and your own labeller labels only those of the users",
+            hint="sort some photos into a folder for each class, and pass them as `sources.held_out`",
+        )
 
 
 def _note_on_folders(folders: FolderClasses, total: int) -> str:

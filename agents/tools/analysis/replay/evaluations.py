@@ -72,11 +72,17 @@ class EvaluatorReplay:
             self._models.setdefault(data.round, data.model.sha256)
         if not isinstance(data, ModelEvaluated):
             return data
+        is_foreign = stored.event.is_foreign
+        if data.evaluator or is_foreign:
+            # Only that agent can repeat its predictions, so the scores are checked against their details.
+            outcome.own_agents["evaluator"] = data.evaluator or stored.event.source
+            self._held_out = None
         # Scores cannot be repeated if the user's own code has computed them, or if the round's objects are gone. A run
         # without a last round deletes those before ``outcome.first_round``.
         has_expired = 0 < data.round < outcome.first_round
         is_by_own_code = data.by_code and self._started.config.code_digest
-        if not has_expired and not is_by_own_code:
+        # Another program may round its scores, or leave out their details.
+        if not (has_expired or is_by_own_code or is_foreign):
             self._check_scores(data, stored, outcome)
         return data.model_copy(update={"model": self._models.get(data.round)})
 
@@ -98,7 +104,8 @@ class EvaluatorReplay:
             base, updated = scores_in(data, details)
             # Like the evaluator, evaluate the base model only once.
             digest = self._started.base_model.sha256
-            if self._base is None:
+            # An own evaluator need not give equal results if it has to score the base model again.
+            if self._base is None or data.evaluator:
                 self._base = self._evaluate(digest, base)
             base = self._base
             updated = base if data.model == digest else self._evaluate(data.model, updated)
@@ -118,7 +125,7 @@ class EvaluatorReplay:
             data.run, data.round, data.model, base, updated, data.details, best_by=best_by, classes=self._classes
         )
         # Own code can add metrics from its training. A replay does not run that code, so it accepts them.
-        metrics = data.updated.metrics if self._started.config.code_digest else {}
+        metrics = data.updated.metrics if self._started.config.code_digest else new.updated.metrics
         expected = {
             "images": new.images,
             "unseen": new.unseen,

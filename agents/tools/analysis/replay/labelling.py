@@ -14,6 +14,7 @@ from fedbus.agents.core.schemas.events import (
     ImagesLabelled,
     RunStarted,
 )
+from fedbus.agents.core.schemas.run_config import OWN_LABELLER
 from fedbus.agents.core.schemas.run_dataset import RunDataset
 from fedbus.agents.tools.analysis.replay.outcome import Replay
 from fedbus.agents.tools.analysis.replay.recorded import Objects
@@ -27,6 +28,8 @@ class LabellerReplay:
     the answers of other providers, which are the texts that a vision model or a file gives for each image. It also
     lacks the true labels of an edge site, which keeps its data behind its own broker. In these cases, the answers are
     reconstructed from the recorded event. The replay then checks only how they were matched to the classes.
+
+    The labels of an own labeller are taken as they were recorded.
     """
 
     def __init__(self, started: RunStarted, dataset: RunDataset, objects: Objects) -> None:
@@ -48,6 +51,10 @@ class LabellerReplay:
         if user is None:
             # The dataset has no such user. ``differ`` takes the recorded value, and then the replayed one.
             outcome.differ(stored.sequence, "labeller", what, data, None)
+            return
+        if data.provider == OWN_LABELLER or stored.event.is_foreign:
+            outcome.own_agents["labeller"] = data.model or data.provider
+            outcome.compare(stored.sequence, "labeller", f"{what} (shard)", data.shard.sha256, user.examples.sha256)
             return
         try:
             labels = self._labels(data)

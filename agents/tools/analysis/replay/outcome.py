@@ -56,6 +56,7 @@ class Replay:
         checked: number of replayed events by agent.
         privacy: for a run with masked updates, sentences on its recomputed ε and on what a replay cannot check.
         first_round: the first round whose objects the run keeps. Of earlier ones, only the events are checked.
+        own_agents: the names of the own agents that replaced built-in ones. A replay does not run their code.
     """
 
     run: str
@@ -64,6 +65,7 @@ class Replay:
     checked: Counter[Role] = field(default_factory=Counter)
     privacy: str = ""
     first_round: int = 1
+    own_agents: dict[Role, str] = field(default_factory=dict)
 
     @property
     def final_model(self) -> str | None:
