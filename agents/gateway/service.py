@@ -18,6 +18,7 @@ from fedbus.agents.gateway.core_driver import CoreDriver
 from fedbus.agents.gateway.settings import GatewaySettings
 from fedbus.agents.gateway.uvicorn_protocols import limited_protocols
 from fedbus.agents.gateway.web import Routing, application
+from fedbus.agents.runtime.gateway_file import gateway_file
 from fedbus.agents.runtime.network import is_loopback
 from fedbus.agents.runtime.web import listening, serving
 from fedbus.bus.client import Bus
@@ -42,7 +43,11 @@ class TlsFilesError(FedbusError):
 async def serve(bus: Bus, stop: asyncio.Event) -> None:
     """Run the gateway agent until ``stop`` is set."""
     _raise_file_limit()
-    async with running_gateway(bus, GatewaySettings()):
+    settings = GatewaySettings()
+    url_file = settings.url_file or await asyncio.to_thread(gateway_file, bus.connection.settings)
+    async with running_gateway(bus, settings.model_copy(update={"url_file": url_file})) as url:
+        if url_file:
+            log.info("the dashboard is at %s/ (`fedbus dashboard` prints the link with your token)", url)
         await stop.wait()
 
 

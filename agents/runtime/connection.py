@@ -25,7 +25,8 @@ from fedbus.agents.runtime.settings import SiteSettings, variable
 from fedbus.bus.broker.permissions import new_passwords
 from fedbus.bus.broker.settings import DEFAULT_BROKER_PORT, DEFAULT_URL, BusSettings
 from fedbus.bus.process.files import write_private
-from fedbus.bus.schemas.payload import EDGE, GATEWAY, OPERATOR
+from fedbus.bus.process.logs import without_login
+from fedbus.bus.schemas.payload import EDGE, GATEWAY, OPERATOR, READER
 from fedbus.bus.schemas.tokens import operators_token, own_helpers_token
 
 DEFAULT_STORE = Path(".fedbus")
@@ -81,10 +82,16 @@ class InstanceInfo(BaseModel):
             "NATS_USER": role if role in self.passwords else "",
             "NATS_PASSWORD": self.passwords.get(role, "") if role else "",
             "FEDBUS_GATEWAY_URL": self.gateway_url,
-            "FEDBUS_GATEWAY_JOIN_TOKEN": self.join_token,
+            # With the join token, a reader could submit updates.
+            "FEDBUS_GATEWAY_JOIN_TOKEN": "" if role == READER else self.join_token,
             "FEDBUS_GATEWAY_OPERATOR_PASSWORD": self.passwords.get(OPERATOR, "") if role == GATEWAY else "",
         }
         return {name: value for name, value in values.items() if value}
+
+    def has_broker(self, broker: BusSettings) -> bool:
+        """Return whether these settings lead to this instance's broker, or to a broker of its cluster."""
+        addresses = {_host_and_port(url) for url in self.nats_url.split(",")}
+        return any(_host_and_port(without_login(url)) in addresses for url in broker.servers)
 
     def page(self, view: str = "") -> str:
         """Return the URL of the dashboard, or of one of its views, with the operator's token or else the join token."""

@@ -9,11 +9,9 @@ from __future__ import annotations
 import os
 import runpy
 import shlex
-import socket
 import sys
 from pathlib import Path
 from typing import Annotated
-from urllib.parse import urlsplit
 
 import typer
 
@@ -28,14 +26,13 @@ from fedbus.agents.runtime.connection import (
     read_connection,
     shared_connection,
 )
+from fedbus.agents.runtime.gateway_file import is_listening
 from fedbus.agents.tools.cli.shared_options import Store
 from fedbus.agents.tools.system import AGENTS
 from fedbus.bus.broker.settings import inbox_prefix
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.schemas.payload import OPERATOR
 
-CONNECT_S = 2.0
-"""Seconds to wait until the gateway accepts a connection."""
 DEMO_REPORTS = "runs/demo-*/report.html"
 """Where ``fedbus demo`` writes its reports by default."""
 
@@ -94,15 +91,11 @@ def dashboard(store: Store = DEFAULT_STORE) -> None:
     instance = _find_instance(store)
     url = instance.gateway_url or DEFAULT_GATEWAY_URL
     typer.echo(instance.page())
-    parts = urlsplit(url)
-    try:
-        port = parts.port or (443 if parts.scheme == "https" else 80)
-        socket.create_connection((parts.hostname or "", port), timeout=CONNECT_S).close()
-    except (OSError, ValueError):
+    if not is_listening(url):
         raise GatewayUnreachableError(
             f"no gateway is running at {url}{_about_last_demo()}",
             hint="start fedbus up, or fedbus agent gateway if only that is missing",
-        ) from None
+        )
 
 
 def _about_last_demo() -> str:
