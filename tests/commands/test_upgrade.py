@@ -88,7 +88,7 @@ async def test_a_command_changes_no_stream_while_an_old_broker_runs(shell: Shell
             assert (await js.stream_info(OBJECT_STREAM)).config.allow_rollup_hdrs
 
 
-@pytest.mark.parametrize("role", ["gc", "site"])
+@pytest.mark.parametrize("role", ["gc", "site", "reader"])
 async def test_a_login_that_is_printed_before_the_broker_restarts_is_valid_afterwards(shell: Shell, role: str) -> None:
     leave_connection(shell.folder, "nats://127.0.0.1:1")
     printed = await shell.run("env", role)

@@ -12,7 +12,7 @@ from nats.aio.client import Client
 from pydantic import SecretStr
 
 from fedbus.agents.core.schemas.events import ROLES, Heartbeat, ImagesLabelled, Progress, RoundStarted
-from fedbus.bus.broker.permissions import new_passwords
+from fedbus.bus.broker.permissions import new_passwords, numbered_consumers
 from fedbus.bus.broker.server import EmbeddedServer, embedded_server
 from fedbus.bus.broker.settings import BusSettings, inbox_prefix
 from fedbus.bus.broker.topology import STREAMS
@@ -20,7 +20,7 @@ from fedbus.bus.client import Bus, CaughtUp
 from fedbus.bus.errors import BrokerUnavailableError, FedbusError, PermissionDeniedError
 from fedbus.bus.process.tasks import background
 from fedbus.bus.schemas.envelope import Stored, new_event
-from fedbus.bus.schemas.payload import GC, OPERATOR, payloads, roles
+from fedbus.bus.schemas.payload import GC, OPERATOR, READER, payloads, roles
 from fedbus.bus.schemas.subjects import OBJECT_STREAM, DlqSubject, event_subject, events_of, live_subject
 from fedbus.bus.stream.dead_letters import DeadLetter
 from fedbus.bus.stream.event_reader import EventReader
@@ -59,8 +59,10 @@ async def test_publishing_a_forbidden_event_raises_a_clear_error(guarded: Embedd
     assert caught.value.hint
 
 
-@pytest.mark.parametrize("role", ROLES)
-async def test_every_role_can_follow_pull_and_use_objects(guarded: EmbeddedServer, role: str, unique_run: str) -> None:
+@pytest.mark.parametrize("role", [role for role in ROLES if role != READER])
+async def test_every_writing_role_can_follow_pull_and_use_objects(
+    guarded: EmbeddedServer, role: str, unique_run: str
+) -> None:
     async with asyncio.timeout(20), Bus.connect(guarded.settings_for(role), name=role, wait_s=10) as bus:
         ref = await bus.objects.put(f"object of {role}".encode() * 100_000)
         assert len(await bus.objects.get(ref)) == ref.size
@@ -217,7 +219,11 @@ async def test_a_role_can_neither_change_nor_delete_nor_empty_the_consumers_of_o
     guarded: EmbeddedServer, role: str
 ) -> None:
     forbidden = []
-    for other in set(roles()) - {role}:
+    other_roles = set(roles()) - {role}
+    names = [name for other in other_roles for name in (other, *numbered_consumers(other)[-1:])]
+    if role == READER:
+        names += ["labeller-north", "follow-x"]
+    for other in names:
         for stream in ("EVENTS", "DLQ"):
             forbidden += [
                 f"$JS.API.CONSUMER.{verb}.{stream}.{other}"

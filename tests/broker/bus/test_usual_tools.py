@@ -40,7 +40,7 @@ async def guarded(tmp_path: Path) -> AsyncIterator[EmbeddedServer]:
 async def logged_in(server: EmbeddedServer, role: str) -> AsyncIterator[Client]:
     """Connect a plain NATS client with this role."""
     nc = Client()
-    await nc.connect(server.url, user=role, password=server.passwords[role], error_cb=_ignored)
+    await nc.connect(server.url, error_cb=_ignored, **server.settings_for(role).options(None))
     try:
         yield nc
     finally:
@@ -65,9 +65,9 @@ async def test_the_operator_may_inspect_the_account_the_streams_and_their_messag
         await message.ack()
 
 
-async def test_an_agent_may_not_inspect_the_account(guarded: EmbeddedServer) -> None:
+async def test_an_agent_may_not_list_streams_or_consumers(guarded: EmbeddedServer) -> None:
     async with logged_in(guarded, "labeller") as nc:
-        for request in ("$JS.API.INFO", "$JS.API.STREAM.NAMES", "$JS.API.STREAM.LIST"):
+        for request in ("$JS.API.CONSUMER.NAMES.EVENTS", "$JS.API.CONSUMER.LIST.OBJ_objects", "$JS.API.STREAM.LIST"):
             assert not await is_answered(nc, request)
 
 
