@@ -54,6 +54,14 @@ async def test_each_name_has_its_own_position_dead_letters_and_retries(buses: tu
         assert await mail.pending() == 0
 
 
+async def test_a_consumer_of_new_events_begins_at_its_first_start(buses: tuple[Bus, Bus]) -> None:
+    operator, reader = buses
+    for earlier_starts in range(2):
+        await operator.publish(RoundStarted(run="shop", round=earlier_starts + 1))
+        async with reader.pull("mail", EVENTS, only_new=True) as mail:
+            assert await mail.pending() == earlier_starts
+
+
 async def test_programs_that_start_at_once_share_a_consumer_only_if_they_share_a_name(buses: tuple[Bus, Bus]) -> None:
     _, reader = buses
     consumers = await asyncio.gather(*(consumer_of(reader, name) for name in "abcabc"))

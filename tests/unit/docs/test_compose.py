@@ -98,6 +98,12 @@ def test_clients_cannot_reach_the_broker_and_only_the_dashboard_is_published() -
     assert SERVICES["gateway"]["ports"] == ["${FEDBUS_PAGE:-127.0.0.1:8700}:8700"]
 
 
+def test_only_the_services_that_the_manual_names_reach_the_internet() -> None:
+    ways_out = {name for name, network in COMPOSE["networks"].items() if not network.get("internal")}
+    reaching = {name for name, service in SERVICES.items() if ways_out.intersection(service.get("networks", []))}
+    assert reaching == {"labeller", "labeller-2", "gateway", "gateway-2", "balancer", "cli"}
+
+
 def test_secrets_have_no_default() -> None:
     for name, service in SERVICES.items():
         for variable, value in service.get("environment", {}).items():
@@ -149,7 +155,7 @@ def test_compose_reads_the_logins_that_nats_config_writes(tmp_path: Path) -> Non
     read = [Path(file if isinstance(file, str) else file[0]["path"]).name for file in files]
     read += [Path(entry["source"]).name for entry in SERVICES["nats"]["volumes"] if LOGINS in str(entry)]
     # Edge sites run on other machines.
-    assert set(read) == {file.name for file in tmp_path.iterdir()} - {f"{EDGE}.env"}
+    assert set(read) == {file.name for file in tmp_path.iterdir()} - {f"{EDGE}.env", "reader.env"}
 
 
 def test_nats_server_accepts_the_config_with_the_logins(tmp_path: Path) -> None:
@@ -172,7 +178,7 @@ def test_images_are_pinned_and_the_broker_has_the_tested_version() -> None:
     bases = dict(re.findall(r"^ARG (\w+)=(\S+)$", DOCKERFILE, re.MULTILINE))
     assert set(re.findall(r"^FROM \$\{(\w+)\}", DOCKERFILE, re.MULTILINE)) == set(bases)
     assert re.fullmatch(r"python:3\.11-slim-bookworm", bases["PYTHON_BASE"])
-    assert re.fullmatch(r"node:20-bookworm-slim", bases["NODE_BASE"])
+    assert re.fullmatch(r"node:24-bookworm-slim", bases["NODE_BASE"])
 
 
 def test_compose_builds_existing_stages_without_root() -> None:
