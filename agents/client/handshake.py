@@ -28,7 +28,7 @@ from fedbus.agents.core.client_protocol.messages import (
     Welcome,
 )
 from fedbus.agents.runtime.address import Address, process_headers
-from fedbus.agents.runtime.network import websocket_proxy
+from fedbus.agents.runtime.proxy_rule import proxy_for
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.process.logs import without_login
 
@@ -95,7 +95,7 @@ async def open_socket(
         UpgradeRefusedError: a proxy drops the upgrade, or the gateway does not serve the host name.
         OSError, TimeoutError, websockets.WebSocketException: the gateway is unreachable.
     """
-    proxy = websocket_proxy(url)
+    proxy = proxy_for(url)
     opening = connect if follows_redirects else _ConnectDirectly
     try:
         async with opening(

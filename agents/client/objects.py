@@ -21,7 +21,7 @@ from fedbus.agents.runtime.address import Address, GatewayUnreachableError
 from fedbus.agents.runtime.connection_failures import why_unreachable
 from fedbus.agents.runtime.gateway_connection import ForeignAnswerError, RequestRefusedError, check_status
 from fedbus.agents.runtime.machine import cache_folder
-from fedbus.agents.runtime.network import uses_proxy
+from fedbus.agents.runtime.proxy_rule import proxy_for
 from fedbus.bus.errors import ObjectCorruptError, ObjectMissingError
 from fedbus.bus.process.digests import sha256_of
 from fedbus.bus.process.systems import when_free
@@ -57,7 +57,8 @@ class ClientObjects:
             base_url=gateway.url,
             headers=gateway.headers,
             verify=gateway.http_tls(),
-            trust_env=uses_proxy(gateway.url),
+            proxy=proxy_for(gateway.url),
+            trust_env=False,
             timeout=httpx.Timeout(READ_S),
         )
         self._folder = folder

@@ -8,7 +8,7 @@ import httpx2
 from openai import DefaultAsyncHttpxClient
 
 from fedbus.agents.runtime.network import is_this_machine
-from fedbus.agents.runtime.proxies import bypasses_proxy
+from fedbus.agents.runtime.proxy_rule import bypasses_proxy
 
 MOST_RESPONSE_BYTES = 8 << 20
 """Maximum bytes of an uncompressed response, far more than an answer about labels has."""

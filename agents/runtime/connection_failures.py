@@ -1,7 +1,8 @@
-"""Explain why a connection to the gateway has failed, with advice for the usual mistakes with TLS."""
+"""Explain why a connection to the gateway has failed, with advice for the usual mistakes with TLS and proxies."""
 
 from __future__ import annotations
 
+import re
 import ssl
 
 from fedbus.bus.process.logs import without_login
@@ -9,7 +10,13 @@ from fedbus.bus.process.logs import without_login
 TRYING_AGAIN = "; trying again"
 """End of the log lines of a client that cannot join its gateway. Commands that start clients search for it in the
 logs."""
+PROXY_LOGIN = (
+    "the proxy asks for a login: put USER:PASSWORD@ before its host in https_proxy or http_proxy. "
+    'For NTLM or Kerberos, see "Proxies" in docs/guides/site_install.md'
+)
 
+_LOGIN_REQUIRED = re.compile(r"^407\b|HTTP 407$")
+"""Matches how httpx and websockets report that status of a proxy. httpx has it only in its message."""
 _WRONG_NAME = frozenset({62, 64})
 """OpenSSL's codes for a certificate without the host's name or address."""
 _UNKNOWN_AUTHORITY = frozenset({18, 19, 20, 21})
@@ -39,4 +46,6 @@ def why_unreachable(error: Exception) -> str:
     # OpenSSL gives this reason for an answer in plain text. HTTP clients keep it only in their message.
     if "WRONG_VERSION_NUMBER" in str(error):
         return "it answers without TLS: check the port, or use http:// if the gateway runs on this machine"
+    if _LOGIN_REQUIRED.search(str(error)):
+        return PROXY_LOGIN
     return certificate_problem(error) or without_login(str(error)) or type(error).__name__

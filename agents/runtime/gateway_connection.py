@@ -27,8 +27,8 @@ from pydantic import BaseModel
 
 from fedbus.agents.core.client_protocol.vocabulary import REVISION, name_of, own_vocabulary
 from fedbus.agents.runtime.address import Address, GatewayUnreachableError, process_headers
-from fedbus.agents.runtime.connection_failures import why_unreachable
-from fedbus.agents.runtime.network import uses_proxy
+from fedbus.agents.runtime.connection_failures import PROXY_LOGIN, why_unreachable
+from fedbus.agents.runtime.proxy_rule import proxy_for
 from fedbus.bus.errors import FedbusError, MalformedEventError
 from fedbus.bus.process.throttled_log import ThrottledLog
 from fedbus.bus.schemas.envelope import MAX_EVENT_BYTES, Event, Stored, parse_event
@@ -249,6 +249,8 @@ async def check_status(response: httpx.Response) -> None:
         raise RequestRefusedError(status, shown)
     if response.is_server_error or status in (HTTPStatus.REQUEST_TIMEOUT, HTTPStatus.TOO_MANY_REQUESTS):
         raise GatewayUnreachableError(f"the answer has the status {status}: {shown}")
+    if status == HTTPStatus.PROXY_AUTHENTICATION_REQUIRED:
+        raise ForeignAnswerError(status, PROXY_LOGIN)
     raise ForeignAnswerError(status, shown)
 
 
@@ -263,7 +265,8 @@ def http_client(address: Address) -> httpx.AsyncClient:
         # Responses are never unpacked, because a small compressed one can fill the memory.
         headers=address.headers | process_headers() | {"Accept-Encoding": "identity"},
         verify=address.http_tls(),
-        trust_env=uses_proxy(address.url),
+        proxy=proxy_for(address.url),
+        trust_env=False,
         timeout=SILENCE_S,
     )
 

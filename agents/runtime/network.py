@@ -1,14 +1,10 @@
-"""Tell this machine's network addresses from those of others.
-
-Requests to its own addresses bypass the proxies of the environment.
-"""
+"""Tell this machine's network addresses from those of others."""
 
 from __future__ import annotations
 
 import contextlib
 import ipaddress
 import socket
-from typing import Literal
 from urllib.parse import urlsplit
 
 
@@ -63,17 +59,3 @@ def keeps_secrets(url: str) -> bool:
     except ValueError:
         return False
     return parts.scheme == "https" or (parts.scheme == "http" and is_loopback(parts.hostname))
-
-
-def uses_proxy(url: str) -> bool:
-    """Return the ``trust_env`` argument of an httpx client for this URL: False for this machine.
-
-    With True, httpx creates a transport for each proxy in the environment, even if it does not use it. That fails for a
-    SOCKS proxy if an optional package is missing.
-    """
-    return not is_this_machine(url)
-
-
-def websocket_proxy(url: str) -> Literal[True] | None:
-    """Return the ``proxy`` argument of ``websockets.connect``: None for this machine, else True."""
-    return None if is_this_machine(url) else True

@@ -23,7 +23,7 @@ from fedbus.agents.runtime.connection import (
     InstanceInfo,
     read_connection,
 )
-from fedbus.agents.runtime.network import uses_proxy
+from fedbus.agents.runtime.proxy_rule import proxy_for
 from fedbus.agents.runtime.settings import variable
 
 RETRY_S = 0.5
@@ -81,4 +81,6 @@ def address_of(target: InstanceInfo) -> Address:
 
 def http_client(gateway: Address, timeout_s: float) -> httpx.AsyncClient:
     """Return an HTTP client that trusts the gateway's certificate authority. It uses no proxy for a local gateway."""
-    return httpx.AsyncClient(timeout=timeout_s, verify=gateway.http_tls(), trust_env=uses_proxy(gateway.url))
+    return httpx.AsyncClient(
+        timeout=timeout_s, verify=gateway.http_tls(), proxy=proxy_for(gateway.url), trust_env=False
+    )

@@ -214,6 +214,15 @@ def shell_line(words: Iterable[str]) -> str:
 def system_tls_context() -> SSLContext:
     """Return TLS settings for a client that trusts the authorities of the system."""
     # Imported here, because every command loads this module.
+    import platform
     import ssl
 
+    paths = ssl.get_default_verify_paths()
+    is_chosen = paths.openssl_cafile_env in os.environ or paths.openssl_capath_env in os.environ
+    has_authorities = is_chosen or paths.cafile or paths.capath
+    if platform.system() == "Darwin" and not has_authorities:
+        # python.org's Python trusts nobody until its "Install Certificates.command" has linked certifi's list.
+        import httpx
+
+        return httpx.create_ssl_context(trust_env=False)
     return ssl.create_default_context()

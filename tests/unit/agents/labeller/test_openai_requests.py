@@ -263,6 +263,17 @@ async def test_requests_to_this_machine_use_no_proxy(
         assert proxy.requests == []
 
 
+async def test_requests_obey_the_exceptions_of_the_systems_proxy(labelling: Labelling, monkeypatch: pytest.MonkeyPatch):
+    for module in ("labeller.http_client", "runtime.proxy_rule"):
+        monkeypatch.setattr(f"fedbus.agents.{module}.is_this_machine", lambda url: False)
+    monkeypatch.setattr("urllib.request.proxy_bypass", lambda host: True)
+    monkeypatch.setenv("no_proxy", "")
+    with label_server("proxy") as proxy:
+        monkeypatch.setenv("http_proxy", proxy.url.removesuffix("/v1"))
+        assert (await labelling.label(1)).labels == (1,)
+        assert proxy.requests == []
+
+
 async def test_requests_to_other_hosts_use_the_proxy_of_the_environment(
     labelling: Labelling, server: LabelServer, monkeypatch: pytest.MonkeyPatch
 ):

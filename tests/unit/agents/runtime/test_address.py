@@ -50,3 +50,15 @@ def test_the_authority_of_a_corporate_proxy_is_trusted_although_it_is_careless(
     shake_hands(client, server, "fl.example")
     with pytest.raises(ssl.SSLCertVerificationError, match="Hostname mismatch"):
         shake_hands(client, server, "other.example")
+
+
+def test_a_python_on_macos_without_authorities_trusts_the_public_ones(monkeypatch: pytest.MonkeyPatch) -> None:
+    nothing = ssl.get_default_verify_paths()._replace(cafile=None, capath=None)
+    monkeypatch.setattr("platform.system", lambda: "Darwin")
+    monkeypatch.setattr(ssl, "get_default_verify_paths", lambda: nothing)
+    monkeypatch.setattr(ssl.SSLContext, "load_default_certs", lambda *_: None)
+    monkeypatch.delenv("SSL_CERT_DIR", raising=False)
+    monkeypatch.setenv("SSL_CERT_FILE", "the user's choice")
+    assert not Address("https://fl.example").http_tls().get_ca_certs()
+    monkeypatch.delenv("SSL_CERT_FILE")
+    assert Address("https://fl.example").http_tls().get_ca_certs()
