@@ -20,15 +20,15 @@ _PREFIX = "fedbus-tmp-"
 
 
 @contextlib.contextmanager
-def temporary_folder(purpose: str) -> Iterator[Path]:
-    """Create a temporary folder and delete it at the end of the block.
+def temporary_folder(purpose: str, parent: Path | None = None) -> Iterator[Path]:
+    """Create a temporary folder, in ``parent`` if that is given, and delete it at the end of the block.
 
     The process holds a lock on the folder. The kernel releases the lock when the process ends, however it ends, and the
     next call of this function in any process deletes folders without a lock.
     """
-    remove_left_behind()
+    remove_left_behind(parent)
     while True:
-        folder = Path(tempfile.mkdtemp(prefix=f"{_PREFIX}{purpose}-"))
+        folder = Path(tempfile.mkdtemp(prefix=f"{_PREFIX}{purpose}-", dir=parent))
         with contextlib.ExitStack() as stack:
             # Before the folder is locked, another process may delete it as a leftover.
             try:
@@ -41,10 +41,10 @@ def temporary_folder(purpose: str) -> Iterator[Path]:
                 return
 
 
-def remove_left_behind() -> int:
+def remove_left_behind(parent: Path | None = None) -> int:
     """Delete this account's temporary folders whose process has ended, and return their number."""
     removed = 0
-    for folder in Path(tempfile.gettempdir()).glob(f"{_PREFIX}*"):
+    for folder in Path(parent or tempfile.gettempdir()).glob(f"{_PREFIX}*"):
         with contextlib.suppress(OSError):
             # A folder of another account is not opened, and a link is not followed.
             if not is_own_folder(folder):

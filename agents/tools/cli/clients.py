@@ -146,7 +146,7 @@ async def _train(
             for command in commands:
                 processes.start(replace(command, env={**command.env, **demands}))
             console.print(
-                f"connected to {target.gateway_url}: {mix} training; logs in {logs}. Stop with Ctrl-C.", soft_wrap=True
+                f"connected to {target.gateway_url}: started {mix}; logs in {logs}. Stop with Ctrl-C.", soft_wrap=True
             )
             await _until_moved(target, find)
             # Clients cannot move to another address, so new ones replace them and repeat unfinished tasks.

@@ -17,14 +17,17 @@ import re
 import shutil
 import signal
 import subprocess
+import tempfile
 from collections.abc import Sequence
 from pathlib import Path
 from urllib.parse import urlencode, urlsplit
 
 from fedbus.agents.runtime.bundled_files import PAGE, missing_page_hint
+from fedbus.agents.tools.system.browser_joining import until_joined
 from fedbus.agents.tools.system.client_mix import ClientMix
 from fedbus.agents.tools.system.processes import Command, last_line
 from fedbus.agents.tools.system.settings import SystemSettings
+from fedbus.agents.tools.system.snaps import snap_folder
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.process.files import write_private
 from fedbus.bus.process.temporary_folders import temporary_folder
@@ -33,6 +36,12 @@ START_PAGE = "start.html"
 MOST_TABS = 16
 """Most clients in one browser. Its tabs share cached results, but compete for six HTTP connections to the gateway."""
 PROGRAMS = ("chromium", "chromium-browser", "google-chrome", "google-chrome-stable", "chrome")
+MAC_PROGRAMS = tuple(
+    f"{folder}/{name}.app/Contents/MacOS/{name}"
+    for folder in ("/Applications", "~/Applications")
+    for name in ("Chromium", "Google Chrome")
+)
+"""Browsers of macOS, which are not on ``PATH``."""
 UNUSED_FEATURES = ("WebUIOmniboxPopup", "WebUIOmniboxAimPopup", "SpareRendererForSitePerProcess")
 """Features that start processes for each window: two hidden pages for the address bar, and a renderer in reserve."""
 WIDE_VECTORS = "--js-flags=--wasm-revectorize"
@@ -54,12 +63,18 @@ FLAGS = (
     "--no-default-browser-check",
     "--disable-quic",
     "--mute-audio",
+    # On macOS, a new profile would otherwise ask for the keychain's password.
+    "--use-mock-keychain",
     "--enable-logging=stderr",
 )
 START_S = 30.0
 """Seconds in which a browser must load an empty page. It takes one to three, and much longer on a busy machine."""
 NO_SANDBOX = "finds no usable sandbox"
 """Result of ``start_problem`` if Chromium cannot isolate its processes on this machine."""
+CONFINED = "cannot read the files that fedbus writes for it"
+"""Result of ``start_problem`` for a browser with its own ``/tmp``, such as a Flatpak."""
+_PROOF = "fedbus-start-page"
+"""Text of the page that a browser has to load. Its own page for a missing file is HTML too."""
 _LOG_PREFIX = re.compile(r"^\[[\d:/.]+:[A-Z]+:\S+\] ")
 """Matches what Chromium writes before each message: process, thread, time, level and source file."""
 _SOCKET = "org.chromium.Chromium.XXXXXX/SingletonSocket"
@@ -94,7 +109,7 @@ class PageMissingError(FedbusError):
 
 
 def find_chromium() -> Path:
-    """Return a Chromium that starts: ``FEDBUS_CHROMIUM`` if it is set, else the first working one on ``PATH``.
+    """Return a Chromium that starts: ``FEDBUS_CHROMIUM`` if it is set, else the first installed one that works.
 
     The first call in a process starts the browser to check it, which usually takes one to three seconds.
 
@@ -107,7 +122,8 @@ def find_chromium() -> Path:
             raise ChromiumMissingError(f"FEDBUS_CHROMIUM is set to {chosen}, which is not a file")
         installed = [chosen]
     else:
-        installed = [Path(path) for path in map(shutil.which, PROGRAMS) if path]
+        candidates = [*PROGRAMS, *map(os.path.expanduser, MAC_PROGRAMS)]
+        installed = [Path(path) for path in map(shutil.which, candidates) if path]
     if not installed:
         raise ChromiumMissingError(
             "no Chromium found",
@@ -128,6 +144,8 @@ def _unusable(program: Path) -> ChromiumUnusableError:
     problem = _problem_of(program)
     if problem == NO_SANDBOX:
         fix = "on Debian, apt-get install -y chromium-sandbox"
+    elif problem == CONFINED:
+        fix = "set FEDBUS_CHROMIUM to another browser, or TMPDIR to a folder that this one can read"
     else:
         fix = "install it again, or set FEDBUS_CHROMIUM to another browser"
     return ChromiumUnusableError(f"{program} {problem}", hint=f"{fix}; or train with --clients native:2")
@@ -180,7 +198,8 @@ def browser_clients(
         gateway: URL of the gateway.
         token: token that lets the browser join.
         profile: folder for the browser's files. It is emptied at every start, except for the page's IndexedDB
-            databases. These cache the outputs of a model's frozen layers, which are slow to compute again.
+            databases. These cache the outputs of a model's frozen layers, which are slow to compute again. A snap
+            gets a temporary folder that it can read instead.
         threads: number of threads that train in each tab. By default, the page measures which number is fastest.
         engine: name of the training engine. By default, the page chooses one.
 
@@ -191,11 +210,14 @@ def browser_clients(
     parameters = {"autostart": "1", "unseen": "1", "threads": threads, "engine": engine}
     query = {key: value for key, value in parameters.items() if value}
     pages = [f"{gateway}/?{urlencode({'client': name} | query)}#token={token}" for name in names]
+    program = find_chromium()
+    if shared := snap_folder(program):
+        profile = Path(tempfile.mkdtemp(dir=_folder_of_this_process(shared)))
     return Command(
         name=names[0],
-        env=browser_environment(profile),
+        env=_environment_of(program, profile),
         argv=(
-            str(find_chromium()),
+            str(program),
             *FLAGS,
             *network_flags(gateway),
             *_sandbox_flags(),
@@ -206,6 +228,7 @@ def browser_clients(
         log_path=log_path,
         prepare=lambda: _create_profile(profile, gateway, pages),
         is_client=True,
+        check=functools.partial(until_joined, names[0], gateway, log_path),
     )
 
 
@@ -249,12 +272,14 @@ def _create_profile(profile: Path, gateway: str, pages: Sequence[str]) -> None:
 
 @functools.cache
 def start_problem(program: Path, flags: Sequence[str]) -> str:
-    """Start ``program`` headless, and return why it cannot load an empty page, or an empty string if it can.
+    """Start ``program`` headless, and return why it cannot load a start page, or an empty string if it can.
 
     The result continues a sentence that begins with the program's name. It is cached for the life of this process.
     """
-    with temporary_folder("browser") as folder:
-        argv = (str(program), *flags, f"--user-data-dir={folder / 'profile'}", "--dump-dom", "about:blank")
+    with temporary_folder("browser", snap_folder(program)) as folder:
+        start_page = folder / START_PAGE
+        start_page.write_text(_PROOF)
+        argv = (str(program), *flags, f"--user-data-dir={folder / 'profile'}", "--dump-dom", start_page.as_uri())
         page = folder / "page"
         messages = folder / "messages"
         # Use files, because a helper process that outlives the browser would keep a pipe open.
@@ -265,7 +290,7 @@ def start_problem(program: Path, flags: Sequence[str]) -> str:
                     stdin=subprocess.DEVNULL,
                     stdout=stdout,
                     stderr=stderr,
-                    env={**os.environ, **browser_environment(folder / "profile")},
+                    env={**os.environ, **_environment_of(program, folder / "profile")},
                     start_new_session=True,
                 )
             except OSError as error:
@@ -275,11 +300,11 @@ def start_problem(program: Path, flags: Sequence[str]) -> str:
             except subprocess.TimeoutExpired:
                 return f"loaded no page within {START_S:g} s"
             finally:
-                with contextlib.suppress(ProcessLookupError):
+                with contextlib.suppress(ProcessLookupError, PermissionError):
                     os.killpg(process.pid, signal.SIGKILL)
                 process.wait()
         shown = page.read_text(errors="replace")
-        if "<html" in shown:
+        if _PROOF in shown:
             return ""
         return _reason(f"{shown}\n{messages.read_text(errors='replace')}", code)
 
@@ -288,9 +313,16 @@ def _reason(output: str, code: int) -> str:
     """Return the result of ``start_problem`` for a browser that has failed with this output and exit code."""
     if "No usable sandbox" in output:
         return NO_SANDBOX
+    if "ERR_FILE_NOT_FOUND" in output or "ERR_ACCESS_DENIED" in output:
+        return CONFINED
     if not output.strip():
         return f"ended with code {code} and no message"
     return f'does not start and prints "{_LOG_PREFIX.sub("", last_line(output))}"'
+
+
+def _environment_of(program: Path, profile: Path) -> dict[str, str]:
+    # A snap keeps these files in folders of its own, and would not see a shorter TMPDIR of ours.
+    return {} if snap_folder(program) else browser_environment(profile)
 
 
 def browser_environment(profile: Path) -> dict[str, str]:
@@ -310,8 +342,8 @@ def _holds_socket(folder: Path) -> bool:
 
 
 @functools.cache
-def _folder_of_this_process() -> Path:
+def _folder_of_this_process(parent: Path | None = None) -> Path:
     """Return a temporary folder that is created at the first call, and deleted when this process exits."""
     stack = contextlib.ExitStack()
     atexit.register(stack.close)
-    return stack.enter_context(temporary_folder("tabs"))
+    return stack.enter_context(temporary_folder("tabs", parent))

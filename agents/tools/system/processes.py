@@ -13,7 +13,7 @@ import os
 import shutil
 import signal
 import time
-from collections.abc import AsyncIterator, Callable, Mapping, Sequence
+from collections.abc import AsyncIterator, Callable, Coroutine, Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 from textwrap import shorten
@@ -67,6 +67,8 @@ class Command:
     """Whether the process is a client. ``Supervisor`` describes how failures of agents and clients differ."""
     is_optional: bool = False
     """Whether everything else keeps running when the process has failed, although it is not a client."""
+    check: Callable[[int], Coroutine[None, None, None]] | None = None
+    """Runs beside each start, with the process ID. If it raises ``ProcessFailedError``, the process has failed."""
 
 
 class Supervisor:
@@ -139,6 +141,11 @@ class Supervisor:
             recovery = loop.call_later(QUICK_S, self._failed_clients.discard, command.name)
             try:
                 code = await self._run_once(command)
+            except ProcessFailedError as error:
+                recovery.cancel()
+                self._fail(command, error)
+                await asyncio.sleep(CLIENT_RETRY_S)
+                continue
             finally:
                 recovery.cancel()
             self.restarts[command.name] = self.restarts.get(command.name, 0) + 1
@@ -190,7 +197,10 @@ class Supervisor:
         process = await self.children.start(command.argv, {**os.environ, **command.env}, command.log_path)
         self._running[command.name] = process
         try:
-            return await process.wait()
+            if command.check is None:
+                return await process.wait()
+            async with background(command.check(process.pid)):
+                return await process.wait()
         finally:
             await _end(command.name, process)
             self._running.pop(command.name, None)
