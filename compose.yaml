@@ -18,7 +18,11 @@ x-contained: &contained
 x-fedbus: &fedbus
   <<: *contained
   image: fedbus
-  build: { context: ., target: fedbus }
+  # The service `streams` builds it. Several builds of one tag would run at once, and can collide.
+  pull_policy: never
+
+# A tmpfs gets the mode of the folder that it covers, but belongs to root unless it names an owner.
+x-temporary-home: &temporary-home ["/tmp", "/var/lib/fedbus:uid=1000,gid=1000"]
 
 x-agent: &agent
   <<: *fedbus
@@ -33,6 +37,22 @@ x-broker: &broker
 x-gateway: &gateway
   FEDBUS_GATEWAY_URL: http://${FEDBUS_ENTRANCE:-gateway}:8700
   FEDBUS_GATEWAY_JOIN_TOKEN: ${FEDBUS_JOIN_TOKEN:?is not set, see "Containers" in docs/deployment.md}
+
+# Docker passes its proxy settings to containers, but a proxy cannot reach their networks.
+x-no-proxy: &no-proxy
+  no_proxy: gateway,balancer
+
+x-cli: &cli
+  <<: *agent
+  restart: "no"
+  entrypoint: ["fedbus"]
+  env_file: .fedbus/logins/cli.env
+  environment: &operator
+    <<: *broker
+    FEDBUS_REPLICAS:
+  tmpfs: *temporary-home
+  depends_on:
+    nats: { condition: service_healthy }
 
 x-health: &health
   interval: 30s
@@ -82,18 +102,10 @@ services:
     volumes: ["nats:/data"]
 
   # Creates the streams, or updates them after an upgrade. Only the operator's login may do so.
-  streams: &cli
-    <<: *agent
-    restart: "no"
-    entrypoint: ["fedbus"]
+  streams:
+    <<: *cli
+    build: { context: ., target: fedbus }
     command: ["streams"]
-    env_file: .fedbus/logins/cli.env
-    environment: &operator
-      <<: *broker
-      FEDBUS_REPLICAS:
-    tmpfs: ["/tmp", "/var/lib/fedbus"]
-    depends_on:
-      nats: { condition: service_healthy }
 
   labeller: &labeller
     <<: *agent
@@ -141,7 +153,7 @@ services:
     <<: *agent
     command: ["fedbus.agents.gateway"]
     env_file: .fedbus/logins/gateway.env
-    networks: ["bus", "page"]
+    networks: ["bus", "page", "published"]
     environment:
       <<: [*broker, *gateway]
       FEDBUS_GATEWAY_HOST: 0.0.0.0
@@ -173,6 +185,7 @@ services:
     depends_on:
       gateway: { condition: service_healthy }
     environment:
+      <<: *no-proxy
       FEDBUS_GATEWAY_URL: http://${FEDBUS_ENTRANCE:-gateway}:8700
       FEDBUS_LOG_JSON: "1"
     volumes: ["helper:/var/lib/fedbus"]
@@ -184,8 +197,9 @@ services:
     networks: ["page"]
     depends_on:
       gateway: { condition: service_healthy }
-    environment: *gateway
-    tmpfs: ["/tmp", "/var/lib/fedbus"]
+    environment:
+      <<: [*gateway, *no-proxy]
+    tmpfs: *temporary-home
 
   browser-client:
     <<: *fedbus
@@ -196,17 +210,18 @@ services:
     networks: ["page"]
     depends_on:
       gateway: { condition: service_healthy }
-    environment: *gateway
-    tmpfs: ["/tmp", "/var/lib/fedbus"]
+    environment:
+      <<: [*gateway, *no-proxy]
+    tmpfs: *temporary-home
     shm_size: 1gb
 
   cli:
     <<: *cli
     profiles: ["cli"]
     command: ["--help"]
-    networks: ["bus", "page"]
+    networks: ["bus", "page", "default"]
     environment:
-      <<: [*operator, *gateway]
+      <<: [*operator, *gateway, *no-proxy]
     # The notes of what to repeat after a restore. Leave this volume out of a restore.
     tmpfs: ["/tmp"]
     volumes: ["operator:/var/lib/fedbus"]
@@ -256,7 +271,7 @@ services:
     <<: *contained
     profiles: ["cluster"]
     image: haproxy:3.2-alpine
-    networks: ["page"]
+    networks: ["page", "published"]
     depends_on:
       gateway: { condition: service_healthy }
       gateway-2: { condition: service_healthy }
@@ -270,7 +285,9 @@ services:
 networks:
   default: {}
   bus: { internal: true }
-  page: {}
+  page: { internal: true }
+  # Docker publishes no port of a container that has only internal networks.
+  published: {}
 
 volumes:
   nats: {}

@@ -3,8 +3,8 @@
 set -eu
 cd "$(dirname "$0")/.."
 
-PACKAGES="binutils caddy chromium chromium-headless-shell firefox-esr haproxy nginx strace systemd"
-PACKAGES="$PACKAGES tuxpaint-stamps-default wine wine64 zsh"
+PACKAGES="binutils busybox-static caddy chromium chromium-headless-shell firefox-esr haproxy nginx"
+PACKAGES="$PACKAGES runc strace systemd tini tuxpaint-stamps-default wine wine64 zsh"
 if [ "$(id -u)" -eq 0 ] && command -v apt-get >/dev/null; then
     apt-get update -q >/dev/null
     # At run level 1, Debian does not start the servers that it installs.
@@ -17,12 +17,12 @@ fi
 
 sh .ci/wine.sh install
 
-# Debian has neither Traefik nor actionlint. The Makefile puts this folder on PATH.
+# Debian has no Traefik, actionlint or current Compose. The Makefile puts this folder on PATH.
 has() { command -v "$1" >/dev/null || [ -x "build/programs/bin/$1" ]; }
-if has traefik && has actionlint; then
+if has traefik && has actionlint && has docker-compose; then
     exit 0
 elif command -v micromamba >/dev/null; then
-    micromamba create -q -y -p "$PWD/build/programs" -c conda-forge actionlint traefik
+    micromamba create -q -y -p "$PWD/build/programs" -c conda-forge actionlint docker-compose traefik
 else
-    echo "Traefik and actionlint come from conda-forge, and need micromamba." >&2
+    echo "Traefik, actionlint and Compose come from conda-forge, and need micromamba." >&2
 fi

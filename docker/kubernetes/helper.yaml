@@ -14,7 +14,13 @@ spec:
       enableServiceLinks: false
       automountServiceAccountToken: false
       terminationGracePeriodSeconds: 15
-      securityContext: { runAsNonRoot: true, runAsUser: 1000, fsGroup: 1000, seccompProfile: { type: RuntimeDefault } }
+      securityContext:
+        runAsNonRoot: true
+        runAsUser: 1000
+        fsGroup: 1000
+        # Otherwise each start would open the private key to the group.
+        fsGroupChangePolicy: OnRootMismatch
+        seccompProfile: { type: RuntimeDefault }
       containers:
         - name: helper
           image: fedbus
@@ -28,6 +34,8 @@ spec:
           securityContext: { allowPrivilegeEscalation: false, readOnlyRootFilesystem: true, capabilities: { drop: ["ALL"] } }
           volumeMounts:
             - { name: keys, mountPath: /var/lib/fedbus }
+            - { name: scratch, mountPath: /tmp }
+      volumes: [{ name: scratch, emptyDir: {} }]
   volumeClaimTemplates:
     - metadata: { name: keys }
       spec: { accessModes: ["ReadWriteOnce"], resources: { requests: { storage: 2Gi } } }

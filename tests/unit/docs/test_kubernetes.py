@@ -115,3 +115,11 @@ def test_images_are_the_same_as_in_compose() -> None:
     services = yaml.safe_load((DOCKER.parent / "compose.yaml").read_text())["services"]
     images = {part["image"] for pod in PODS.values() for part in pod["containers"]}
     assert images == {services["nats"]["image"], services["gateway"]["image"]}
+
+
+@pytest.mark.parametrize("name", sorted(set(PODS) - {"nats"}))
+def test_pods_can_write_to_their_home_and_to_tmp(name: str) -> None:
+    (container,) = PODS[name]["containers"]
+    assert {mount["mountPath"] for mount in container["volumeMounts"]} == {"/tmp", "/var/lib/fedbus"}
+    # A volume belongs to root. With fsGroup, the kubelet lets the pod write to it.
+    assert PODS[name]["securityContext"]["fsGroup"] == 1000
