@@ -70,13 +70,16 @@ WORKERS ?= 4
 # Runs the tests with the marks $(1). A worker keeps neighbouring tests, which share fixtures, until another has none left.
 pytest_of = $(PY) -m pytest -m "$(1)" -n $(WORKERS) --dist worksteal $(ARGS)
 
+# Apple's make 3.81 cannot keep the output of two targets apart, so it makes one after the other.
+TWO_AT_ONCE := $(if $(filter output-sync,$(.FEATURES)),-j2 --output-sync=target)
+
 check: setup-dev  ## Check style and types, and pass the tests that need no torch, broker, browser or other program.
-	@$(MAKE) --no-print-directory -j2 --output-sync=target lint light-tests
+	@$(MAKE) --no-print-directory $(TWO_AT_ONCE) lint light-tests
 
 test:           ## Pass lint, types and the quick tests; among them the main job, sites, a visitor, kills and a replay.
 	@sh .ci/needs.sh test
 	@$(MAKE) --no-print-directory setup-dev
-	@$(MAKE) --no-print-directory -j2 --output-sync=target lint-python $(VENV)/compiled page-tests lint-page
+	@$(MAKE) --no-print-directory $(TWO_AT_ONCE) lint-python $(VENV)/compiled page-tests lint-page
 	@$(MAKE) --no-print-directory pytest
 
 test-slow: setup-dev $(VENV)/compiled  ## Pass the other tests of CI. tests/division.py divides them.
@@ -158,8 +161,8 @@ load: setup-dev ## 500 clients at once for ten minutes, then 10,000 users in one
 	@$(PY) -m benchmarks.load --clients 500 --minutes 10 $(ARGS)
 	@$(PY) -m benchmarks.load --clients 100 --users 10000 --minutes 0
 
-containers: setup-dev  ## Build the images with buildah, run the services of compose.yaml from them, see that they stop.
-	@$(PY) docker/check.py $(ARGS)
+containers: | $(VENV)/bin/python  ## Build the images with buildah, and run each profile of compose.yaml with runc.
+	@$(PY) -m docker.check $(ARGS)
 
 platforms: $(VENV)/bin/uv  ## Resolve the dependencies for every Python and platform that fedbus is for.
 	@sh .ci/platforms.sh
@@ -185,12 +188,14 @@ $(VENV)/installed: pyproject.toml constraints.txt .ci/requirements.py | $(VENV)/
 
 $(VENV)/installed-export: $(VENV)/installed
 	@echo "Installing torch and transformers into $(VENV); that takes some minutes ..."
+	@$(PY) .ci/cpu_torch.py
 	$(call install,export)
 	@touch $@
 
 # This includes the extra above, so that pip resolves all packages once, and together.
 $(VENV)/installed-dev: $(VENV)/installed
 	@echo "Installing test tools and torch into $(VENV); that takes some minutes ..."
+	@$(PY) .ci/cpu_torch.py
 	$(call install,arrow cluster dev docs export mlflow otel parquet release tensorboard wandb)
 	@touch $@ $(VENV)/installed-export
 

@@ -20,6 +20,7 @@ create_venv() {
 }
 
 install_packages() {
+    .venv/bin/python .ci/cpu_torch.py
     # torch comes from pip, whose configuration may name a build for the CPU. uv would download CUDA, but keeps this one.
     .venv/bin/python -m pip install -q --disable-pip-version-check --no-deps -c constraints.txt torch
     # shellcheck disable=SC2086 - a list of words

@@ -29,6 +29,11 @@ has_browser() {
     for name in chromium chromium-browser google-chrome google-chrome-stable chrome; do
         if has "$name"; then return 0; fi
     done
+    for folder in /Applications "${HOME:-}/Applications"; do
+        for name in Chromium "Google Chrome"; do
+            if [ -x "$folder/$name.app/Contents/MacOS/$name" ]; then return 0; fi
+        done
+    done
     return 1
 }
 

@@ -82,7 +82,7 @@ for goal in ${TYPED_GOALS:-}; do
 done
 for name in ${TYPED_VARIABLES:-}; do
     case $name in
-    PHOTOS | CLASSES | LABELLER | USERS | ARGS | PYTHON | MAKE) ;;
+    PHOTOS | CLASSES | LABELLER | USERS | ARGS | PYTHON | MAKE | TORCH_INDEX) ;;
     OPENAI_API_KEY | OPENAI_BASE_URL | FEDBUS_* | HF_* | PIP_* | XDG_* | *_PROXY | *_proxy | NATS_URL | TMPDIR) ;;
     *) refuse "$name is not a variable of make scenario, which takes PHOTOS, CLASSES, LABELLER, USERS, ARGS and PYTHON." ;;
     esac
@@ -120,14 +120,14 @@ case $options in *--users* | *--examples* | *--images*) used=${found:-$used} ;; 
 [ "${found:-$used}" -ge "$used" ] || used=$found
 
 echo "The main job: ViT-base learns ${classes:+your classes }from the photos of simulated users."
-printf '  downloads, once: PyTorch and other packages (1 GB, or 4 GB if pip chooses CUDA), ViT-base (350 MB)'
+printf '  downloads, once: PyTorch and other packages (1 GB, or 4 GB with CUDA), ViT-base (350 MB)'
 case $labeller in
 "") printf ', %s' "$default_labeller" ;;
 model:google/siglip2-base-patch16-224) printf ', SigLIP 2 (1.5 GB)' ;;
 esac
 [ -n "$photos" ] || printf ', pictures from Debian (300 MB)'
 echo
-echo "  disk: about $((6 + labeller_gb + used / 1250)) GB, here and in ${XDG_CACHE_HOME:-~/.cache}"
+echo "  disk: about $((6 + labeller_gb + used / 1250)) GB, here and in ${XDG_CACHE_HOME:-~/.cache}; 5 GB more with CUDA (docs/deployment.md#pytorch)"
 echo "  time: measured on this machine, and announced before the labelling starts"
 [ "$labeller" != openai ] || echo "  the API receives up to $used photos${options:+, unless ARGS asks for more}; OpenAI charges for them (docs/guides/labels.md)"
 [ "$used" -le 500 ] || echo "USERS=10 is shorter. After Ctrl-C, the same command continues."

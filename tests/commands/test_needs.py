@@ -11,6 +11,7 @@ from pathlib import Path
 import pytest
 
 from fedbus.agents.tools.cli.doctor import can_build_page
+from fedbus.agents.tools.system.chromium import find_chromium
 from tests.commands.conftest import ROOT, Shell
 
 INSTALL = "install -q -y --no-install-recommends --no-upgrade --no-remove"
@@ -190,3 +191,22 @@ async def test_a_demo_without_a_browser_says_so_and_trains_natively(shell: Shell
     assert "completed" in said
     said = await shell.run("demo", "--clients", "browser:1", code=1)
     assert "[chromium_missing]" in said
+
+
+def test_chrome_is_found_among_the_applications_of_macos(machine: Machine, monkeypatch: pytest.MonkeyPatch) -> None:
+    home = machine.bin.parent
+    chrome = home / "Applications/Google Chrome.app/Contents/MacOS/Google Chrome"
+    chrome.parent.mkdir(parents=True)
+    machine.program(str(chrome), 'for page; do :; done; cat "${page#file://}"')
+    machine.needs("browser", HOME=str(home))
+    monkeypatch.delenv("FEDBUS_CHROMIUM", raising=False)
+    monkeypatch.setenv("HOME", str(home))
+    monkeypatch.setenv("PATH", str(machine.bin))
+    assert find_chromium() == chrome
+
+
+def test_a_make_without_output_sync_is_not_asked_for_it() -> None:
+    command = ["make", "--dry-run", "test", "check", "MAKE=true", ".FEATURES=order-only"]
+    planned = subprocess.check_output(command, cwd=ROOT, text=True)
+    assert "light-tests" in planned
+    assert "--output-sync" not in planned
