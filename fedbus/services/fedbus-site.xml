@@ -9,7 +9,8 @@
     </BootTrigger>
   </Triggers>
   <Principals>
-    <!-- Name the account that approves studies. With S4U, it need not be logged on, and no password is stored. -->
+    <!-- Name the account that approves studies. With S4U, it need not be logged on, and no password is stored.
+         Windows asks for its password once, when an administrator imports the task. -->
     <Principal id="Operator">
       <UserId>ACCOUNT</UserId>
       <LogonType>S4U</LogonType>

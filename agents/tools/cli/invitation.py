@@ -23,8 +23,9 @@ ANSWER_S = 10.0
 _BEFORE_INSTALLING = """\
 # You need Python 3.11 to 3.14. Create an environment in a new folder, and activate it in each terminal:
 #   Linux, macOS:            python3 -m venv .venv && . .venv/bin/activate
-#   Windows PowerShell:      py -m venv .venv; $env:Path = "$PWD\\.venv\\Scripts;$env:Path"
-#   Windows Command Prompt:  py -m venv .venv && .venv\\Scripts\\activate
+#   Windows PowerShell:      py -3.14 -m venv .venv; $env:Path = "$PWD\\.venv\\Scripts;$env:Path"
+#   Windows Command Prompt:  py -3.14 -m venv .venv && .venv\\Scripts\\activate
+# On Windows, put your version in place of 3.14 (py --list). If python3 is too old or new, write python3.14 or the like.
 # Install fedbus. Keep [tables] for CSV or Excel, or write [parquet], [photos] or [texts].
 # Leave it out if only your own code can read your data.
 # This program comes from the coordinator, and can read your data."""

@@ -74,6 +74,8 @@ async def test_an_invitation_names_the_wheel_of_the_gateway_or_warns(
     text = await invitation.install_instructions("https://fl.example")
     expected = file if is_taken else pack_site_wheel().name
     assert f"https://fl.example/{expected}#sha256=" in text
+    # Without a version, Windows takes its newest Python, which fedbus may refuse.
+    assert "py -m venv" not in text
     assert ("No gateway has confirmed" in capsys.readouterr().err) != is_taken
 
 
