@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import hashlib
 import subprocess
 import sys
 from pathlib import Path
@@ -33,3 +34,8 @@ def test_the_screenshots_have_less_than_two_megabytes() -> None:
     pictures = list((ROOT / "docs" / "pictures").glob("*.png"))
     assert len(pictures) >= 10
     assert sum(picture.stat().st_size for picture in pictures) < 2_000_000
+
+
+def test_the_credits_belong_to_the_present_picture() -> None:
+    digest = hashlib.sha256((ROOT / "docs" / "pictures" / "corrected.jpg").read_bytes()).hexdigest()
+    assert digest.startswith("98397eeaa294c9c1"), "credit the new photos in docs/examples/vit.md"
