@@ -39,6 +39,7 @@ from fedbus.agents.core.schemas.criterion import CLASS_MEASURES, DEFAULT_CRITERI
 from fedbus.agents.core.schemas.events import FROM_IMAGES, HARMLESS_REJECTIONS, Progress
 from fedbus.agents.core.schemas.fits import CONCORDANCE, OBSTACLES, ON_RULES, WARNING, FitResult
 from fedbus.agents.core.schemas.measures import MEASURES, R2
+from fedbus.agents.core.schemas.obstacles import FAULTS, ServerStatus
 from fedbus.agents.core.schemas.protection import DEFAULT_CLIP_NORM
 from fedbus.agents.core.schemas.real_users import DOUBTS, EXCUSED, PROBLEMS, WITHHELD, SiteState
 from fedbus.agents.core.schemas.receipts import Receipt
@@ -49,12 +50,13 @@ from fedbus.agents.core.schemas.shared_model import SharedModel
 from fedbus.agents.core.schemas.site_limits import MIN_COUNT
 from fedbus.agents.core.schemas.task_spec import TaskSpec
 from fedbus.agents.core.schemas.visitors import NO_LAST_ROUND, SURVIVED_FAILURES, VISITOR_ROUNDS
+from fedbus.agents.core.views.chance import AXIS_MARGINS, FEWEST_EXAMPLES
 from fedbus.agents.core.views.classes import FEW_CLASS_EXAMPLES, RARE_SHARE, SHOWN_RARE_CLASSES
 from fedbus.agents.core.views.doubts import BETTER_RECALL, GUESSED_AUC, USEFUL_AUC
 from fedbus.agents.core.views.metric import HIDDEN_GAP
+from fedbus.agents.core.views.pauses import RECURRING, SHORTEST_FIRST_PAUSE_S, SHORTEST_PAUSE_S, SHORTEST_SITE_PAUSE_S
 from fedbus.agents.core.views.photos import Photos
 from fedbus.agents.core.views.privacy import BLANK_METRICS, NOTES
-from fedbus.agents.core.views.round import SHORTEST_PAUSE_S
 from fedbus.agents.core.views.status import RunStatus
 from fedbus.agents.core.views.user_statistics import BINS, MOST_LISTED_USERS, UserSummary
 from fedbus.agents.core.views.visitors import MOST_POOLS, POOLED_EXAMPLES
@@ -179,6 +181,9 @@ MODULES = {
         constants={
             "RUN_STATUSES": ("The statuses of a run.", get_args(RunStatus)),
             "SHORTEST_PAUSE_S": ("Seconds without work on a round from which they are a pause.", SHORTEST_PAUSE_S),
+            "SHORTEST_FIRST_PAUSE_S": ("The same before a round's first update.", SHORTEST_FIRST_PAUSE_S),
+            "SHORTEST_SITE_PAUSE_S": ("The same in a run at sites.", SHORTEST_SITE_PAUSE_S),
+            "RECURRING": ("Number of tasks or rounds that show which durations are usual.", RECURRING),
             "NEWEST_FORMAT": ("The format in which fedbus writes recordings.", FORMAT),
             "PRIVACY_NOTES": ("The sentences about a protected run.", NOTES),
             "BLANK_METRICS": ("Explains why a protected run shows fewer figures.", BLANK_METRICS),
@@ -236,6 +241,8 @@ MODULES = {
             "POOLED_EXAMPLES": ("Examples of visitors that fill a pool of rounds.", POOLED_EXAMPLES),
             "MOST_POOLS": ("The number of pools from which they grow instead.", MOST_POOLS),
             "STANDARD_ERRORS": ("Width of the interval below which a model is clearly worse.", STANDARD_ERRORS),
+            "FEWEST_EXAMPLES": ("No change on fewer examples is clear.", FEWEST_EXAMPLES),
+            "AXIS_MARGINS": ("An axis spans at least so many margins of chance.", AXIS_MARGINS),
             "BINS": ("Ranges of accuracy in a histogram.", BINS),
             "BETTER_RECALL": ("A model beats a guess with more than this multiple of its mean recall.", BETTER_RECALL),
             "USEFUL_AUC": ("From this mean AUC on, probabilities tell classes apart.", USEFUL_AUC),
@@ -258,7 +265,8 @@ MODULES = {
     ),
     "gateway": Module(
         "The gateway's runs and sites, the fields of its form for a new run, and what it accepts from clients.",
-        reads=[RunLine, Field, ClientInfo, SiteState, SharedModel, Receipt],
+        constants={"FAULTS": ("The kinds of obstacles in which something is broken.", FAULTS)},
+        reads=[RunLine, Field, ClientInfo, SiteState, SharedModel, Receipt, ServerStatus],
     ),
     "audit": Module("What an attack has found in a user's update.", reads=[Audit]),
     "photos": Module("The photos of a run's page.", reads=[Photos]),
@@ -343,12 +351,13 @@ UNUSED = {
     "Details": "report_half",
     "EvaluationFailed": "model",
     "Finding": "column",
-    "ImagesLabelled": "shard dropped provider model prompt_version prompt_tokens completion_tokens",
+    "ImagesLabelled": "shard dropped prompt_version prompt_tokens completion_tokens",
     "Manifest": "mode build",
     "MasksSummed": "sum inputs",
     "ModelEvaluated": "model",
     "ModelPublished": "parent inputs_digest strategy examples server_state clip_norm negative_variances",
     "NumberColumn": "misfits",
+    "Obstacle": "who",
     "QuantityLabel": "misfits",
     "ReportedMetrics": "fetch_s platform",
     "RoundClosed": "accepted rejected",
@@ -356,7 +365,7 @@ UNUSED = {
     "RoundPlanned": "deadline deadline_s largest_value",
     "RoundStarted": "while_labelling",
     "RunFinished": "rounds final_model",
-    "RunLine": "best_accuracy best_is_independent",
+    "RunLine": "accuracy base_accuracy best_round best_by best_accuracy best_is_independent further further_value",
     "ClassScores": "predicted",
     "RunStarted": "config_digest classes batch_norms findings",
     "Score": "negative_r2",

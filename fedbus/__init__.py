@@ -55,6 +55,7 @@ old_names.install()
 
 if TYPE_CHECKING:
     from fedbus import events, settings, strategies, testing
+    from fedbus.agents.core.schemas.obstacles import Obstacle
     from fedbus.agents.core.schemas.run_config import RunConfig
     from fedbus.agents.runtime.own_code.child.task import UserTask
     from fedbus.agents.tools.analysis.replay import Difference, Replay
@@ -86,6 +87,7 @@ __all__ = [
     "Labeller",
     "Model",
     "Notifier",
+    "Obstacle",
     "Predictions",
     "ProtectionWarning",
     "Recording",
@@ -121,6 +123,7 @@ __all__ = [
 
 _MODULES = {
     "fedbus.agents.tools.analysis.replay": ("Difference", "Replay"),
+    "fedbus.agents.core.schemas.obstacles": ("Obstacle",),
     "fedbus.agents.core.schemas.run_config": ("RunConfig",),
     "fedbus.agents.runtime.own_code.child.task": ("UserTask",),
     "fedbus.artifacts.sources.declared_model": ("Images", "Model", "Text", "Vectors"),

@@ -11,10 +11,12 @@ import contextlib
 import logging
 import os
 from collections.abc import AsyncIterator, Callable, Mapping
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Literal, Unpack
 
 from fedbus.agents.core.schemas.events import RoundStarted, RunFinished, UserJoined
+from fedbus.agents.core.schemas.obstacles import Obstacle
 from fedbus.agents.core.views.refusals import refusal_of
 from fedbus.agents.core.views.run import RunView
 from fedbus.agents.runtime.connection import BrokerDiscovery, dashboard_url
@@ -30,6 +32,8 @@ from fedbus.agents.tools.analysis.report.details import note_fit_result
 from fedbus.agents.tools.analysis.result_table import as_frame
 from fedbus.agents.tools.analysis.tables import TableName, TableUnknownError, table_of
 from fedbus.agents.tools.starting.request import RunRequest
+from fedbus.agents.tools.status.changes import ObstacleLog, report_changes
+from fedbus.agents.tools.status.diagnosis import Diagnosis, diagnosing
 from fedbus.agents.tools.system.chromium import check_clients
 from fedbus.agents.tools.system.client_mix import parse_clients
 from fedbus.agents.tools.system.local_system import GatewayNotReadyError, running_system
@@ -37,7 +41,7 @@ from fedbus.agents.tools.system.processes import ProcessFailedError
 from fedbus.bus.broker.settings import BusSettings
 from fedbus.bus.client import Bus
 from fedbus.bus.errors import FedbusError, ObjectMissingError
-from fedbus.bus.process.tasks import raise_first
+from fedbus.bus.process.tasks import background, raise_first
 from fedbus.bus.process.temporary_folders import temporary_folder
 from fedbus.bus.recording.files import record
 from fedbus.bus.schemas.envelope import Stored
@@ -73,7 +77,8 @@ class Fedbus:
             operator's password, and otherwise watching and training. The URL is empty if this program knows no gateway.
     """
 
-    def __init__(self, bus: Bus, group: asyncio.TaskGroup, dashboard: str) -> None:
+    def __init__(self, bus: Bus, group: asyncio.TaskGroup, dashboard: str, diagnosis: Diagnosis) -> None:
+        self._diagnosis = diagnosis
         self._bus = bus
         self._group = group
         self._followers: dict[Run, asyncio.Task[None]] = {}
@@ -170,7 +175,7 @@ class Fedbus:
             RunUnknownError: No run has this name.
         """
         await find_run(self._bus, name)
-        run = Run(self._bus, name)
+        run = Run(self._bus, name, self._diagnosis)
         self._followers[run] = self._group.create_task(run._follow())
         await run._until(lambda: run._is_current)
         return run
@@ -195,10 +200,11 @@ class Run:
         view: Status, rounds, tasks and clients, computed from all events so far.
     """
 
-    def __init__(self, bus: Bus, name: str) -> None:
+    def __init__(self, bus: Bus, name: str, diagnosis: Diagnosis) -> None:
         self.name = name
         self.view = RunView(name)
         self._bus = bus
+        self._diagnosis = diagnosis
         self._changed = asyncio.Condition()
         self._last_read = 0
         """Stream sequence of the last event in ``view``."""
@@ -229,13 +235,27 @@ class Run:
                     if isinstance(item.event.data, RunFinished):
                         return
 
+    async def obstacles(self) -> list[Obstacle]:
+        """Return what keeps the run from going on, such as a missing agent, each with the command that mends it.
+
+        The list is empty if all is well, or if the run has ended. In the first six seconds of a connection, this
+        waits for the agents' heartbeats.
+        """
+        if self._is_disconnected:
+            # This raises DisconnectedError unless the run has ended.
+            await self._until(lambda: self.view.finished is not None)
+        await self._diagnosis.hear_agents_of(self.view)
+        return await self._diagnosis.obstacles(self.view)
+
     async def wait(self) -> Literal["completed", "cancelled"]:
-        """Wait until the run ends, and return its final status.
+        """Wait until the run ends, and return its final status. Meanwhile, log each obstacle as a warning.
 
         Raises:
             RunFailedError: The run failed.
         """
-        await self._until(lambda: self.view.finished is not None)
+        warnings = ObstacleLog(partial(log.warning, "%s: %s", self.name))
+        async with background(report_changes(self.obstacles, warnings.report)):
+            await self._until(lambda: self.view.finished is not None)
         end = self.view.finished
         assert end is not None
         if end.status == "failed":
@@ -377,10 +397,10 @@ async def joined(
 ) -> AsyncIterator[Fedbus]:
     """Open a session at this broker. ``variables`` holds environment variables that describe its gateway."""
     dashboard = dashboard_url(variables) if variables.get("FEDBUS_GATEWAY_URL") else ""
-    async with Bus.connect(settings, name="program", wait_s=CONNECT_S) as bus:
+    async with Bus.connect(settings, name="program", wait_s=CONNECT_S) as bus, diagnosing(bus) as diagnosis:
         try:
             async with asyncio.TaskGroup() as group:
-                session = Fedbus(bus, group, dashboard)
+                session = Fedbus(bus, group, dashboard, diagnosis)
                 try:
                     yield session
                 finally:

@@ -9,6 +9,7 @@ import asyncio
 import sys
 
 from fedbus.agents.core.schemas.events import Heartbeat
+from fedbus.agents.runtime.heartbeats import CRASHED
 from fedbus.bus.broker.settings import BusSettings
 from fedbus.bus.client import Bus
 from fedbus.bus.errors import FedbusError
@@ -26,7 +27,7 @@ async def has_heartbeat(role: str, settings: BusSettings | None = None, *, withi
             bus.subscribe_live(Heartbeat) as items,
         ):
             async for heartbeat in items:
-                if heartbeat.role == role:
+                if heartbeat.role == role and CRASHED not in heartbeat.state:
                     return True
     except (TimeoutError, FedbusError):
         pass

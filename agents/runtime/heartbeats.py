@@ -17,6 +17,8 @@ OUTDATED = "outdated clients"
 """Key of the number of clients that a gateway refused because of their older version."""
 LEFT_OUT = "left out of"
 """Start of the keys of a gateway's numbers of clients that get no task of a run. A space and the run's name follow."""
+DECLINED = "declined"
+"""Start of the keys of a client's error with a task that is still open. A space and the run's name follow."""
 STORAGE = "storage"
 """Key of the reason why an agent cannot store anything. It is missing while the agent can."""
 DELAY = "delay"
@@ -24,8 +26,14 @@ DELAY = "delay"
 
 A space and the run's name follow, except in heartbeats of older versions. The value is a sentence.
 """
-_Source = Callable[[], int | Mapping[str, int]]
-"""Returns one count, or a count for each run by the run's name."""
+FAILING = "failing"
+"""Start of the keys under which an agent reports why its work on a run fails. A space and the run's name follow."""
+CRASHED = "crashed"
+"""Key of the error that ends a process, in its last heartbeat."""
+OWN = "own"
+"""Key of the name of a user's own agent."""
+_Source = Callable[[], int | Mapping[str, int | str]]
+"""Returns one count, or a count or a reason for each run by the run's name."""
 _sources: list[tuple[str, _Source]] = []
 _reasons: dict[str, str] = {}
 """By run, the reason why its labelling waits before it sends the next request."""
@@ -34,30 +42,35 @@ _silences: dict[str, str] = {}
 
 
 def heartbeat_values() -> dict[str, int | str]:
-    """Return the present values. The values of sources with the same name are added up."""
+    """Return the present values. The counts of sources with the same name are added up."""
     counts = Counter[str]()
+    texts: dict[str, str] = {}
     for name, source in _sources:
-        value = source()
-        if isinstance(value, int):
-            counts[name] += value
-        else:
-            counts.update({f"{name} {run}": count for run, count in value.items()})
+        values = source()
+        if isinstance(values, int):
+            counts[name] += values
+            continue
+        for run, value in values.items():
+            if isinstance(value, int):
+                counts[f"{name} {run}"] += value
+            else:
+                texts[f"{name} {run}"] = value
     # A silence is sent under the key of a delay too. If a run has both, the delay's reason is sent.
     delays = {f"{DELAY} {run}": reason for run, reason in (_silences | _reasons).items()}
-    return {**counts, **delays}
+    return {**counts, **texts, **delays}
 
 
-def delays_in(state: Mapping[str, int | float | str]) -> dict[str, str]:
-    """Return the reasons in a heartbeat's ``state`` why labelling waits, by run.
+def reasons_in(state: Mapping[str, int | float | str], kind: str) -> dict[str, str]:
+    """Return the reasons in a heartbeat's ``state`` by run. ``kind`` is ``DELAY``, ``FAILING`` or ``DECLINED``.
 
     The name of the run is empty for a labeller of an older version, which does not report it.
     """
-    delays = {}
+    reasons = {}
     for name, reason in state.items():
         key, _, run = name.partition(" ")
-        if key == DELAY and reason:
-            delays[run] = str(reason)
-    return delays
+        if key == kind and reason:
+            reasons[run] = str(reason)
+    return reasons
 
 
 @contextlib.contextmanager

@@ -22,7 +22,7 @@ from fedbus.agents.core.schemas.events import Heartbeat
 from fedbus.agents.runtime.connection import BrokerDiscovery
 from fedbus.agents.runtime.crash_points import check_crash_points
 from fedbus.agents.runtime.environment_checks import warn_of_misspelled, wrong_setting
-from fedbus.agents.runtime.heartbeats import STORAGE, heartbeat_values
+from fedbus.agents.runtime.heartbeats import CRASHED, FAILING, OWN, STORAGE, heartbeat_values
 from fedbus.agents.runtime.metric_values import collect_sources
 from fedbus.agents.runtime.settings import MetricsSettings, ProcessSettings
 from fedbus.agents.runtime.storage import storage_problem
@@ -36,6 +36,7 @@ from fedbus.bus.process.tasks import EXIT_TIMEOUT_S, background, set_by_signals
 from fedbus.bus.process.temporary_folders import remove_left_behind
 from fedbus.bus.process.throttled_log import ThrottledLog
 from fedbus.bus.schemas.payload import EDGE
+from fedbus.bus.schemas.values import MAX_SHORT_TEXT
 
 Body = Callable[[Bus, asyncio.Event], Awaitable[None]]
 """The work of an agent. It gets the bus, and an event that is set when the agent has to stop."""
@@ -69,10 +70,7 @@ def edge_of(agent: str) -> str:
 
 
 def main(role: str, body: Body) -> None:
-    """Run an agent until SIGTERM or SIGINT. After an expected error, log one line and exit with 1.
-
-    The broker's address comes from the environment or from ``.fedbus/connection.json`` in the current folder.
-    """
+    """Check the command line of one of fedbus's agents, and run it with ``run_process``."""
     # There are no arguments. Without a parser, ``--help`` would start the agent.
     argparse.ArgumentParser(
         prog=f"python -m fedbus.agents.{role}",
@@ -81,6 +79,15 @@ def main(role: str, body: Body) -> None:
         # The default would wrap the line within the path.
         formatter_class=argparse.RawDescriptionHelpFormatter,
     ).parse_args()
+    run_process(role, body)
+
+
+def run_process(role: str, body: Body, *, own: str = "") -> None:
+    """Run an agent until SIGTERM or SIGINT. After an expected error, log one line and exit with 1.
+
+    The broker's address comes from the environment or from ``.fedbus/connection.json`` in the current folder.
+    ``run_agent`` describes the arguments.
+    """
     # Logging is configured twice, so that an error in the settings for logging can be logged too.
     configure(role)
     try:
@@ -90,7 +97,8 @@ def main(role: str, body: Body) -> None:
         # Delete the temporary folders of processes that have ended.
         remove_left_behind()
         keep_freed_memory()
-        asyncio.run(run_agent(role, body, load_settings=BrokerDiscovery(role).load_settings, gone_s=EXIT_TIMEOUT_S))
+        load_settings = BrokerDiscovery(role).load_settings
+        asyncio.run(run_agent(role, body, load_settings=load_settings, gone_s=EXIT_TIMEOUT_S, own=own))
     except FedbusError as error:
         _fail(error)
     except ValueError as error:
@@ -106,7 +114,12 @@ def _fail(error: FedbusError) -> NoReturn:
 
 
 async def run_agent(
-    role: str, body: Body, *, load_settings: Callable[[], BusSettings] = BusSettings, gone_s: float | None = None
+    role: str,
+    body: Body,
+    *,
+    load_settings: Callable[[], BusSettings] = BusSettings,
+    gone_s: float | None = None,
+    own: str = "",
 ) -> None:
     """Connect to the broker and run ``body`` until it returns or a signal arrives. Publish heartbeats meanwhile.
 
@@ -120,6 +133,7 @@ async def run_agent(
         body: the agent's work. It gets the bus, and the event that asks it to stop.
         load_settings: returns the broker's address and login. It is called for each attempt to connect.
         gone_s: seconds after the signal at which the process exits even if something hangs.
+        own: the name of a user's own agent, by which the status of runs calls it.
 
     Raises:
         PortTakenError: another program listens on ``FEDBUS_METRICS_PORT``.
@@ -135,7 +149,7 @@ async def run_agent(
         ):
             connected.set()
             log.info("connected; ready")
-            async with background(_send_heartbeats(bus, role)):
+            async with sending_heartbeats(bus, role, own=own):
                 set_bus(bus)
                 await body(bus, stop)
 
@@ -170,8 +184,9 @@ async def _serve_metrics(role: str) -> AsyncIterator[Callable[[Bus], None]]:
         yield lambda bus: setattr(metrics, "bus", bus)
 
 
-async def _send_heartbeats(bus: Bus, role: str) -> None:
-    """Publish this process's status every ``HEARTBEAT_S`` seconds until the task is cancelled."""
+@contextlib.asynccontextmanager
+async def sending_heartbeats(bus: Bus, role: str, *, own: str = "") -> AsyncIterator[None]:
+    """Publish this process's status every ``HEARTBEAT_S`` seconds, and a last one if an error ends the block."""
     process = own_id()
     if bus.connection.user == EDGE:
         # Imported here, because most agents do not need it.
@@ -181,16 +196,39 @@ async def _send_heartbeats(bus: Bus, role: str) -> None:
         role = EDGE
         process = f"{Location.here().edge}-{process}"
     started = time.monotonic()
-    while True:
-        now = datetime.now(UTC)
-        statistics = bus.statistics()
-        state: dict[str, int | float | str] = {"published": statistics.published, "losses": statistics.losses}
-        state |= heartbeat_values()
-        if problem := storage_problem(bus):
-            state[STORAGE] = problem
+
+    async def send(**further: str) -> None:
+        state = {**_state_of(bus, own), **further}
         uptime_s = time.monotonic() - started
-        await bus.publish_live(Heartbeat(role=role, id=process, time=now, uptime_s=uptime_s, state=state))
-        await asyncio.sleep(HEARTBEAT_S)
+        await bus.publish_live(Heartbeat(role=role, id=process, time=datetime.now(UTC), uptime_s=uptime_s, state=state))
+
+    async def keep_sending() -> None:
+        while True:
+            await send()
+            await asyncio.sleep(HEARTBEAT_S)
+
+    try:
+        async with background(keep_sending()):
+            yield
+    except Exception as error:
+        # Otherwise, an agent that is restarted after each crash would look healthy.
+        reason = f"{type(error).__name__}: {error}"
+        await send(**{CRASHED: reason[:MAX_SHORT_TEXT]})
+        raise
+
+
+def _state_of(bus: Bus, own: str) -> dict[str, int | float | str]:
+    statistics = bus.statistics()
+    state: dict[str, int | float | str] = {"published": statistics.published, "losses": statistics.losses}
+    state |= heartbeat_values()
+    for consumer in bus.consumers:
+        for run, reason in consumer.failures.by_run().items():
+            state[f"{FAILING} {run}"] = reason[:MAX_SHORT_TEXT]
+    if problem := storage_problem(bus):
+        state[STORAGE] = problem
+    if own:
+        state[OWN] = own
+    return state
 
 
 @contextlib.asynccontextmanager

@@ -29,6 +29,7 @@ from fedbus.bus.stream.event_reader import read_event
 from fedbus.bus.stream.foreign_checks import ForeignChecks
 from fedbus.bus.stream.pull_reader import ConsumerGone, PullReader, metadata_of
 from fedbus.bus.workers.backlogs import Backlog, backlog_in
+from fedbus.bus.workers.failures import Failures
 
 BACKOFF_S = (0.5, 2.0, 10.0, 30.0)
 """Seconds before an event is delivered again after its first, second, … failure.
@@ -91,6 +92,7 @@ class PullConsumer:
         reader: receives the requested messages until ``fetch`` takes them.
         redeliveries: events that this worker received and that had been delivered before.
         buried: events that this worker sent to the DLQ.
+        failures: why events that this worker has tried wait for another attempt.
     """
 
     stream = EVENT_STREAM
@@ -114,6 +116,7 @@ class PullConsumer:
         self.max_deliver = config.max_deliver or -1
         self.redeliveries = 0
         self.buried = 0
+        self.failures = Failures()
 
     async def fetch(self, n: int, timeout_s: float) -> list[EventDelivery]:
         """Return up to ``n`` events as soon as there is one, or an empty list after ``timeout_s`` seconds.

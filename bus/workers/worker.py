@@ -54,6 +54,7 @@ async def work(
         if on_dead_letter is not None:
             await on_dead_letter(delivery.stored, reason)
         await delivery.terminate(reason)
+        consumer.failures.forget(delivery.stored)
 
     async def handle(delivery: EventDelivery) -> None:
         """Run the handler on one delivery, and then acknowledge it, ask for another attempt, or give it up."""
@@ -79,8 +80,10 @@ async def work(
                 await give_up(delivery, reason)
             else:
                 log.warning("attempt %d failed: %s", delivery.attempt, reason, extra=_log_context(delivery))
+                consumer.failures.add(delivery.stored, reason, retry_s=consumer.backoff_s(delivery.attempt))
                 await delivery.nak()
         else:
+            consumer.failures.forget(delivery.stored)
             await delivery.ack()
         finally:
             heartbeat.cancel()

@@ -1,126 +1,259 @@
-"""Only agents without heartbeats are reported as missing, and clients only if all gateways report their number."""
+"""The diagnosis names who is missing or failing, and nobody who is only busy. Here, the tests advance its clock."""
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Sequence
+import asyncio
+from dataclasses import dataclass, field
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
 
 import pytest
 import pytest_asyncio
 
-from fedbus.agents.core.schemas.events import Heartbeat, RoundStarted, SealsChecked
+from fedbus.agents.core.schemas.events import Heartbeat, RoundStarted, RunStarted, SealsChecked
 from fedbus.agents.core.schemas.run_dataset import RunDataset, UserShard
 from fedbus.agents.core.views.run import RunView
+from fedbus.agents.runtime import process
+from fedbus.agents.runtime.heartbeats import DECLINED
 from fedbus.agents.runtime.location import edge_ref
-from fedbus.agents.runtime.process import own_id
-from fedbus.agents.tools.cli import stall_diagnosis as module
-from fedbus.agents.tools.cli.stall_diagnosis import QUIET_S, StallDiagnosis, stall_diagnosis
+from fedbus.agents.tools.status import advice, letters
+from fedbus.agents.tools.status.diagnosis import Diagnosis
+from fedbus.agents.tools.status.pulse import QUIET_S, RECOVERED_S, SILENT_S, Pulse
+from fedbus.agents.tools.status.recent_view import RecentView
 from fedbus.agents.tools.system import AGENTS
+from fedbus.bus.broker.server import EmbeddedServer
 from fedbus.bus.client import Bus
 from fedbus.bus.process.tasks import background
 from fedbus.bus.schemas.envelope import Stored, new_event
 from fedbus.bus.schemas.payload import Payload
+from fedbus.bus.schemas.subjects import event_subject, events_of_type
+from fedbus.bus.stream.dead_letters import send_to_dlq
+from fedbus.bus.workers.worker import work
 from tests.builders import config, labelled, planned, run_started
 from tests.conftest import wait_for
 from tests.vectors.run_views import join, masked_round, protected_start
+from tests.vectors.view_case import closed, evaluated, published
+from tests.vectors.visitor_views import KINDS, with_visitors
 
-NOW = datetime(2026, 11, 24, tzinfo=UTC)
 REASON = "the label API asks to wait 600 s: daily limit reached"
+STARTED = run_started(config(users=3, rounds=1))
 LABELLED = [labelled(f"user-{index:04d}") for index in range(3)]
+OPEN_ROUND = [STARTED, *LABELLED, RoundStarted(run="run", round=1), planned(3, 3)]
+HOUR_S = 3600
+
+
+@dataclass
+class Scene:
+    """A run, and the heartbeats that its diagnosis has heard."""
+
+    diagnosis: Diagnosis
+    view: RunView = field(default_factory=lambda: RunView("run"))
+
+    def apply(self, *payloads: Payload, ago_s: float = HOUR_S) -> None:
+        time = datetime.now(UTC) - timedelta(seconds=ago_s)
+        for payload in payloads:
+            self.view.fold(Stored(self.view.sequence + 1, time, new_event(payload, source="test")))
+
+    def beat(self, role: str, name: str = "1", uptime_s: float = 1.0, ahead_s: float = 0, **state: int | str) -> None:
+        time = datetime.now(UTC) + timedelta(seconds=ahead_s)
+        self.diagnosis.pulse.hear(Heartbeat(role=role, id=name, time=time, uptime_s=uptime_s, state=state))
+
+    def all_beat(self, *, but: str = "", after_s: float = 0.0) -> None:
+        self.diagnosis.pulse.advance(after_s)
+        for role in set(AGENTS) - {but}:
+            self.beat(role)
+
+    async def lines(self) -> list[str]:
+        return [str(obstacle) for obstacle in await self.diagnosis.obstacles(self.view)]
+
+    async def commands(self) -> list[str]:
+        return [obstacle.command for obstacle in await self.diagnosis.obstacles(self.view)]
 
 
 @pytest_asyncio.fixture
-async def diagnosis(bus: Bus) -> AsyncIterator[StallDiagnosis]:
-    """Return a diagnosis that receives the heartbeats of this test."""
-    async with stall_diagnosis(bus, RunView("run")) as found:
-        yield found
+async def nats(empty_broker: EmbeddedServer) -> EmbeddedServer:
+    """Return a broker without the results and dead letters of other tests."""
+    return empty_broker
 
 
-def apply(diagnosis: StallDiagnosis, *payloads: Payload) -> None:
-    for payload in payloads:
-        at = diagnosis.view.sequence + 1
-        diagnosis.view.fold(Stored(at, NOW + timedelta(seconds=at), new_event(payload, source="test")))
+@pytest.fixture
+def scene(bus: Bus, monkeypatch: pytest.MonkeyPatch) -> Scene:
+    monkeypatch.setattr(letters, "FRESH_S", 0.0)
+    monkeypatch.setattr(process, "HEARTBEAT_S", 0.02)
+    pulse = Pulse(bus)
+    pulse.advance(QUIET_S)
+    return Scene(Diagnosis(bus, pulse))
 
 
-async def delayed(bus: Bus, diagnosis: StallDiagnosis, reason: str = "") -> None:
-    """Send a heartbeat of a labeller that waits for this reason, or for none."""
-    state: dict[str, int | float | str] = {"delay": reason} if reason else {}
-    await bus.publish_live(Heartbeat(role="labeller", id="1", time=NOW, uptime_s=1.0, state=state))
-    await wait_for(lambda: bool(diagnosis.heartbeats.delays()) == bool(reason))
+async def test_each_silent_agent_is_named_although_the_run_still_moves(scene: Scene) -> None:
+    scene.apply(STARTED, ago_s=0)
+    assert await scene.lines() == [str(advice.NO_AGENT)]
+    for role in AGENTS * 2:
+        scene.all_beat()
+        scene.all_beat(but=role, after_s=SILENT_S - 1)
+        assert await scene.lines() == []
+        scene.all_beat(but=role, after_s=1)
+        assert await scene.commands() == [f"fedbus agent {role}"]
 
 
-async def beat(bus: Bus, diagnosis: StallDiagnosis, role: str, name: str = "1", **state: int) -> None:
-    before = diagnosis.present(role)
-    await bus.publish_live(Heartbeat(role=role, id=name, time=NOW, uptime_s=1.0, state=dict(state)))
-    await wait_for(lambda: diagnosis.present(role) > before)
+async def test_agents_that_are_busy_for_an_hour_raise_no_alarm(scene: Scene) -> None:
+    scene.all_beat()
+    for events in ([STARTED], OPEN_ROUND, [closed(9)], [published()]):
+        scene.apply(*events)
+        assert await scene.lines() == []
 
 
-async def test_the_missing_agent_of_each_step_is_named(bus: Bus, diagnosis: StallDiagnosis) -> None:
-    apply(diagnosis, run_started(config(users=3)))
-    assert (await diagnosis.missing())[0].startswith("no agent is running; start each in its own terminal")
-    await beat(bus, diagnosis, "evaluator")
-    assert await diagnosis.missing() == [
-        "no labeller is running to label the examples; start one: fedbus agent labeller"
+async def test_a_run_that_waits_for_visitors_needs_neither_client_nor_labeller(scene: Scene) -> None:
+    scene.all_beat(but="labeller")
+    scene.beat("gateway", clients=0)
+    for kind in KINDS:
+        scene.view = RunView("run")
+        for stored in with_visitors(kind).stream.events:
+            scene.view.fold(stored)
+            obstacles = await scene.diagnosis.obstacles(scene.view)
+            assert {obstacle.kind for obstacle in obstacles} <= {"start", "helper"}
+
+
+async def test_a_labelled_run_waits_for_its_first_round(scene: Scene) -> None:
+    scene.apply(STARTED, *LABELLED)
+    scene.all_beat(but="labeller")
+    assert await scene.lines() == ["no round was started; start the first: fedbus round start run"]
+
+
+async def test_the_advice_fits_an_own_agent(scene: Scene) -> None:
+    scene.apply(STARTED)
+    scene.all_beat(but="labeller")
+    assert "your own labeller, or that of fedbus" in (await scene.lines())[0]
+    scene.beat("labeller", own="rules")
+    scene.all_beat(but="labeller", after_s=SILENT_S)
+    assert "restart your labeller rules" in (await scene.lines())[0]
+
+
+async def test_a_command_that_started_the_agents_does_not_advise_to_start_them(scene: Scene, tmp_path: Path) -> None:
+    scene.apply(STARTED)
+    scene.all_beat(but="labeller")
+    scene.diagnosis.supervise(tmp_path)
+    assert await scene.lines() == [
+        f"waiting for the labeller, which has not sent a heartbeat yet; its log is {tmp_path}/labeller.log"
     ]
-    await beat(bus, diagnosis, "labeller")
-    assert await diagnosis.missing() == []
-    apply(diagnosis, *LABELLED)
-    assert await diagnosis.missing() == ["no round was started; start the first: fedbus round start run"]
-    apply(diagnosis, RoundStarted(run="run", round=1))
-    assert await diagnosis.missing() == [
-        "no dispatcher is running to plan the rounds; start one: fedbus agent dispatcher"
-    ]
-    await beat(bus, diagnosis, "dispatcher")
-    assert await diagnosis.missing() == []
-    apply(diagnosis, planned(3, 3))
-    assert [line.split(";")[0] for line in await diagnosis.missing()] == [
-        "no gateway is running to assign tasks to clients",
-        "no aggregator is running to aggregate the updates",
-    ]
+    scene.diagnosis.supervise(tmp_path, without=["labeller"])
+    assert await scene.commands() == ["fedbus agent labeller"]
 
 
-async def test_a_command_that_started_the_agents_does_not_advise_to_start_them(
-    bus: Bus, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    async with stall_diagnosis(bus, RunView("run"), logs=tmp_path) as diagnosis:
-        apply(diagnosis, run_started(config(users=3)))
-        waiting = f"waiting for the labeller, which {{}}; its log is {tmp_path}/labeller.log"
-        assert await diagnosis.missing() == [waiting.format("has not sent a heartbeat yet")]
-        await beat(bus, diagnosis, "labeller")
-        assert await diagnosis.missing() == []
-        monkeypatch.setattr(module, "QUIET_S", 0.0)
-        assert await diagnosis.missing() == [waiting.format("has stopped sending heartbeats")]
+async def test_a_labeller_without_heartbeats_is_judged_by_its_own_pace(bus: Bus, scene: Scene) -> None:
+    scene.all_beat(but="labeller")
+    scene.apply(STARTED, ago_s=60)
+    scene.apply(LABELLED[0], ago_s=0)
+    await bus.publish(LABELLED[0])
+    scene.beat("dispatcher", ahead_s=120)
+    assert await scene.lines() == []
+    scene.beat("dispatcher", ahead_s=200)
+    assert await scene.lines() == [str(advice.silent_replacement("labeller"))]
 
 
-async def test_a_protected_run_names_the_helper_that_it_waits_for(bus: Bus, diagnosis: StallDiagnosis) -> None:
-    for role in AGENTS:
-        await beat(bus, diagnosis, role)
+async def test_an_evaluator_without_heartbeats_is_named_only_if_it_owes_scores(bus: Bus, scene: Scene) -> None:
+    scene.all_beat(but="evaluator")
+    await bus.publish(evaluated(0, 0.5))
+    scene.beat("dispatcher", ahead_s=60)
+    scene.apply(*OPEN_ROUND)
+    assert await scene.lines() == []
+    scene.apply(closed(9), published())
+    assert await scene.lines() == [str(advice.silent_replacement("evaluator"))]
+
+
+async def test_a_failing_handler_is_named_until_it_succeeds(bus: Bus, scene: Scene) -> None:
+    scene.apply(STARTED)
+    scene.all_beat(but="evaluator")
+    pulse = scene.diagnosis.pulse
+    mended = asyncio.Event()
+
+    async def handle(_: Stored) -> None:
+        if not mended.is_set():
+            raise OSError("no test set")
+
+    def is_failing() -> bool:
+        return any("failing run" in beat.state for beat in pulse.present())
+
+    async with (
+        bus.subscribe_live(Heartbeat) as beats,
+        background(pulse.read(beats)),
+        process.sending_heartbeats(bus, "evaluator"),
+        bus.pull("evaluator", events_of_type(RunStarted.TYPE), max_deliver=-1, backoff=[0.05]) as consumer,
+        background(work(consumer, handle, concurrency=1)),
+    ):
+        await bus.publish(STARTED)
+        await wait_for(is_failing)
+        assert await scene.lines() == [
+            "the evaluator fails: OSError: no test set; remove the cause, and restart it: fedbus agent evaluator"
+        ]
+        mended.set()
+        await wait_for(lambda: not is_failing())
+        assert await scene.lines() == []
+
+
+async def test_a_crash_is_named_until_a_new_process_keeps_running(bus: Bus, scene: Scene) -> None:
+    scene.apply(STARTED)
+    async with bus.subscribe_live(Heartbeat) as beats, background(scene.diagnosis.pulse.read(beats)):
+        with pytest.raises(KeyError):
+            async with process.sending_heartbeats(bus, "aggregator"):
+                raise KeyError("bug")
+        await wait_for(lambda: scene.diagnosis.pulse.crashes)
+    scene.all_beat()
+    assert (await scene.lines())[0].startswith("the aggregator has crashed: KeyError: 'bug'")
+    scene.beat("aggregator", uptime_s=RECOVERED_S)
+    assert await scene.lines() == []
+
+
+async def test_only_dead_letters_that_hold_the_run_up_are_named(bus: Bus, scene: Scene) -> None:
+    scene.apply(STARTED)
+    scene.all_beat()
+    scene.beat("reader", **{"failing run": "no mail server"})
+    other_run = STARTED.model_copy(update={"run": "other"})
+    await send_to_dlq(bus.connection, 1, event_subject(STARTED), "no mail server", b"", consumer="reader_1")
+    await send_to_dlq(bus.connection, 2, event_subject(other_run), "why", b"", consumer="labeller")
+    assert await scene.lines() == []
+    await send_to_dlq(bus.connection, 1, event_subject(STARTED), "why", b"", consumer="labeller")
+    assert await scene.commands() == ["fedbus dlq retry 1"]
+    await send_to_dlq(bus.connection, 3, event_subject(LABELLED[0]), "7 labels for 8 images", b"")
+    assert "images.labelled was refused: 7 labels for 8 images" in (await scene.lines())[0]
+    await bus.publish(LABELLED[0])
+    assert await scene.lines() == []
+
+
+async def test_a_recent_view_keeps_the_labels_and_drops_earlier_rounds(bus: Bus) -> None:
+    recent = RecentView(bus, "run")
+    await bus.publish_many([run_started(config(users=3, rounds=2)), *OPEN_ROUND[1:]])
+    assert list((await recent.read()).rounds) == [1]
+    await bus.publish_many([closed(6), published(), planned(3, 3, round=2)])
+    view = await recent.read()
+    assert (list(view.rounds), view.unlabelled_users) == ([2], 0)
+
+
+async def test_a_protected_run_names_the_helper_that_it_waits_for(scene: Scene) -> None:
+    scene.all_beat()
     case = protected_start("own", "north")
-    diagnosis.view = case.view
+    scene.view = case.view
     case.add(RoundStarted(run="run", round=1))
     own = "waiting for the helper own to join; start it: fedbus helper --name own"
     north = "its owner starts it: fedbus helper --name north --gateway URL --token TOKEN"
-    assert await diagnosis.missing() == [own, f"waiting for the helper north to join; {north}"]
+    assert await scene.lines() == [own, f"waiting for the helper north to join; {north}"]
     join(case, "own")
     join(case, "north")
-    assert await diagnosis.missing() == []
+    assert await scene.lines() == []
     masked_round(case, 1)
     case.add(SealsChecked(run="run", round=1, helper="own"))
-    assert await diagnosis.missing() == [f"round 1 waits for the answer of the helper north; {north}"]
+    assert await scene.lines() == [f"round 1 waits for the answer of the helper north; {north}"]
 
 
-@pytest.mark.parametrize(("left_out", "lines"), [(2, [module.NO_MASKING_CLIENT_LINE]), (1, [])])
-async def test_a_run_without_a_client_that_takes_it_says_so(
-    bus: Bus, diagnosis: StallDiagnosis, left_out: int, lines: list[str]
-) -> None:
+@pytest.mark.parametrize(("left_out", "lines"), [(2, [str(advice.NO_MASKING_CLIENT)]), (1, [])])
+async def test_a_run_without_a_client_that_takes_it_says_so(scene: Scene, left_out: int, lines: list[str]) -> None:
     for role in AGENTS:
-        await beat(bus, diagnosis, role, "1", **{"clients": 2, "left out of run": left_out, "left out of other": 2})
+        scene.beat(role, "1", **{"clients": 2, "left out of run": left_out, "left out of other": 2})
     case = protected_start("own")
-    diagnosis.view = case.view
+    scene.view = case.view
     join(case, "own")
     case.add(planned(3, 3))
-    assert await diagnosis.missing() == lines
+    assert await scene.lines() == lines
 
 
 @pytest.mark.parametrize(
@@ -135,79 +268,52 @@ async def test_a_run_without_a_client_that_takes_it_says_so(
     ],
 )
 async def test_no_client_is_reported_only_if_all_gateways_have_none(
-    bus: Bus, diagnosis: StallDiagnosis, gateways: list[dict[str, int]], reported: bool
+    scene: Scene, gateways: list[dict[str, int]], reported: bool
 ) -> None:
-    apply(diagnosis, run_started(config(users=3)), *LABELLED, RoundStarted(run="run", round=1), planned(3, 3))
+    scene.apply(run_started(config(users=3)), *LABELLED, RoundStarted(run="run", round=1), planned(3, 3))
     for role in set(AGENTS) - {"gateway"}:
-        await beat(bus, diagnosis, role)
+        scene.beat(role)
     for index, state in enumerate(gateways):
-        await beat(bus, diagnosis, "gateway", f"gateway-{index}", **state)
-    assert await diagnosis.missing() == ([module.NO_CLIENT] if reported else [])
+        scene.beat("gateway", f"gateway-{index}", **state)
+    assert await scene.lines() == ([str(advice.NO_CLIENT)] if reported else [])
 
 
-async def test_a_missing_site_with_unlabelled_users_is_named(bus: Bus, diagnosis: StallDiagnosis) -> None:
+async def test_the_error_of_a_client_that_stays_connected_is_named(scene: Scene) -> None:
+    scene.apply(*OPEN_ROUND)
+    scene.all_beat()
+    scene.beat("gateway", clients=1, **{f"{DECLINED} run": "out of memory"})
+    assert await scene.lines() == [str(advice.failing_client("out of memory"))]
+
+
+async def test_a_missing_site_with_unlabelled_users_is_named(bus: Bus, scene: Scene) -> None:
     shard = edge_ref("lyon", "a" * 64, 1)
     users = (UserShard(user="lyon-000", shard=shard), UserShard(user="user-0000", shard=await bus.objects.put(b"")))
     dataset = RunDataset(classes=("a", "b"), users=users, held_out=shard)
     ref = await bus.objects.put(dataset.model_dump_json().encode())
-    apply(diagnosis, run_started(config(users=2)).model_copy(update={"dataset": ref}), LABELLED[0])
-    await beat(bus, diagnosis, "labeller")
-    assert await diagnosis.missing() == [
+    scene.apply(run_started(config(users=2)).model_copy(update={"dataset": ref}), LABELLED[0])
+    scene.all_beat()
+    assert await scene.lines() == [
         "edge site lyon, which has users of this run, is not connected; start it there: fedbus site up"
     ]
-    await beat(bus, diagnosis, "site", f"lyon-{own_id()}")
-    assert await diagnosis.missing() == []
+    scene.beat("site", f"lyon-{process.own_id()}")
+    assert await scene.lines() == []
 
 
-async def test_labelling_that_waits_is_reported_with_the_reason_of_the_labeller(
-    bus: Bus, diagnosis: StallDiagnosis
-) -> None:
-    apply(diagnosis, run_started(config(users=3)))
-    await delayed(bus, diagnosis, REASON)
-    assert await diagnosis.missing() == [f"labelling does not advance: {REASON}"]
-    await delayed(bus, diagnosis)
-    assert await diagnosis.missing() == []
-    await delayed(bus, diagnosis, REASON)
-    apply(diagnosis, *LABELLED)
-    assert not any(REASON in line for line in await diagnosis.missing())
+async def test_labelling_that_waits_is_reported_with_the_reason_of_the_labeller(scene: Scene) -> None:
+    scene.apply(STARTED)
+    scene.all_beat()
+    scene.beat("labeller", delay=REASON)
+    assert await scene.lines() == [f"labelling does not advance: {REASON}"]
+    scene.apply(LABELLED[0], ago_s=0)
+    assert await scene.lines() == []
 
 
-async def test_the_delay_of_another_run_is_not_reported(bus: Bus, diagnosis: StallDiagnosis) -> None:
-    apply(diagnosis, run_started(config(users=3)))
-    state: dict[str, int | float | str] = {"delay run": "A", "delay other": "B"}
-    await bus.publish_live(Heartbeat(role="labeller", id="1", time=NOW, uptime_s=1.0, state=state))
-    await wait_for(lambda: bool(diagnosis.heartbeats.delays()))
-    assert await diagnosis.missing() == ["labelling does not advance: A"]
-    assert diagnosis.heartbeats.delays() == [
+async def test_the_delay_of_another_run_is_not_reported(scene: Scene) -> None:
+    scene.apply(STARTED)
+    scene.all_beat()
+    scene.beat("labeller", **{"delay run": "A", "delay other": "B"})
+    assert await scene.lines() == ["labelling does not advance: A"]
+    assert [str(delay) for delay in advice.delays_of(scene.diagnosis.pulse.present())] == [
         "other: labelling does not advance: B",
         "run: labelling does not advance: A",
     ]
-
-
-async def test_a_delay_that_begins_while_the_run_is_quiet_is_reported_at_once(
-    bus: Bus, diagnosis: StallDiagnosis
-) -> None:
-    apply(diagnosis, run_started(config(users=3)))
-    reports: list[Sequence[str]] = []
-    async with background(diagnosis.report_when_quiet(reports.append)):
-        await wait_for(lambda: bool(reports))
-        await delayed(bus, diagnosis, REASON)
-        await wait_for(lambda: reports[-1] == [f"labelling does not advance: {REASON}"], within_s=QUIET_S)
-
-
-async def test_a_run_with_a_recent_event_is_not_quiet(diagnosis: StallDiagnosis) -> None:
-    apply(diagnosis, run_started(config(users=3)))
-    assert diagnosis.quiet_s() < QUIET_S
-
-
-async def test_the_report_changes_when_an_agent_starts(
-    bus: Bus, diagnosis: StallDiagnosis, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.setattr(module, "REPORT_S", 0.1)
-    apply(diagnosis, run_started(config(users=3)))
-    reports: list[Sequence[str]] = []
-    async with background(diagnosis.report_when_quiet(reports.append)):
-        await wait_for(lambda: bool(reports))
-        assert reports[0][0].startswith("no agent is running")
-        await beat(bus, diagnosis, "labeller")
-        await wait_for(lambda: reports[-1] == [])

@@ -20,6 +20,7 @@ from fedbus.agents.gateway.service import running_gateway
 from fedbus.agents.gateway.settings import GatewaySettings
 from fedbus.agents.labeller import service as labeller
 from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS
+from fedbus.agents.runtime.process import sending_heartbeats
 from fedbus.agents.runtime.run_control.run_setup import start_run
 from fedbus.bus.broker.server import EmbeddedServer, embedded_server
 from fedbus.bus.client import Bus, CaughtUp
@@ -56,6 +57,7 @@ class System:
         async with (
             Bus.connect(self.server.settings, name="gateway", wait_s=10) as bus,
             running_gateway(bus, chosen) as url,
+            sending_heartbeats(bus, "gateway"),
         ):
             try:
                 yield url
@@ -131,7 +133,10 @@ async def whole_system(folder: Path, page: Path) -> AsyncIterator[System]:
     ):
 
         async def run_agent(name: str) -> None:
-            async with Bus.connect(server.settings, name=name, wait_s=10) as agent_bus:
+            async with (
+                Bus.connect(server.settings, name=name, wait_s=10) as agent_bus,
+                sending_heartbeats(agent_bus, name),
+            ):
                 await AGENTS[name](agent_bus, stop)
 
         for name in AGENTS:

@@ -12,9 +12,9 @@ from fedbus.agents.core.views.visitors import MOST_POOLS, Pool
 from fedbus.agents.tools.analysis.tables import table_of
 from fedbus.agents.tools.cli.event_lines import detailed_line, log_line
 from fedbus.agents.tools.cli.listed_runs import update_summaries
-from fedbus.agents.tools.cli.stall_diagnosis import awaited
 from fedbus.agents.tools.exports.exporter import settled
 from fedbus.agents.tools.exports.tracked_values import round_metrics
+from fedbus.agents.tools.status.needs import awaited
 from fedbus.results import report_of
 from tests.builders import RUN, planned
 from tests.unit.agents.tools.cli.test_watch_view import drawn

@@ -45,6 +45,7 @@ def run_json(view: RunView, *, tasks: bool = True) -> Json:
         "best_by": str(view.criterion),
         "has_stop_rule": started is not None and started.config.has_stop_rule,
         **best_json(view.best),
+        "result": _result(view),
         "independent_result": _score(result.reported) if (result := view.independent_result) else None,
         "cost": [cost._asdict() for cost in (*view.cost.rounds.values(), view.cost.total)],
         "own_accuracy": [{"round": number, "accuracy": value} for number, value in view.own_accuracy.items()],
@@ -58,6 +59,11 @@ def run_json(view: RunView, *, tasks: bool = True) -> Json:
         **_agreement(view),
         **({"visitors": report.model_dump()} if (report := visitors_report(view)) else {}),
     }
+
+
+def _result(view: RunView) -> Json | None:
+    result = view.result
+    return {"round": result.round, "score": _score(result.score)} if result else None
 
 
 def _agreement(view: RunView) -> Json:
@@ -103,7 +109,6 @@ def round_json(view: RoundView, *, tasks: bool = True) -> Json:
         "refused": view.refused,
         "rejections": view.rejections,
         "counted_at": _time(view.counted_at),
-        "paused_s": view.paused_s,
         "mismatched_images": view.mismatched_images,
         "trained_images": view.trained_images,
         "compared_images": view.compared_images,

@@ -31,6 +31,7 @@ from tests.asynchronous_run import World, simulate
 from tests.builders import ANY_REF, BASE_REF, RUN, assigned, config, labelled, planned, run_started
 from tests.conftest import SMALL_RUN
 from tests.vectors.fits import converging_fit
+from tests.vectors.paced_views import paced_cases
 from tests.vectors.view_case import (
     NATIVE,
     OTHER_REF,
@@ -564,6 +565,7 @@ def view_cases() -> list[dict[str, Any]]:
         with_labeller(5).json("a labeller, and a single round"),
         at_sites().json("a run at sites"),
         converging_fit().json("a fit"),
+        *paced_cases(),
         with_class_sums().json("a run with class sums"),
         *(with_visitors(kind).json(f"a run with visitors: {kind}") for kind in KINDS),
     ]

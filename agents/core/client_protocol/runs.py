@@ -197,6 +197,11 @@ class Runs:
         return lines
 
     @property
+    def open_names(self) -> list[str]:
+        """The names of the open runs, oldest first."""
+        return list(self._open)
+
+    @property
     def with_methods(self) -> set[str]:
         """The open runs with a training method that clients of earlier versions do not know."""
         return {name for name, run in self._open.items() if run.has_methods}

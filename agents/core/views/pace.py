@@ -2,7 +2,7 @@
 
 A ``RunView`` is the run's state according to its events, with a ``RoundView`` for each round. A round is requested at
 ``started_at``, and gets its tasks at ``planned_at``. It needs ``quorum`` updates, and has ``counted`` so far, the
-latest at ``counted_at``. ``paused_s`` is the time in which nobody worked on it. ``about`` words the estimate.
+latest at ``counted_at``. ``about`` words the estimate.
 
 ``browser_client/src/runs/pace.ts`` does the same for the dashboard. ``tests/vectors/run_views.json`` has the expected
 results for both.
@@ -13,7 +13,8 @@ from __future__ import annotations
 from datetime import datetime
 from typing import NamedTuple
 
-from fedbus.agents.core.views.round import SHORTEST_PAUSE_S, RoundView, seconds_between
+from fedbus.agents.core.views.pauses import SHORTEST_PAUSE_S, collecting_s, paused_s, server_s
+from fedbus.agents.core.views.round import RoundView, seconds_between
 from fedbus.agents.core.views.run import RunView
 
 
@@ -40,23 +41,31 @@ def time_left(view: RunView, now: datetime) -> TimeLeft:
         return TimeLeft(None, None)
     newest = newest_first[0]
     # ``seconds`` is None until a round has its model.
-    durations = (round_.seconds - round_.paused_s for round_ in newest_first if round_.seconds is not None)
-    usual_s = next(durations, None)
+    finished = [round_ for round_ in newest_first if round_.seconds is not None]
     working_clients = sum(client.progress is not None for client in view.clients.values())
     in_round = _round_left(newest, now, working_clients)
     # The later rounds cannot be estimated before one has finished, or for a statistical fit (no ``interim_models``),
     # which ends when it converges. The run's time is then known only in its last round, ``rounds_planned``.
-    if usual_s is None or not view.has.interim_models:
+    if not finished or not view.has.interim_models:
         return TimeLeft(in_round, in_round if newest.number == view.rounds_planned else None)
-    elapsed_s = (seconds_between(newest.started_at, now) or 0.0) - newest.paused_s
+    overhead_s = server_s(finished)
+    usual_s = collecting_s(finished[0]) + overhead_s
+    if in_round is None and _stands_still(seconds_between(view.last_at, now) or 0.0, usual_s):
+        return TimeLeft(None, None)
+    elapsed_s = (seconds_between(newest.planned_at, now) or 0.0) - (paused_s(newest) or 0.0)
     if newest.seconds is not None:
         rest_s = 0.0
     elif in_round is not None:
         rest_s = in_round
-        usual_s = min(usual_s, elapsed_s + in_round)
+        usual_s = min(usual_s, elapsed_s + in_round + overhead_s)
     else:
         rest_s = max(0.0, usual_s - elapsed_s)
     return TimeLeft(in_round, rest_s + usual_s * (view.rounds_planned - newest.number))
+
+
+def _stands_still(silent_s: float, step_s: float) -> bool:
+    """Return whether a silence is much longer than the step that should have ended it."""
+    return silent_s > 2 * (step_s + SHORTEST_PAUSE_S)
 
 
 def _round_left(round_: RoundView, now: datetime, clients: int) -> float | None:
@@ -72,14 +81,14 @@ def _round_left(round_: RoundView, now: datetime, clients: int) -> float | None:
         return None
     if missing <= 0:
         return 0.0
-    elapsed -= round_.paused_s
+    if (pauses_s := paused_s(round_)) is None:
+        return None
+    elapsed -= pauses_s
     # Clients work in parallel, so when the first one is done, the others are usually almost done. The time up to the
     # latest update has therefore served at least ``clients`` updates.
     between_updates = (elapsed - since_update_s) / max(done, clients)
     task_s = between_updates * max(1, clients)
-    # No update for much longer than two tasks take means that nobody is working.
-    is_paused = since_update_s > SHORTEST_PAUSE_S + 2 * task_s
-    if is_paused:
+    if _stands_still(since_update_s, task_s):
         return None
     at_this_pace = missing * between_updates - since_update_s
     # While the next update is late, ``at_this_pace`` keeps falling. The second estimate rises instead: it uses the

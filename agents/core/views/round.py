@@ -49,8 +49,6 @@ TaskState = Literal["assigned", "working", "submitted", "accepted", "rejected", 
 Phase = Literal["asked", "open", "closed", "failed", "published", "evaluated"]
 _COUNTING_STATES: tuple[TaskState, ...] = ("submitted", "accepted")
 """The states of a task whose update counts."""
-SHORTEST_PAUSE_S = 60.0
-"""Seconds without work on a round from which they count as a pause. Shorter ones are transfers and other overhead."""
 
 
 @dataclass(slots=True)
@@ -122,7 +120,6 @@ class RoundView:
         rejections: the number of ``update.rejected`` events, without those with the code ``stale`` or ``duplicate``.
             The gateway also rejects uploads, which then do not get into the stream.
         counted_at: the time of the latest update that counted when it arrived.
-        paused_s: the seconds before that update in which no client worked, for example after an interruption.
         mismatched_images, trained_images, compared_images: sums over the updates that count.
         agreeing_images: those of ``compared_images`` whose prediction is their label.
         hostile: the users who carry out a simulated attack.
@@ -145,7 +142,6 @@ class RoundView:
     refused: int = 0
     rejections: int = 0
     counted_at: datetime | None = None
-    paused_s: float = 0.0
     mismatched_images: int = 0
     trained_images: int = 0
     compared_images: int = 0
@@ -321,11 +317,6 @@ class RoundView:
         is_comparable = self.has.user_predictions and not is_unrepresentative
         task.compared_images = data.metrics.examples if is_comparable else 0
         if rejection is None:
-            since_last_s = seconds_between(self.counted_at or self.planned_at, stored.time) or 0.0
-            idle_s = since_last_s - task.predict_s - task.train_s
-            # ``user_figures`` means that updates report their times. Otherwise, a long task would look like a pause.
-            if self.has.user_figures and idle_s >= SHORTEST_PAUSE_S:
-                self.paused_s += idle_s
             self.counted_at = stored.time
             self._move(task, "submitted")
         else:

@@ -21,6 +21,7 @@ from pydantic import BaseModel, ValidationError
 
 from fedbus.agents.core.schemas.events import RoundStarted, RunFinished, RunStarted
 from fedbus.agents.core.schemas.manifest_files import ManifestFiles
+from fedbus.agents.core.schemas.obstacles import Obstacle, ServerStatus
 from fedbus.agents.core.schemas.real_users import SiteState
 from fedbus.agents.core.schemas.research import InvitedSites, OwnRuns, Study
 from fedbus.agents.runtime.address import Address, GatewayUnreachableError
@@ -165,6 +166,15 @@ class GatewayBus:
     async def site_states(self) -> list[SiteState]:
         """Return what ``site_lookup.site_states`` returns on the server."""
         return list((await self._requests.document("/research/sites", InvitedSites)).sites)
+
+    async def obstacles(self, run: str) -> list[Obstacle]:
+        """Return the gateway's diagnosis of a run. It is empty at a gateway of an earlier version."""
+        obstacles: list[Obstacle] = []
+        async with _unless_missing():
+            status = await self._requests.document(f"/research/runs/{run}/status", ServerStatus)
+            for diagnosed in status.runs:
+                obstacles += diagnosed.obstacles
+        return obstacles
 
     async def publish(self, data: Payload, *, cause: Event | None = None) -> Published:
         """Ask the gateway to start a run or a round, or to cancel a run. Return the event that the gateway writes."""

@@ -19,9 +19,9 @@ from fedbus.agents.core.views.wording import DEFAULT_WORDING
 from fedbus.agents.runtime.heartbeats import DELAY
 from fedbus.agents.tools.cli.bus_view import BusView, role_order
 from fedbus.agents.tools.cli.console import one_line
-from fedbus.agents.tools.cli.stall_diagnosis import delays_of
 from fedbus.agents.tools.cli.terminal_layout import Listing, frame
 from fedbus.agents.tools.cli.terminal_text import clock, columns
+from fedbus.agents.tools.status.advice import delays_of
 from fedbus.agents.tools.system import AGENTS
 
 WIDE = 130
@@ -62,8 +62,8 @@ class BusPicture:
         if letters := view.measured.dead_letters:
             yield one_line((f"{number_of(letters, 'dead letters')}: fedbus dlq list", "yellow"))
         # Labellers report in their heartbeats why labelling is delayed.
-        for line in delays_of(beat for beat, _ in view.agents(self.now)):
-            yield one_line((line, "yellow"), wraps=True)
+        for delay in delays_of(beat for beat, _ in view.agents(self.now)):
+            yield one_line((str(delay), "yellow"), wraps=True)
 
     def _listings(self) -> tuple[Listing, Listing, Listing, Listing]:
         """Return the tables of agents, queues, open runs and clients, in this order."""

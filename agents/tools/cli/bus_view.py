@@ -16,7 +16,7 @@ from typing import Any
 from fedbus.agents.core.schemas.events import Heartbeat
 from fedbus.agents.tools.cli.client_list import ConnectedClient
 from fedbus.agents.tools.cli.listed_runs import ListedRun
-from fedbus.agents.tools.cli.stall_diagnosis import QUIET_S
+from fedbus.agents.tools.status.pulse import QUIET_S
 from fedbus.agents.tools.system import AGENTS
 from fedbus.bus.workers.measuring import Measured
 

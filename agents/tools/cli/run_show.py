@@ -10,6 +10,7 @@ label is also its key, by which the functions ``_for_…`` replace or drop it. S
 from __future__ import annotations
 
 import asyncio
+from collections.abc import Iterator
 from typing import Annotated, Any
 
 import typer
@@ -17,34 +18,34 @@ from rich.table import Table
 
 from fedbus.agents.core.schemas.counting import number_of
 from fedbus.agents.core.schemas.events import (
+    ImagesLabelled,
     RunStarted,
 )
 from fedbus.agents.core.schemas.measures import MEAN_ERROR
 from fedbus.agents.core.schemas.results import Score
 from fedbus.agents.core.schemas.run_config import RunConfig, noun_for_examples
-from fedbus.agents.core.schemas.setting_tables import flat
-from fedbus.agents.core.schemas.written_settings import file_names
+from fedbus.agents.core.schemas.setting_list import all_settings
 from fedbus.agents.core.views.best import REPORT_HALF, name_of
 from fedbus.agents.core.views.metric import (
-    criterion_text,
     further_criterion,
     means_text,
     measures_text,
 )
-from fedbus.agents.core.views.status import RunSummary
+from fedbus.agents.core.views.result import RunResult
 from fedbus.agents.runtime.run_control.run_lookup import events_so_far, users_at_edges
 from fedbus.agents.tools.cli.bus_commands import reached
 from fedbus.agents.tools.cli.console import console
-from fedbus.agents.tools.cli.listed_runs import ListedRun, best_model_text, read_summaries
+from fedbus.agents.tools.cli.listed_runs import ListedRun, read_summaries
 from fedbus.agents.tools.cli.shared_options import RunArgument
 from fedbus.agents.tools.cli.token_options import for_researchers
-from fedbus.bus.client import Bus
+from fedbus.bus.schemas.subjects import events_of_type
 
 _OTHER_ROWS: dict[str, Any] = {
     **dict.fromkeys(("seed", "rounds", "users", "images_per_user", "fraction", "kind", "strategy", "attack"), True),
     "quorum": {"fraction", "deadline_s"},
     "labelling": {"provider", "error_rate"},
     "asynchronous": {"buffer", "period_s"},
+    "visitors": {"places", "has_held_out"},
     "protection": {"enabled", "helpers", "min_users", "epsilon", "delta", "noise"},
     "training": {"epochs", "augmentations", "batch_size", "learning_rate", "augmentation", "encoding"},
 }
@@ -85,10 +86,9 @@ def _rows(summary: ListedRun) -> dict[str, str]:
     if has.budget:
         # The run masks its updates, and may spend a privacy budget.
         rows |= asyncio.run(_privacy_rows(summary.started.run))
-    rows |= further_settings(summary.started.config)
-    if summary.status == "running" and has.labels:
-        # The examples are on the server, so the run needs some client to train on them.
-        rows |= asyncio.run(_device_row(summary.started.run))
+    rows |= further_settings(summary.started.config, has_training=has.training_steps)
+    if summary.finished is None:
+        rows["status"] = asyncio.run(_diagnosed_status(summary))
     if has.named_users:
         # The users are sites, such as hospitals.
         rows = _for_sites(summary, rows)
@@ -100,7 +100,7 @@ def _rows(summary: ListedRun) -> dict[str, str]:
         rows = _for_fit(summary, rows)
     if not has.training_steps:
         # Clients send sums over their examples, so no setting of the training applies.
-        rows = {name: value for name, value in rows.items() if name.partition(".")[0] != "training"}
+        del rows["training"]
     return rows
 
 
@@ -120,22 +120,32 @@ def _status_rows(summary: ListedRun) -> dict[str, str]:
 def _score_rows(summary: ListedRun) -> dict[str, str]:
     """Return the rows on the model's quality. The *metric* is its main measure, such as the accuracy."""
     metric = summary.has.worded(summary.has.metric)
-    score = summary.score
-    if score is None:
-        return {metric.name: "not evaluated yet", **best_row(summary)}
-    rows = _criterion_row(summary.started.config, score)
-    rows[metric.name] = metric.text(score.value)
+    result = summary.result
+    if result is None:
+        return {metric.name: "not evaluated yet"}
+    score = result.score
+    rows = {"result": ", ".join(filter(None, (name_of(result.round), _why_result(summary, result))))}
+    rows |= _criterion_row(summary.started.config, score)
+    rows[metric.name] = ", ".join(filter(None, (metric.text(score.value), result.comparison)))
     if error := MEAN_ERROR.text(score.mean_absolute_error):
         rows[MEAN_ERROR.name] = error
     if means := means_text(score):
         rows["class means"] = means
-    rows |= best_row(summary)
-    # Early stopping decides on one half of the held-out examples, so the shown scores are those of the other half.
-    # The server always halves its own examples. Without any, only an actual score shows whether there are halves.
-    has_halves = summary.has.held_out or (summary.best and summary.best.halves)
-    if summary.has_stop_rule and has_halves:
+    if result.is_independent:
         rows["measured on"] = REPORT_HALF
+    if summary.evaluator:
+        rows["evaluated by"] = f"{summary.evaluator}: {measures_text(score)}"
     return rows
+
+
+def _why_result(summary: ListedRun, result: RunResult) -> str:
+    if summary.has.shared_model:
+        return "which pages get"
+    if summary.finished is None:
+        return "the newest so far"
+    if summary.best is None or result.round == 0:
+        return ""
+    return "chosen on half of the held-out examples" if summary.best.halves else "the best that was trained"
 
 
 def _setting_rows(started: RunStarted) -> dict[str, str]:
@@ -144,10 +154,7 @@ def _setting_rows(started: RunStarted) -> dict[str, str]:
     if started.partition:
         rows["partition"] = started.partition
     rows |= _closing(config)
-    rows["labels"] = config.labelling.provider
-    # The provider "truth" takes the dataset's own labels.
-    if config.labelling.provider == "truth" and config.labelling.error_rate:
-        rows["labels"] += f", {100 * config.labelling.error_rate:.3g}% wrong on purpose"
+    rows["labels"] = asyncio.run(_labels_row(started))
     rows["strategy"] = config.strategy
     # Without a batch size, each training step takes one image and its augmented copies.
     steps = config.steps
@@ -158,15 +165,14 @@ def _setting_rows(started: RunStarted) -> dict[str, str]:
     return rows
 
 
-async def _device_row(run: str) -> dict[str, str]:
-    """Return the status of a run that waits for a device, or no row."""
+async def _diagnosed_status(summary: ListedRun) -> str:
+    """Return the status of an open run, and below it a line for each obstacle."""
     # Import it here, because it takes long and finished runs do not need it.
-    from fedbus.agents.tools.cli.stall_diagnosis import NO_CLIENT, NO_DEVICE_STATUS, lacks_client
+    from fedbus.agents.tools.cli.stall_diagnosis import present_obstacles, status_with
 
     async with reached("cli") as bus:
-        # Only the broker has the heartbeats that show connected clients. A researcher connects to the gateway instead.
-        is_waiting = isinstance(bus, Bus) and await lacks_client(bus, run)
-    return {"status": f"{NO_DEVICE_STATUS}: {NO_CLIENT}"} if is_waiting else {}
+        obstacles = await present_obstacles(bus, summary.started.run)
+    return "\n".join([status_with(summary.status, obstacles), *map(str, obstacles)])
 
 
 def _for_sites(summary: ListedRun, rows: dict[str, str]) -> dict[str, str]:
@@ -182,15 +188,15 @@ def _for_sites(summary: ListedRun, rows: dict[str, str]) -> dict[str, str]:
         # The sites train with their own code, which reports its own measures.
         unused |= {"class means", summary.has.metric.name, config.criterion.name}
         rows["training"] = f"the sites' own code, {config.encoding}"
-        rows["scores"] = measures_text(summary.score) if summary.score else "none"
+        rows["scores"] = measures_text(summary.result.score) if summary.result else "none"
     return {name: value for name, value in rows.items() if name not in unused}
 
 
 def _for_fit(summary: ListedRun, rows: dict[str, str]) -> dict[str, str]:
     """Adapt the rows to a run that goes on until it has converged, so that no round is the best."""
-    unused = {"best", "best_by", "strategy", "class means", summary.has.metric.name}
+    unused = {"result", "best by", "strategy", "class means", summary.has.metric.name}
     rows["models"] = str(summary.models)
-    rows["scores"] = measures_text(summary.score) if summary.score else "none"
+    rows["scores"] = measures_text(summary.result.score) if summary.result else "none"
     return {name: value for name, value in rows.items() if name not in unused}
 
 
@@ -209,14 +215,24 @@ async def _for_visitors(summary: ListedRun, rows: dict[str, str]) -> dict[str, s
     users = number_of(config.users, summary.wording.users)
     rows["users"] = f"{users} in a round, each with up to {examples_per_user(summary.started)}"
     rows["quorum"] = f"{config.quorum.fraction:.0%}, without a deadline"
-    if summary.score:
-        # This is the score of the model that the website uses, which need not be the newest.
-        rows[view.has.metric.name] += f" on held-out examples, with {name_of(summary.evaluated)}"
-    # The row "users" already shows ``visitors.places``, the number of visitors in a round.
-    unused = {"labels", "partition", "visitors.places"}
+    unused = {"labels", "partition"}
     if not view.has.held_out:
         unused.add(view.has.metric.name)
     return {name: value for name, value in rows.items() if name not in unused} | visitor_lines(visitors_report(view))
+
+
+async def _labels_row(started: RunStarted) -> str:
+    """Name the source of the labels. A labeller of the user's own replaces the one in the run's settings."""
+    async with reached("cli") as bus:
+        stored = await bus.newest(events_of_type(ImagesLabelled.TYPE, started.run))
+    labelled = stored.event.data if stored else None
+    if isinstance(labelled, ImagesLabelled) and labelled.provider == "own":
+        return f"your labeller {labelled.model}"
+    labelling = started.config.labelling
+    # The provider "truth" takes the dataset's own labels.
+    if labelling.provider == "truth" and labelling.error_rate:
+        return f"truth, {100 * labelling.error_rate:.3g}% wrong on purpose"
+    return labelling.provider
 
 
 async def _users_row(started: RunStarted) -> str:
@@ -267,21 +283,6 @@ def examples_per_user(started: RunStarted) -> str:
     return f"an average of {examples}" if has_average else examples
 
 
-def best_row(summary: RunSummary) -> dict[str, str]:
-    """Return a row for the best model, or no row. If the newest model looks better, the row says why."""
-    best = summary.best
-    text = best_model_text(summary)
-    if best is None or not text:
-        return {}
-    shown = summary.shown_score(best)
-    # The criterion is the measure that ranks rounds, and its merit is signed so that more is better. It has picked the
-    # best round on the ``selection`` half of the held-out examples, so the newest score can be higher on the others.
-    if best.halves and summary.score and best.criterion.merit(summary.score) > best.criterion.merit(shown):
-        selected = criterion_text(best.criterion, best.halves.selection)
-        return {"chosen": f"{text}: the best on the half of the held-out examples that chooses a model ({selected})"}
-    return {"best": text}
-
-
 def _criterion_row(config: RunConfig, score: Score) -> dict[str, str]:
     """Return a row with the run's criterion, or with the mean recall if the accuracy hides failing classes, or none."""
     further = further_criterion(config.criterion, config.kind, score.accuracy, score.recall)
@@ -291,10 +292,11 @@ def _criterion_row(config: RunConfig, score: Score) -> dict[str, str]:
     return {} if value is None else {further.name: further.metric().text(value)}
 
 
-def further_settings(config: RunConfig) -> dict[str, str]:
-    """Return the attack, and the other settings that differ from their defaults, by their names in run files."""
-    content = config.model_dump(mode="json", exclude=_OTHER_ROWS, exclude_defaults=True, exclude_none=True)
-    rows = {key: _text(value) for key, value in flat(file_names(content))}
+def further_settings(config: RunConfig, *, has_training: bool = True) -> dict[str, str]:
+    """Return the attack, and the other settings that differ from their defaults, by their labels."""
+    omitted = _OTHER_ROWS if has_training else _OTHER_ROWS | {"training": True}
+    content = config.model_dump(mode="json", exclude=omitted, exclude_defaults=True, exclude_none=True)
+    rows = dict(_labelled_settings(content))
     if (attack := config.attack) is not None:
         strength = "" if attack.strength is None else f", strength {attack.strength:g}"
         target = f", target {attack.target}" if attack.kind == "backdoor" else ""
@@ -302,7 +304,22 @@ def further_settings(config: RunConfig) -> dict[str, str]:
     return rows
 
 
+def _labelled_settings(table: dict[str, Any], prefix: str = "") -> Iterator[tuple[str, str]]:
+    for name, value in table.items():
+        setting = all_settings()[prefix + name]
+        if setting.is_table:
+            yield from _labelled_settings(value, f"{setting.path}.")
+            continue
+        unit = " s" if name.endswith("_s") else ""
+        yield setting.label.lower().removesuffix(unit), _text(setting.written(value)) + unit
+
+
 def _text(value: object) -> str:
+    if isinstance(value, bool):
+        return "yes" if value else "no"
+    if isinstance(value, dict):
+        # The user has chosen these names, and gives them in this form.
+        return ", ".join(f"{name}={entry}" for name, entry in value.items())
     if isinstance(value, list):
         return ", ".join(map(str, value))
     return f"{value:g}" if isinstance(value, float) else str(value)

@@ -204,12 +204,15 @@ async def _up(
         # Keep running if all these clients fail, because others can join.
         system.start_clients(mix, threads=threads, needed=False)
         clients = StartedClients(mix, system.logs)
+        left_out = set(AGENTS).difference(system.agents)
         async with (
             background(clients.report_failures(print_notice)),
             # Delete the old rounds of endless runs, with the login of the garbage collector.
             background(keep_pruning(system.connection.settings(GC))),
             background(
-                report_stalled_runs(system.connection.settings(), clients.none_joined, system.logs, print_notice)
+                report_stalled_runs(
+                    system.connection.settings(), clients.none_joined, system.logs, print_notice, without=left_out
+                )
             ),
         ):
             if reload:

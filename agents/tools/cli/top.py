@@ -30,7 +30,7 @@ from fedbus.agents.tools.cli.gateway_address import Gateway, find_gateway
 from fedbus.agents.tools.cli.interruption import until_interrupted
 from fedbus.agents.tools.cli.listed_runs import SUMMARISED_EVENTS, update_summaries
 from fedbus.agents.tools.cli.redrawing import keep_drawing
-from fedbus.agents.tools.cli.stall_diagnosis import QUIET_S
+from fedbus.agents.tools.status.pulse import QUIET_S
 from fedbus.agents.tools.system import AGENTS
 from fedbus.bus.client import Bus, CaughtUp
 from fedbus.bus.errors import BrokerUnavailableError, PermissionDeniedError

@@ -1,6 +1,6 @@
 """Describe in one line what an open run is waiting for, as far as its events tell.
 
-``fedbus watch`` shows this line. ``stall_diagnosis.py`` finds out why the wait is long. A ``RunView`` is the state of a
+``fedbus watch`` shows this line. ``tools/status`` finds out why the wait is long. A ``RunView`` is the state of a
 run after its events so far, and ``view.has`` contains flags for the kind of run.
 
 A round goes through the phases "asked" (requested), "open" (planned, and collecting updates), "closed", "published" (it
@@ -21,6 +21,7 @@ from fedbus.agents.tools.cli.run_phrases import (
     SHOWN_USERS,
     noun_of,
 )
+from fedbus.agents.tools.status.needs import awaited_helpers
 from fedbus.data.wording import first_of
 
 
@@ -102,19 +103,6 @@ def awaited_users(view: RunView) -> dict[str, str]:
         name: f"waiting for {name}: {view.real_users[name].problem or what}"
         for name, what in view.awaited_users.items()
     }
-
-
-def awaited_helpers(view: RunView) -> dict[str, str]:
-    """Return a line for each helper that an open run waits for, by its name.
-
-    Helpers unmask the sums of secure aggregation. Each must join before the first round, and answer in every round.
-    """
-    if view.finished is not None:
-        return {}
-    for round_ in view.rounds.values():
-        if names := round_.awaited_helpers:
-            return {name: f"round {round_.number} waits for the answer of the helper {name}" for name in names}
-    return {name: f"waiting for the helper {name} to join" for name in view.absent_helpers}
 
 
 def _first_tasks_line(view: RunView, round_: RoundView) -> str:

@@ -12,8 +12,9 @@ import contextlib
 import json
 import time
 from collections import deque
-from collections.abc import AsyncIterator, Iterator, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Sequence
 from datetime import UTC, datetime
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated
 
@@ -21,12 +22,11 @@ import typer
 from rich.live import Live
 
 from fedbus.agents.core.schemas.events import Progress, RunFinished
+from fedbus.agents.core.schemas.obstacles import Obstacle
 from fedbus.agents.core.views.doubts import run_doubts
 from fedbus.agents.core.views.run import RunView
-from fedbus.agents.runtime.address import GatewayUnreachableError
 from fedbus.agents.runtime.run_control.run_lookup import find_run
 from fedbus.agents.tools.analysis.report import read_details
-from fedbus.agents.tools.cli.absent_sites import absent_users
 from fedbus.agents.tools.cli.async_commands import asynchronous
 from fedbus.agents.tools.cli.bus_commands import reached
 from fedbus.agents.tools.cli.console import console, print_notice, print_warnings
@@ -34,10 +34,12 @@ from fedbus.agents.tools.cli.event_lines import detailed_line, log_line
 from fedbus.agents.tools.cli.redrawing import keep_drawing
 from fedbus.agents.tools.cli.report import print_estimates, print_rare_classes
 from fedbus.agents.tools.cli.shared_options import RunArgument
-from fedbus.agents.tools.cli.stall_diagnosis import NO_CLIENT, QUIET_S, stall_diagnosis
+from fedbus.agents.tools.cli.stall_diagnosis import NO_CLIENT, obstacles_at_gateway
 from fedbus.agents.tools.cli.token_options import for_researchers
-from fedbus.agents.tools.cli.waiting_lines import progress_line
+from fedbus.agents.tools.cli.waiting_lines import progress_line, waiting_line
 from fedbus.agents.tools.cli.watch_view import RunPicture
+from fedbus.agents.tools.status.changes import ObstacleLog, report_changes
+from fedbus.agents.tools.status.diagnosis import diagnosing
 from fedbus.bus.client import Bus, CaughtUp
 from fedbus.bus.errors import ObjectCorruptError, ObjectMissingError
 from fedbus.bus.interface import EventBus
@@ -58,6 +60,7 @@ LOG_CHECK_S = 0.5
 SHORTEST_SILENCE_S, LONGEST_SILENCE_S = 8.0, 60.0
 """Seconds without a line after which a log gets one about the progress: while the run goes on, and once it
 has stood still for minutes."""
+_Diagnose = Callable[[], Awaitable[list[Obstacle]]]
 
 
 @for_researchers
@@ -125,14 +128,17 @@ async def follow_to_the_end(
     caught_up = asyncio.Event()
     finished: RunFinished | None = None
 
-    async def draw() -> None:
+    async def draw(diagnose: _Diagnose) -> None:
         # Start to draw once all stored events are read, so that past states do not flicker by.
         await caught_up.wait()
-        await display.refresh()
+        async with background(report_changes(diagnose, display.show_obstacles)):
+            await display.refresh()
 
-    # A researcher connects through the gateway, which passes on neither heartbeats nor progress.
-    news = _live_news(bus, display, no_client, logs) if isinstance(bus, Bus) else background(_show_absent(bus, display))
-    async with news, background(draw()), bus.follow(events_of(run)) as items:
+    async with (
+        _live_news(bus, display, no_client, logs) as diagnose,
+        background(draw(diagnose)),
+        bus.follow(events_of(run)) as items,
+    ):
         async for item in items:
             # ``CaughtUp`` is no event. It separates the stored events from new ones.
             if isinstance(item, CaughtUp):
@@ -147,31 +153,25 @@ async def follow_to_the_end(
 
 
 @contextlib.asynccontextmanager
-async def _live_news(bus: Bus, display: RunDisplay, no_client: str, logs: Path | None) -> AsyncIterator[None]:
-    """Show the progress of clients, and what the run is waiting for, within the block."""
+async def _live_news(
+    bus: Bus | GatewayBus, display: RunDisplay, no_client: str, logs: Path | None
+) -> AsyncIterator[_Diagnose]:
+    """Show the progress of clients within the block, and yield a function that diagnoses the run."""
+    if not isinstance(bus, Bus):
+        # The gateway passes neither heartbeats nor progress on to a researcher.
+        yield partial(obstacles_at_gateway, bus, display.view)
+        return
 
     async def show_progress() -> None:
         async with bus.subscribe_live(Progress, run=display.view.run) as messages:
             async for progress in messages:
                 display.add_progress(progress)
 
-    async with (
-        stall_diagnosis(bus, display.view, no_client, logs) as diagnosis,
-        background(diagnosis.report_when_quiet(display.show_missing)),
-        background(show_progress()),
-    ):
-        yield
-
-
-async def _show_absent(bus: GatewayBus, display: RunDisplay) -> None:
-    """Show a researcher the sites for which a quiet run is waiting, until cancelled."""
-    while True:
-        before = display.view.sequence
-        await asyncio.sleep(QUIET_S)
-        is_quiet = display.view.sequence == before
-        # The subscription to the events already reports an unreachable gateway.
-        with contextlib.suppress(GatewayUnreachableError):
-            display.show_missing(await absent_users(bus, display.view) if is_quiet else ())
+    async with diagnosing(bus) as diagnosis, background(show_progress()):
+        diagnosis.no_client = Obstacle(kind="client", problem=no_client)
+        if logs is not None:
+            diagnosis.supervise(logs)
+        yield partial(diagnosis.obstacles, display.view)
 
 
 class RunDisplay:
@@ -185,10 +185,8 @@ class RunDisplay:
         self._since = since
         self._live = live
         self._latest = deque[str](maxlen=LATEST_LINES)
-        self._missing: Sequence[str] = ()
-        """Lines on what the run is waiting for, such as a client."""
-        self._printed = set[str]()
-        """Those of them that a log has already printed."""
+        self._obstacles: Sequence[Obstacle] = ()
+        self._obstacle_log = ObstacleLog(print_notice)
         self._printed_at = self._news_at = time.monotonic()
         """When the log got its latest line, and when the latest event or progress of a client arrived."""
 
@@ -217,14 +215,25 @@ class RunDisplay:
         self._news_at = time.monotonic()
         self.view.note(progress)
 
-    def show_missing(self, lines: Sequence[str]) -> None:
-        """Show what the run is waiting for until the next call. Without a terminal, print each line once."""
-        self._missing = lines
+    def show_obstacles(self, obstacles: Sequence[Obstacle]) -> None:
+        """Show these obstacles until the next call. A log gets the new ones, and a line when the last fault ends."""
+        was_held_up = bool(self._faults())
+        self._obstacles = obstacles
         if self._live is None:
-            for line in lines:
-                if line not in self._printed:
-                    self._printed.add(line)
-                    print_notice(line)
+            self._obstacle_log.report(obstacles)
+            if was_held_up and not self._faults() and self.view.finished is None:
+                self._print(datetime.now(UTC), "no longer held up")
+
+    def _faults(self) -> list[str]:
+        return [obstacle.problem for obstacle in self._obstacles if obstacle.is_fault]
+
+    def _status_line(self) -> str:
+        """Return the line that a log gets after a silence. It has an estimate only if nothing is in the way."""
+        if faults := self._faults():
+            return f"held up: {'; '.join(faults)}"
+        if self._obstacles:
+            return waiting_line(self.view)
+        return progress_line(self.view, datetime.now(UTC))
 
     async def refresh(self) -> None:
         """Redraw a live display until cancelled. Without one, print the progress whenever no line came for a while."""
@@ -240,13 +249,13 @@ class RunDisplay:
             would_repeat = not self.view.has.pace and progress_at > self._news_at
             if not would_repeat and now - self._printed_at >= longest_silence(now - self._news_at):
                 progress_at = now
-                self._print(datetime.now(UTC), progress_line(self.view, datetime.now(UTC)))
+                self._print(datetime.now(UTC), self._status_line())
 
     def picture(self, height: int) -> RunPicture:
         """Return the frame to draw now, with at most ``height`` lines."""
         if self.view.finished is not None:
             return RunPicture(self.view, datetime.now(UTC), height)
-        return RunPicture(self.view, datetime.now(UTC), height, tuple(self._latest), self._missing)
+        return RunPicture(self.view, datetime.now(UTC), height, tuple(self._latest), self._obstacles)
 
 
 def longest_silence(still_s: float) -> float:

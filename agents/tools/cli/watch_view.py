@@ -16,6 +16,7 @@ from rich.console import Console, ConsoleOptions, RenderableType, RenderResult
 
 from fedbus.agents.core.schemas.counting import number_of
 from fedbus.agents.core.schemas.criterion import Criterion
+from fedbus.agents.core.schemas.obstacles import Obstacle
 from fedbus.agents.core.views.metric import BEST_MARK
 from fedbus.agents.core.views.pace import about, time_left
 from fedbus.agents.core.views.privacy import privacy_of
@@ -28,7 +29,7 @@ from fedbus.agents.tools.cli.run_phrases import (
     attack_text,
     noun_of,
 )
-from fedbus.agents.tools.cli.stall_diagnosis import NO_CLIENT, NO_DEVICE_STATUS
+from fedbus.agents.tools.cli.stall_diagnosis import status_with
 from fedbus.agents.tools.cli.terminal_layout import frame, is_plain
 from fedbus.agents.tools.cli.terminal_text import bar, cells, clock, packed, rate
 from fedbus.agents.tools.cli.waiting_lines import waiting_line
@@ -49,7 +50,7 @@ SPARK_WIDTH = 40
 """Columns of the longest chart."""
 SPARK_TEXT = 40
 """Columns that stay free for the texts around a chart."""
-STATUS_STYLES = {"completed": "bold green", "failed": "bold red", "cancelled": "bold yellow"}
+STATUS_STYLES = {"completed": "bold green", "failed": "bold red", "held up": "bold red", "cancelled": "bold yellow"}
 
 
 class StateLook(NamedTuple):
@@ -83,15 +84,14 @@ An excused user is a site without which the round goes on."""
 class RunPicture:
     """A drawing of ``view`` at the time ``now``. It has at most ``height`` lines and fits any terminal width.
 
-    ``latest`` are lines about the latest events, newest last. ``missing`` are lines about why the run does not advance,
-    such as an agent that is not running.
+    ``latest`` are lines about the latest events, newest last. Any of the ``obstacles`` replaces the estimates.
     """
 
     view: RunView
     now: datetime
     height: int
     latest: Sequence[str] = ()
-    missing: Sequence[str] = ()
+    obstacles: Sequence[Obstacle] = ()
 
     def __rich_console__(self, console: Console, options: ConsoleOptions) -> RenderResult:
         """Render the lines for this console."""
@@ -144,13 +144,10 @@ class RunPicture:
     def _headline(self) -> RenderableType:
         """Return the first line: the run's name, status, rounds, elapsed time and time left."""
         view = self.view
-        # Events do not show that no client is connected. That is recognised by the exact text of its line.
-        status = NO_DEVICE_STATUS if NO_CLIENT in self.missing else view.status
+        status = status_with(view.status, self.obstacles)
         took = seconds_between(view.started_at, view.last_at if view.finished else self.now) or 0
         text = f"{_rounds_clause(view)}, {clock(took)}"
-        # Nobody can tell when an absent site returns.
-        is_held_up = view.has.named_users and self.missing
-        left = None if is_held_up else time_left(view, self.now).run
+        left = None if self.obstacles else time_left(view, self.now).run
         if left is not None:
             text += f", {about(left)} to go"
         return one_line((view.run, "bold"), ": ", (status, STATUS_STYLES.get(status, "bold cyan")), text)
@@ -172,12 +169,14 @@ class RunPicture:
             # A completed run can have a reason too, such as early stopping or a spent privacy budget. That is no error.
             style = "" if view.status == "completed" else "red"
             yield one_line((reason, style), wraps=True)
-        yield from (one_line((line, "yellow"), wraps=True) for line in self.missing if line != waits)
+        for obstacle in self.obstacles:
+            if str(obstacle) != waits:
+                yield one_line((str(obstacle), "red" if obstacle.is_fault else "yellow"), wraps=True)
 
     def _progress(self, round_: RoundView, width: int, *, plain: bool) -> RenderableType:
         """Return the bar that shows how much of its quorum the open round has."""
         text = f" {round_.counted} of {round_.quorum} updates"
-        left = time_left(self.view, self.now).round
+        left = None if self.obstacles else time_left(self.view, self.now).round
         # The speed of one site says nothing about that of another.
         if left is not None and not self.view.has.named_users:
             text += f", {about(left)} to go"

@@ -27,8 +27,10 @@ from fedbus.agents.tools.dashboard.privacy_audits import PrivacyAudits
 from fedbus.agents.tools.dashboard.research import Research
 from fedbus.agents.tools.dashboard.run_control import RunControl
 from fedbus.agents.tools.dashboard.run_photos import RunPhotos
+from fedbus.agents.tools.dashboard.status import StatusPaths
 from fedbus.agents.tools.dashboard.undo import Undo
 from fedbus.agents.tools.dashboard.visitor_runs import VisitorRuns
+from fedbus.agents.tools.status.diagnosis import diagnosing
 
 
 @asynccontextmanager
@@ -68,8 +70,12 @@ async def with_dashboard(driver: CoreDriver, gateway_routes: list[BaseRoute]) ->
         # A download starts a process on the server, so the public tokens for one run are not accepted.
         return Route(f"{folder}/{name}", guard(role, aborted_with_token(partial(downloads.serve, name))))
 
-    async with data.running():
+    async with data.running(), diagnosing(driver.bus) as diagnosis:
+        status = StatusPaths(driver, diagnosis).status
         yield [
+            # Obstacles quote the server's errors, so the public tokens for one run are not accepted.
+            route("GET", "/status", status, "watch"),
+            route("GET", "/runs/{run}/status", status, "watch"),
             route("GET", "/runs/new", runs.form),
             route("POST", "/runs/check", runs.check),
             route("POST", "/runs", runs.start),
@@ -88,6 +94,7 @@ async def with_dashboard(driver: CoreDriver, gateway_routes: list[BaseRoute]) ->
             route("POST", "/invitations", Invitations(driver, runs).invite),
             of_researcher("GET", "sites", research.sites),
             of_researcher("GET", "runs", research.runs),
+            of_researcher("GET", "runs/{run}/status", status),
             of_researcher("POST", "runs", research.start),
             of_researcher("POST", "runs/{run}/rounds", runs.start_round),
             of_researcher("POST", "runs/{run}/cancel", runs.cancel),

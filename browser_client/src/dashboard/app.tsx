@@ -13,7 +13,9 @@ import { ModelContext, useModel } from './context';
 import { asSentence, percent } from './format';
 import type { GatewayLink } from './gateway_state';
 import type { Model } from './model';
+import { NO_GATEWAY } from './obstacles';
 import { Banner, Chip, Link } from './parts/elements';
+import { Remedy } from './parts/remedy';
 import { Scrubber } from './parts/scrubber';
 import { type Route, runOf } from './route';
 import { View } from './view';
@@ -42,6 +44,7 @@ export function App({ model }: { model: Model }): JSX.Element {
       </header>
       <main id="main" tabIndex={-1}>
         <ConnectionBanner />
+        <FaultBanners />
         <DropZone />
         <View route={model.route} />
       </main>
@@ -113,14 +116,33 @@ function DropZone(): JSX.Element | null {
 
 /** A banner above every view if the gateway denies access, is unreachable or does not respond. */
 function ConnectionBanner(): JSX.Element | null {
-  const { link } = useModel();
+  const model = useModel();
+  const { link } = model;
+  // A token for one run belongs to a website's visitor, who can start nothing.
+  const isOperator = !model.me?.run;
   if (link.state === 'refused') return <Refused code={link.code} problem={link.problem} />;
   if (link.state !== 'lost') return null;
   return (
     <Banner role="alert" id="lost">
       <b>{asSentence(link.problem)}</b> The dashboard shows the last data it received. It tries to reconnect every few
-      seconds and then loads what it has missed.
+      seconds and then loads what it has missed. {isOperator && <Remedy obstacle={NO_GATEWAY} />}
     </Banner>
+  );
+}
+
+/** A banner for each fault. The page of an open run has them in its status instead. */
+function FaultBanners(): JSX.Element | null {
+  const model = useModel();
+  const { route } = model;
+  if (route.view === 'run' && model.run(route.run).playback.view.finished_at === null) return null;
+  return (
+    <>
+      {model.faults.map((fault) => (
+        <Banner role="alert" key={fault.problem}>
+          <b>{asSentence(fault.problem)}</b> <Remedy obstacle={fault} />
+        </Banner>
+      ))}
+    </>
   );
 }
 
@@ -166,7 +188,7 @@ const LINK_TEXTS: Readonly<Record<GatewayLink['state'], string>> = {
 
 /** The status in the header: the training progress of this tab, or the connection to the gateway. */
 function StatusChip(): JSX.Element {
-  const { tab, link } = useModel();
+  const { tab, link, faults } = useModel();
   const participation = tab?.participation ?? null;
   if (participation !== null && participation.state !== 'idle') {
     // `current` is the training task in progress, or null between tasks.
@@ -190,5 +212,6 @@ function StatusChip(): JSX.Element {
       </Link>
     );
   }
+  if (faults.length > 0) return <Chip kind="held up">held up</Chip>;
   return <Chip kind={link.state}>{LINK_TEXTS[link.state]}</Chip>;
 }

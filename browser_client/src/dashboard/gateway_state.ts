@@ -7,7 +7,8 @@
 import { type ClientLine, type GatewayApi, GatewayError, type Me, openRuns, REFUSAL_CODES } from '../gateway/api';
 import { listedContents } from '../runs/contents';
 import { ROLES } from '../schemas/generated/constants';
-import type { RunLine, SiteState } from '../schemas/generated/gateway';
+import { type Obstacle, type RunLine, ServerStatus, type SiteState } from '../schemas/generated/gateway';
+import { isFault, NO_GATEWAY } from './obstacles';
 
 /** Milliseconds between two polls. */
 const POLL_MS = 3_000;
@@ -18,7 +19,10 @@ export type GatewayLink =
   | { readonly state: 'refused' | 'lost'; readonly code: string; readonly problem: string };
 
 /** The lists that a poll should refresh. The others keep their last content. */
-export type WantedLists = Readonly<Record<'runs' | 'clients' | 'sites', boolean>>;
+export interface WantedLists extends Readonly<Record<'runs' | 'clients' | 'sites', boolean>> {
+  /** The run whose obstacles are wanted, or null for those of the newest open runs. */
+  readonly diagnosed: string | null;
+}
 
 export class GatewayState {
   link: GatewayLink;
@@ -34,6 +38,7 @@ export class GatewayState {
   protected isRunListOld = true;
   /** When the next poll is due, by `performance.now()`. Infinity stops the polling. */
   #pollAt = 0;
+  #status: ServerStatus | null = null;
 
   /** `api` is null in a dashboard that was opened from a file. */
   constructor(readonly api: GatewayApi | null) {
@@ -57,6 +62,21 @@ export class GatewayState {
     if (candidates.length !== 1 || !this.hasRole('train')) return null;
     const line = this.runList?.find(({ run }) => run === candidates[0]);
     return line && listedContents(line).places ? line.run : null;
+  }
+
+  /** Return what keeps an open run from going on. */
+  obstaclesOf(run: string): readonly Obstacle[] {
+    if (this.link.state === 'lost') return [NO_GATEWAY];
+    const diagnosed = this.#status?.runs.find((entry) => entry.run === run);
+    return (diagnosed ?? this.#status)?.obstacles ?? [];
+  }
+
+  /** The faults of the server and of all diagnosed runs, each problem once. */
+  get faults(): readonly Obstacle[] {
+    if (this.#status === null) return [];
+    const obstacles = [this.#status, ...this.#status.runs].flatMap((entry) => entry.obstacles);
+    const byProblem = new Map(obstacles.filter(isFault).map((fault) => [fault.problem, fault]));
+    return [...byProblem.values()];
   }
 
   /** Return true if the token has this role or a higher one. */
@@ -91,13 +111,21 @@ export class GatewayState {
       // A token for a single run cannot list the sites. Pages also work without this list, so a failure is ignored,
       // such as that of a proxy which does not forward the path.
       if (wanted().sites && this.me.run === null) this.sites = await api.sites().catch(() => []);
+      if (this.me.run === null) await this.#pollStatus(api, wanted().diagnosed);
     } catch (error) {
       if (!(error instanceof GatewayError)) throw error;
       this.sites = [];
+      this.#status = null;
       const refused = REFUSAL_CODES.includes(error.code);
       // Asking again with a refused token cannot help.
       if (refused) this.#pollAt = Infinity;
       this.link = { state: refused ? 'refused' : 'lost', code: error.code, problem: error.message };
     }
+  }
+
+  async #pollStatus(api: GatewayApi, run: string | null): Promise<void> {
+    const path = run === null ? 'status' : `runs/${encodeURIComponent(run)}/status`;
+    // This can time out while the gateway finds out that its broker is gone. That is no fault of the gateway.
+    this.#status = await api.get(path, ServerStatus).catch(() => this.#status);
   }
 }

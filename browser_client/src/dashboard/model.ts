@@ -267,6 +267,7 @@ export class Model extends GatewayState {
       runs: isAwaited || !SINGLE_RUN_VIEWS.includes(view),
       clients: view === 'run' || view === 'runs',
       sites: view === 'runs' || view === 'new' || hasSites,
+      diagnosed: shown?.feed ? shown.playback.run : null,
     };
   }
 

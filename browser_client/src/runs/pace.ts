@@ -1,8 +1,9 @@
 /** Estimates how long a run still takes. The estimate must be the same as Python's in tests/vectors/run_views.json. */
 import { SHORTEST_PAUSE_S } from '../schemas/generated/events';
+import { collectingSeconds, pausedSeconds, serverSeconds } from './pauses';
 import { countedUpdates, phaseOf, type RoundView } from './round_view';
 import type { RunView } from './run_view';
-import { roundSeconds, secondsBetween } from './timing';
+import { roundSeconds } from './timing';
 
 /** The expected seconds to the end of the newest planned round and to the last model of the run. Null means unknown. */
 export interface TimeLeft {
@@ -14,8 +15,7 @@ export interface TimeLeft {
  * Return the expected time that the newest round and the run still take. `now` is in milliseconds since the epoch.
  *
  * The first updates give the pace of a round. Later rounds are expected to take as long as the latest finished one, or
- * as the open one if that is faster, because a run's first round is often much slower. Pauses, in which no client
- * worked (`paused_s`), do not count.
+ * as the open one if that is faster, because a run's first round is often much slower. Pauses do not count.
  */
 export function timeLeft(view: RunView, now: number): TimeLeft {
   // A round can be requested while the one before it is open, so the newest planned one counts.
@@ -25,25 +25,31 @@ export function timeLeft(view: RunView, now: number): TimeLeft {
   // A run has no pace if its rounds wait for the visitors of a website.
   if (view.finished_at !== null || !view.has.pace || newest === undefined) return { round: null, run: null };
   // `roundSeconds` is null until a round has its model.
-  const finished = rounds.find((round) => roundSeconds(round) !== null);
+  const finished = rounds.filter((round) => roundSeconds(round) !== null);
   // A client has `progress` only if it has worked since the last round ended.
   const clients = [...view.clients.values()].filter(({ progress }) => progress !== null).length;
   const inRound = roundLeft(newest, now, clients);
   // The whole run cannot be estimated before a round has finished, or if it is a solver without interim models, which
   // stops when it converges. The exception is the last planned round, with which the run ends too.
-  if (finished === undefined || !view.has.interim_models) {
+  if (finished.length === 0 || !view.has.interim_models) {
     return { round: inRound, run: newest.round === view.rounds_planned ? inRound : null };
   }
   // The run still needs the rest of the newest round, and the `usual` duration for each round after it.
-  const elapsed = (secondsBetween(newest.started_at, new Date(now).toISOString()) ?? 0) - newest.paused_s;
-  const finishedTook = secondsBetween(finished.started_at, finished.published_at)! - finished.paused_s;
-  const newestTakes = elapsed + (inRound ?? Infinity);
+  const overhead = serverSeconds(finished);
+  const finishedTook = collectingSeconds(finished[0]!) + overhead;
+  const silence = (now - Date.parse(view.last_at!)) / 1_000;
+  if (inRound === null && standsStill(silence, finishedTook)) return { round: null, run: null };
+  const elapsed = (now - Date.parse(newest.planned_at!)) / 1_000 - (pausedSeconds(newest) ?? 0);
+  const newestTakes = elapsed + (inRound ?? Infinity) + overhead;
   const usual = Math.min(finishedTook, newestTakes);
   const laterRounds = usual * (view.rounds_planned - newest.round);
   if (roundSeconds(newest) !== null) return { round: inRound, run: laterRounds };
   const restOfRound = inRound ?? Math.max(0, usual - elapsed);
   return { round: inRound, run: restOfRound + laterRounds };
 }
+
+/** Return whether a silence is much longer than the step that should have ended it. Both are in seconds. */
+const standsStill = (silence: number, step: number): boolean => silence > 2 * (step + SHORTEST_PAUSE_S);
 
 /**
  * Return the expected seconds until an open round has its quorum, or null before any update and in a pause.
@@ -54,16 +60,16 @@ function roundLeft(round: RoundView, now: number, clients: number): number | nul
   const missing = round.quorum - done;
   if (phaseOf(round) !== 'open' || done === 0 || round.counted_at === null) return null;
   if (missing <= 0) return 0;
+  const paused = pausedSeconds(round);
+  if (paused === null) return null;
   // The tasks were assigned at `planned_at`, and the latest update that counts arrived at `counted_at`.
-  const elapsed = (now - Date.parse(round.planned_at!)) / 1_000 - round.paused_s;
+  const elapsed = (now - Date.parse(round.planned_at!)) / 1_000 - paused;
   const sinceLastUpdate = (now - Date.parse(round.counted_at)) / 1_000;
   // Divide the time until the latest update among the updates so far. Clients work in parallel, so when the first is
   // done, the others usually are almost done. Therefore count at least one update for each client.
   const betweenUpdates = (elapsed - sinceLastUpdate) / Math.max(done, clients);
-  // One task takes `betweenUpdates` times the number of clients. A silence well beyond two tasks counts as a pause.
-  const twoTasks = 2 * betweenUpdates * Math.max(1, clients);
-  const isPaused = sinceLastUpdate > SHORTEST_PAUSE_S + twoTasks;
-  if (isPaused) return null;
+  const task = betweenUpdates * Math.max(1, clients);
+  if (standsStill(sinceLastUpdate, task)) return null;
   const atThisPace = missing * betweenUpdates - sinceLastUpdate;
   // While the next update is overdue, `atThisPace` falls towards 0 and below. So the estimate has a lower bound that
   // grows with time: it uses the time per update that the round would have if all missing updates arrived now.

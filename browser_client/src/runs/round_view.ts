@@ -18,7 +18,6 @@ import {
   type Progress,
   type RoundPrivacy,
   type Score,
-  SHORTEST_PAUSE_S,
   SURVIVED_FAILURES,
 } from '../schemas/generated/events';
 import { BEFORE_START, hasUserPredictions, type RunContents } from './contents';
@@ -91,8 +90,6 @@ export interface RoundView {
   rejections: number;
   /** Time of the latest update that counted when it arrived. */
   counted_at: string | null;
-  /** Seconds before that update in which no client worked, for example after an interruption. */
-  paused_s: number;
   mismatched_images: number;
   trained_images: number;
   /** Labelled examples that clients predicted with the round's base model, without those of hostile users. */
@@ -161,7 +158,6 @@ export function newRoundView(
     refused: 0,
     rejections: 0,
     counted_at: null,
-    paused_s: 0,
     mismatched_images: 0,
     trained_images: 0,
     compared_images: 0,
@@ -389,11 +385,6 @@ function applySubmitted(
   view.compared.set(user, isComparable ? metrics.examples : 0);
   if (rejection !== null) return reject(view, task, rejection.code, rejection.reason, time);
 
-  // Time since the previous update that this client did not spend computing counts as a pause, if it is long.
-  const sinceLastUpdate = (Date.parse(time) - Date.parse(view.counted_at ?? view.planned_at!)) / 1_000;
-  const idle = sinceLastUpdate - predict_s - train_s;
-  // A masked update lacks the client's times (`user_figures`), so a long task could not be told from a pause.
-  if (view.has.user_figures && idle >= SHORTEST_PAUSE_S) view.paused_s += idle;
   view.counted_at = time;
   changeState(view, task, 'submitted');
 }

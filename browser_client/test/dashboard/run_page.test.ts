@@ -1,12 +1,14 @@
 import { expect, test } from 'vitest';
 import { percent } from '../../src/dashboard/format';
 import { shownChange } from '../../src/dashboard/metric';
+import { NO_GATEWAY } from '../../src/dashboard/obstacles';
 import { readingsOf } from '../../src/dashboard/run/readings';
-import { situationOf } from '../../src/dashboard/run/situation';
+import { type Situation, situationOf } from '../../src/dashboard/run/situation';
 import { modelText, userName } from '../../src/dashboard/run_texts';
 import { newRoundView } from '../../src/runs/round_view';
 import { newRunView, type RunView } from '../../src/runs/run_view';
 import { Score } from '../../src/schemas/generated/events';
+import type { Obstacle } from '../../src/schemas/generated/gateway';
 
 const START = '2026-01-01T00:00:00Z';
 const score = (accuracy: number): Score => Score({ accuracy, loss: 1 }, 'score');
@@ -16,16 +18,17 @@ function running(): RunView {
   return { ...newRunView('shop'), status: 'running', started_at: START, last_at: START, rounds_planned: 10, rounds };
 }
 
-test('a run waits for a device until one connects, and again after the last one has left', () => {
-  const view = running();
-  const title = (devices: number | null, seconds = 0): string =>
-    situationOf(view, { devices, now: Date.parse(START) + 1_000 * seconds, sites: new Map() }).title;
-  expect(title(0)).toBe('Waiting for a device');
-  expect(title(1)).toBe('Training in round 1 of 10');
-  view.clients.set('tab', { client: 'tab', engine: '', updates: 1, trained_images: 0, train_s: 0, progress: null });
-  expect(title(0, 30)).toBe('Training in round 1 of 10');
-  expect(title(0, 31)).toBe('Waiting for a device');
-  expect(title(null, 31)).toBe('Training in round 1 of 10');
+const situation = (devices: number | null, ...obstacles: Obstacle[]): Situation =>
+  situationOf(running(), { devices, now: Date.parse(START), sites: new Map(), obstacles });
+
+test('a run waits for a device until one connects, and whenever the gateway says so', () => {
+  expect(situation(0).title).toBe('Waiting for a device');
+  expect(situation(1).title).toBe('Training in round 1 of 10');
+  expect(situation(1, { ...NO_GATEWAY, kind: 'client' })).toMatchObject({ tone: 'waiting', step: 'add-device' });
+});
+
+test('a fault takes the place of the outlook', () => {
+  expect(situation(1, NO_GATEWAY)).toMatchObject({ tone: 'failed', title: 'The gateway does not answer', text: '' });
 });
 
 test('a round that only a half prefers is called chosen, and the newest model leads', () => {

@@ -367,7 +367,7 @@ async def test_heartbeats_give_the_reason_while_the_labeller_waits_for_the_api(
     with label_server("bag", "sneaker") as server:
         api(monkeypatch, server, tmp_path)
         server.always = "429 600"
-        async with background(serve(bus, asyncio.Event())), background(process._send_heartbeats(bus, "labeller")):
+        async with background(serve(bus, asyncio.Event())), process.sending_heartbeats(bus, "labeller"):
             await start_run(bus, unique_run, labelling(2, 4, provider="openai"), sources())
             async with asyncio.timeout(30), contextlib.aclosing(delays_of(bus, unique_run)) as delays:
                 assert await anext(delay async for delay in delays if delay) == (

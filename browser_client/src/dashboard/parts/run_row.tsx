@@ -5,14 +5,16 @@
  * `interim_models` is a regression that iterates until it converges, so it has neither a known end nor a best round.
  */
 import type { JSX } from 'preact';
+import { isOpen } from '../../gateway/answers';
+import { NO_CLEAR_CHANGE } from '../../runs/chance';
 import { type ListedContents, listedContents, traitsOf } from '../../runs/contents';
 import { displayName } from '../../runs/details';
 import { NO_LAST_ROUND } from '../../schemas/generated/events';
-import type { RunLine } from '../../schemas/generated/gateway';
-import { DEFAULT_CRITERION } from '../../schemas/generated/results';
+import type { ResultLine, RunLine } from '../../schemas/generated/gateway';
 import { useModel } from '../context';
-import { counted, quantity, shortList } from '../format';
-import { metricBy, metricOf, toneOf } from '../metric';
+import { counted, NONE, quantity, shortList } from '../format';
+import { metricBy, metricOf } from '../metric';
+import { isFault } from '../obstacles';
 import { roundName } from '../run_texts';
 import { wordingOf } from '../wording';
 import { Bar, Chip, ExternalText, Link } from './elements';
@@ -54,8 +56,7 @@ export function RunRow(props: {
       </td>
       <RoundsCell line={line} has={has} />
       <td class="run-score">
-        <LatestScore line={line} />
-        {has.interim_models && <ChosenRound line={line} />}
+        {line.result === null ? NONE : <Result result={line.result} kind={line.kind} hasRound={has.interim_models} />}
       </td>
       <td class="wide">{wordingOf(has).participants(users)}</td>
       <td class="wide" title={new Date(started).toLocaleString()}>
@@ -79,53 +80,38 @@ function RoundsCell({ line: { status, models, rounds }, has }: { line: RunLine; 
   );
 }
 
-/**
- * Show the score of the latest model. `line.further` names a measure that says more about this run than the accuracy,
- * such as `f1`, or is empty. `base_accuracy` belongs to the model from which the run started.
- *
- * If the task type (`kind`) estimates a `quantity`, the field `accuracy` contains R², so the cell names that metric.
- */
-function LatestScore({ line }: { line: RunLine }): JSX.Element {
-  const { accuracy, base_accuracy: base, further, kind } = line;
-  const metric = metricOf(kind);
-  if (further !== '') {
-    return (
-      <>
-        <ExternalText>{metricBy(further, kind).name}</ExternalText> {metricBy(further, kind).text(line.further_value)}
-        {accuracy !== null && <small class="best">accuracy {metric.text(accuracy)}</small>}
-      </>
-    );
-  }
-  // Sites are institutions that score models on their own data. The base model and the latest one may have been scored
-  // by different sites, and so on different examples.
-  const isComparable = !line.is_at_sites && line.models > 0;
-  const gain = isComparable && accuracy !== null && base !== null ? accuracy - base : null;
+/** Show a run's result in two lines: its score, and below it the round with a remark. */
+function Result({ result, kind, hasRound }: { result: ResultLine; kind: string; hasRound: boolean }): JSX.Element {
+  const { further } = result;
+  const metric = further === '' ? metricOf(kind) : metricBy(further, kind);
+  const value = further === '' ? result.accuracy : result.further_value;
+  const isNamed = further !== '' || traitsOf(kind).quantity;
   return (
     <>
-      {traitsOf(kind).quantity && accuracy !== null && `${metric.name} `}
-      {metric.text(accuracy)}{' '}
-      {gain !== null && (
-        <small class="best" data-tone={toneOf(metric, gain)}>
-          from {metric.text(base)}
-        </small>
-      )}
+      {isNamed && <ExternalText>{`${metric.name} `}</ExternalText>}
+      <b>{metric.text(value)}</b>
+      <small class="remarks">
+        {hasRound && <span>{roundName(result.round)}</span>}
+        <Remark result={result} kind={kind} />
+      </small>
     </>
   );
 }
 
-/**
- * Name the best round unless it is the latest. `best_by` is the criterion, the name of the measure that has chosen this
- * round. It is named too, unless `LatestScore` already shows that measure.
- */
-function ChosenRound({ line }: { line: RunLine }): JSX.Element | null {
-  const { best_round: best, best_by, further, kind } = line;
-  if (best === null || best === line.models) return null;
-  const shownCriterion = further || DEFAULT_CRITERION;
-  const label = best_by === shownCriterion ? 'chosen' : `chosen by ${metricBy(best_by, kind).name}`;
+/** Compare the result with the base model. If a further measure leads, add the accuracy instead. */
+function Remark({ result, kind }: { result: ResultLine; kind: string }): JSX.Element | null {
+  const { accuracy, base_accuracy, change, further } = result;
+  const metric = metricOf(kind);
+  if (accuracy === null) return null;
+  if (further !== '')
+    return (
+      <span>
+        {metric.name} {metric.text(accuracy)}
+      </span>
+    );
+  if (change === null) return null;
   return (
-    <small class="best">
-      {label}: {roundName(best)}
-    </small>
+    <span data-tone={change}>{change === 'unclear' ? NO_CLEAR_CHANGE : `from ${metric.text(base_accuracy)}`}</span>
   );
 }
 
@@ -136,10 +122,12 @@ export function subjectOf({ kind, classes, class_count }: Pick<RunLine, 'kind' |
 }
 
 function Status({ line }: { line: RunLine }): JSX.Element {
-  const { clients } = useModel();
-  // If the server has the labels, the users are simulated, and some connected device has to train for them.
-  const needsDevice = line.status === 'running' && listedContents(line).labels;
-  if (needsDevice && clients?.length === 0) return <Chip kind="awaited">waiting for a device</Chip>;
+  const dashboard = useModel();
+  const obstacles = isOpen(line) ? dashboard.obstaclesOf(line.run) : [];
+  const waitsFor = (kind: string): boolean => obstacles.some((obstacle) => obstacle.kind === kind);
+  if (obstacles.some(isFault)) return <Chip kind="held up">held up</Chip>;
+  if (waitsFor('client')) return <Chip kind="awaited">waiting for a device</Chip>;
+  if (waitsFor('helper')) return <Chip kind="awaited">waiting for a helper</Chip>;
   return <Chip kind={line.status}>{line.status}</Chip>;
 }
 

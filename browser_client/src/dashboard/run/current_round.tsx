@@ -69,10 +69,13 @@ function beforeRounds(view: RunView): string {
 
 /** Show how many updates of the round have arrived, how many it needs, and the expected time until then. */
 export function RoundProgress({ run, round }: { run: OpenRun; round: RoundView }): JSX.Element {
-  const now = useModel().timeOf(run.playback);
+  const dashboard = useModel();
+  const now = dashboard.timeOf(run.playback);
+  const isNow = run.feed !== null && run.playback.isLive;
+  const hasObstacle = isNow && dashboard.obstaclesOf(run.playback.run).length > 0;
   const received = countedUpdates(round);
   // Nobody can tell when sites or visitors will answer, so only simulated users get an estimate.
-  const isForeseeable = round.ended_at === null && round.has.labels;
+  const isForeseeable = round.ended_at === null && round.has.labels && !hasObstacle;
   const left = isForeseeable ? timeLeft(run.playback.view, now).round : null;
   // A dropped round has failed, but the run goes on. Any other failure is explained further up on the page, so this
   // line omits its reason.

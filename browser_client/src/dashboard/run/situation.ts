@@ -10,7 +10,9 @@ import { absentHelpers } from '../../runs/privacy';
 import { problemOf } from '../../runs/real_users';
 import { currentRound, roundsDone, type RunView } from '../../runs/run_view';
 import { secondsBetween } from '../../runs/timing';
+import type { Obstacle } from '../../schemas/generated/gateway';
 import { asSentence, capital, NAMES_IN_A_LINE, quantity, shortList } from '../format';
+import { isFault } from '../obstacles';
 import { modelName } from '../run_texts';
 import { statusText } from './progress_text';
 
@@ -19,6 +21,8 @@ export interface Situation {
   readonly title: string;
   /** Whole sentences. They can contain text from events. */
   readonly text: string;
+  /** The gateway's diagnosis, in place of a text. */
+  readonly obstacles?: readonly Obstacle[];
   /** What the person who manages the run should do next, if anything. */
   readonly step?:
     'add-device' | 'start' | 'embed' | 'see-rounds' | 'see-sites' | 'see-helpers' | 'download' | 'try-again';
@@ -34,23 +38,20 @@ export interface Presence {
   readonly devices: number | null;
   /** The state of each site's connection by its name, such as `connected` or `revoked`. Empty if they are unknown. */
   readonly sites: ReadonlyMap<string, string>;
+  /** The gateway's diagnosis. It is empty for a recorded file and during a replay. */
+  readonly obstacles: readonly Obstacle[];
 }
 
-/**
- * Milliseconds without an event after which the run's clients count as gone. Before that, they may be working through
- * another gateway, whose connections this one does not count.
- */
-const QUIET_MS = 30_000;
-/**
- * Milliseconds without an event after which the page no longer claims that all is well, since a process of the server
- * may be down. It is longer than `QUIET_MS`, so that missing devices are reported first, as the more specific cause.
- */
+/** Milliseconds without an event after which the page says how long the present step has taken. */
 const SILENT_MS = 120_000;
 
 /** Return how the run has ended, or its first obstacle, or else what comes next. */
 export function situationOf(view: RunView, presence: Presence): Situation {
   if (view.finished_at !== null) return ending(view);
   const title = capital(statusText(view, currentRound(view)));
+  // The first round has a button instead of a command.
+  const obstacles = presence.obstacles.filter(({ kind }) => kind !== 'start');
+  if (obstacles.length > 0) return obstructed(obstacles, title);
   // A protected run masks its updates, and needs separate parties, its helpers, to unmask their sum. While the server
   // still labels the examples, a missing helper delays nothing.
   if (absentHelpers(view).length > 0 && view.status !== 'labelling') {
@@ -60,7 +61,7 @@ export function situationOf(view: RunView, presence: Presence): Situation {
   if (view.status === 'waiting') {
     return { tone: 'waiting', title, text: 'The run is ready. Later rounds follow by themselves.', step: 'start' };
   }
-  if (lacksDevice(view, presence)) {
+  if (awaitsFirstDevice(view, presence)) {
     const text = 'Nothing trains until a browser tab or a client takes part.';
     return { tone: 'waiting', title: 'Waiting for a device', text, step: 'add-device' };
   }
@@ -86,6 +87,21 @@ export function situationOf(view: RunView, presence: Presence): Situation {
   return { tone: 'working', title, text: outlook(view, presence) };
 }
 
+/** Present a diagnosis. `progress` is the title that the run's events give. */
+function obstructed(obstacles: readonly Obstacle[], progress: string): Situation {
+  const fault = obstacles.find(isFault);
+  if (fault) return { tone: 'failed', title: capital(fault.problem), text: '', obstacles };
+  const waiting = { tone: 'waiting', title: progress, text: '', obstacles } as const;
+  switch (obstacles[0]!.kind) {
+    case 'client':
+      return { ...waiting, title: 'Waiting for a device', step: 'add-device' };
+    case 'helper':
+      return { ...waiting, step: 'see-helpers' };
+    default:
+      return waiting;
+  }
+}
+
 /**
  * Explain why the newest model is "held back", that is, not given to the web pages that embed the run. The text is
  * empty if they get it, or if it only awaits its evaluation on the held-out examples, the server's test set.
@@ -96,7 +112,7 @@ export function heldBackText({ visitors }: RunView): string {
   const { newest, held_back } = visitors.choice;
   switch (held_back.get(newest)) {
     case 'worse':
-      return `Round ${newest} is held back, because it is clearly worse on the held-out examples.`;
+      return `Round ${newest} is held back, because it scores too low on the held-out examples.`;
     case 'failed':
       return `Round ${newest} is held back, because it could not be measured.`;
     default:
@@ -104,15 +120,14 @@ export function heldBackText({ visitors }: RunView): string {
   }
 }
 
-/** Return whether a round of simulated users is open, but no client is there to train them. */
-function lacksDevice(view: RunView, { now, devices }: Presence): boolean {
+/** Return whether a round of simulated users is open, and no client has ever come to train them. */
+function awaitsFirstDevice(view: RunView, { devices }: Presence): boolean {
   const isRoundOpen = currentRound(view)?.ended_at === null;
   // The server has labels only for simulated users. `view.simulated` marks an offline simulation, which needs no
   // clients.
   if (!isRoundOpen || !view.has.labels || view.simulated !== null) return false;
-  // If no client has ever worked for the run, an unknown number of devices counts as none.
-  if (view.clients.size === 0) return devices === null || devices === 0;
-  return devices === 0 && now - Date.parse(view.last_at!) > QUIET_MS;
+  // An unknown number of devices counts as none.
+  return view.clients.size === 0 && (devices === null || devices === 0);
 }
 
 /**

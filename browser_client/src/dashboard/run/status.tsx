@@ -2,13 +2,15 @@
 import type { ComponentChildren, JSX } from 'preact';
 import { hasForm } from '../../runs/contents';
 import { useModel, useRunName } from '../context';
-import { quantity, runTime } from '../format';
+import { asSentence, capital, quantity, runTime } from '../format';
 import type { OpenRun } from '../model';
+import { isFault } from '../obstacles';
 import { ModelDownload } from '../parts/downloads';
 import { Chip, ExternalText, Link, Problem } from '../parts/elements';
 import { Heading } from '../parts/heading';
 import { ManageRun } from '../parts/manage_run';
 import { MaskedChip } from '../parts/privacy';
+import { Remedy } from '../parts/remedy';
 import { ReplayButton } from '../parts/scrubber';
 import { useConnections } from '../parts/site_connections';
 import { useCommands } from './command';
@@ -22,33 +24,49 @@ export function RunStatus({ run }: { run: OpenRun }): JSX.Element {
   const isNow = run.feed !== null && isLive;
   // `tone` is working, waiting, done, stopped or failed. `step` is what the run's manager should do next, if anything.
   // Null for `devices` means that the number of connected clients is unknown.
-  const { tone, title, text, step } = situationOf(view, {
+  const {
+    tone,
+    title,
+    text,
+    step,
+    obstacles = [],
+  } = situationOf(view, {
     now: isNow ? dashboard.now() : Date.parse(view.last_at!),
     devices: isNow ? (dashboard.clients?.length ?? null) : null,
     sites: useConnections(run),
+    obstacles: isNow ? dashboard.obstaclesOf(view.run) : [],
   });
   // Find the round whose failure has ended the run. After a dropped round, the run goes on.
   const failed = [...view.rounds.values()].find((round) => round.failed && !round.isDropped);
   const needsDevice = step === 'add-device';
+  const status = needsDevice ? 'waiting' : view.status;
   // The page that tries a photo supports only runs whose examples are on the server, which `has.labels` tells.
   const offersPhoto = view.has.images && view.has.labels && (tone === 'working' || view.finished_at !== null);
   return (
     <>
-      <RunHeading run={run} status={needsDevice ? 'waiting' : view.status} />
+      <RunHeading run={run} status={obstacles.some(isFault) ? 'held up' : status} />
       <section class="card run-status" id="run-status" aria-label="Status" data-state={tone}>
         <div id={view.finished_at === null ? undefined : 'ended'}>
           <h2>{title}</h2>
-          <p class="lead">
-            <ExternalText>{text}</ExternalText>{' '}
-            {needsDevice && isNow && (
-              <>
-                In a terminal: <code>fedbus client --native 1</code>
-              </>
-            )}
-            {failed && (
-              <Link to={{ view: 'round', run: name, round: failed.round }}>Details of round {failed.round}</Link>
-            )}
-          </p>
+          {obstacles.map((obstacle) => (
+            <p class="lead" key={obstacle.problem}>
+              {capital(obstacle.problem) !== title && <b>{asSentence(obstacle.problem)} </b>}
+              <Remedy obstacle={obstacle} />
+            </p>
+          ))}
+          {obstacles.length === 0 && (
+            <p class="lead">
+              <ExternalText>{text}</ExternalText>{' '}
+              {needsDevice && isNow && (
+                <>
+                  In a terminal: <code>fedbus client --native 1</code>
+                </>
+              )}
+              {failed && (
+                <Link to={{ view: 'round', run: name, round: failed.round }}>Details of round {failed.round}</Link>
+              )}
+            </p>
+          )}
         </div>
         {isNow && (
           <div class="tools">

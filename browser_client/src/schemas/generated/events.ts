@@ -7,7 +7,13 @@ import { Ref, Task, SignedStatement } from './protocol';
 /** The statuses of a run. */
 export const RUN_STATUSES = ['waiting', 'labelling', 'running', 'completed', 'failed', 'cancelled'] as const;
 /** Seconds without work on a round from which they are a pause. */
-export const SHORTEST_PAUSE_S = 60;
+export const SHORTEST_PAUSE_S = 5;
+/** The same before a round's first update. */
+export const SHORTEST_FIRST_PAUSE_S = 1;
+/** The same in a run at sites. */
+export const SHORTEST_SITE_PAUSE_S = 60;
+/** Number of tasks or rounds that show which durations are usual. */
+export const RECURRING = 3;
 /** The format in which fedbus writes recordings. */
 export const NEWEST_FORMAT = 2;
 /** The sentences about a protected run. */
@@ -134,6 +140,8 @@ export const ImagesLabelled = record({
   run: text(),
   user: text(),
   labels: list(optional(integer(0))),
+  provider: text(),
+  model: optional(text()),
   notice: withDefault(text(), ''),
 });
 export type ImagesLabelled = Checked<typeof ImagesLabelled>;
@@ -183,6 +191,7 @@ export const ModelEvaluated = record({
   best_by: withDefault(text(), 'accuracy'),
   users: withDefault(list(text()), []),
   by_code: withDefault(flag, false),
+  evaluator: optional(text()),
   calibration: optional(list(CalibrationGroup)),
 });
 export type ModelEvaluated = Checked<typeof ModelEvaluated>;

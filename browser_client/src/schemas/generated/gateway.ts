@@ -6,6 +6,20 @@ import { NAME } from './constants';
 import { Ref, SignedStatement } from './protocol';
 import { RUN_STATUSES } from './events';
 
+/** The kinds of obstacles in which something is broken. */
+export const FAULTS = ['broker', 'storage', 'agent', 'event', 'labelling'] as const;
+
+/** The model that a run's page and its download are about. */
+export const ResultLine = record({
+  round: integer(0),
+  accuracy: optional(real),
+  base_accuracy: optional(real),
+  change: optional(literal('gain', 'loss', 'unclear')),
+  further: withDefault(text(), ''),
+  further_value: optional(real),
+});
+export type ResultLine = Checked<typeof ResultLine>;
+
 /** A run in the response to `GET /runs`. */
 export const RunLine = record({
   run: text(NAME),
@@ -15,12 +29,6 @@ export const RunLine = record({
   users: integer(0),
   kind: withDefault(text(), 'image-classification'),
   started_at: text(),
-  accuracy: optional(real),
-  base_accuracy: optional(real),
-  best_round: optional(integer(0)),
-  best_by: withDefault(text(), 'accuracy'),
-  further: withDefault(text(), ''),
-  further_value: optional(real),
   is_protected: withDefault(withDefault(flag, false), false),
   helpers: optional(named(optional(SignedStatement))),
   artifacts: optional(Ref),
@@ -30,6 +38,7 @@ export const RunLine = record({
   is_fit: withDefault(flag, false),
   has_visitors: withDefault(flag, false),
   has_class_sums: withDefault(flag, false),
+  result: optional(ResultLine),
 });
 export type RunLine = Checked<typeof RunLine>;
 
@@ -87,3 +96,21 @@ export type SharedModel = Checked<typeof SharedModel>;
 /** The response to `GET /runs/{run}/receipts/{round}`: the updates that a round of visitors has counted. */
 export const Receipt = record({ is_final: flag, counted: named(text()) });
 export type Receipt = Checked<typeof Receipt>;
+
+/** One reason why a run cannot go on or cannot end. */
+export const Obstacle = record({
+  kind: literal('broker', 'storage', 'agent', 'event', 'labelling', 'client', 'helper', 'edge', 'site', 'start'),
+  problem: text(),
+  reason: withDefault(text(), ''),
+  advice: withDefault(text(), ''),
+  command: withDefault(text(), ''),
+});
+export type Obstacle = Checked<typeof Obstacle>;
+
+/** The diagnosis of one open run. */
+export const RunObstacles = record({ run: text(), obstacles: list(Obstacle) });
+export type RunObstacles = Checked<typeof RunObstacles>;
+
+/** The response to `GET /status`. */
+export const ServerStatus = record({ obstacles: list(Obstacle), runs: list(RunObstacles) });
+export type ServerStatus = Checked<typeof ServerStatus>;

@@ -10,6 +10,10 @@ export const POOLED_EXAMPLES = 50;
 export const MOST_POOLS = 40;
 /** Width of the interval below which a model is clearly worse. */
 export const STANDARD_ERRORS = 1.645;
+/** No change on fewer examples is clear. */
+export const FEWEST_EXAMPLES = 5;
+/** An axis spans at least so many margins of chance. */
+export const AXIS_MARGINS = 3;
 /** Ranges of accuracy in a histogram. */
 export const BINS = 10;
 /** A model beats a guess with more than this multiple of its mean recall. */

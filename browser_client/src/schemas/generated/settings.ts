@@ -29,7 +29,7 @@ export const SETTING_HELP = {
   'quorum.grace_s': 'Seconds to wait for further updates after the quorum.',
   'quorum.deadline_s': 'Seconds after which a round without its quorum is extended, or fails. At sites: after which a round with its quorum leaves an absent site out. With visitors: after which a silent one loses its place at the latest.',
   'quorum.extensions': 'How many times in a row the deadline is extended although no client made progress.',
-  'labelling.provider': 'Source of the labels: truth (the dataset\'s labels), model or model:NAME (an image classifier, or a model of images and texts, on the labeller\'s machine), recorded (a file) or openai (a vision model behind an API).',
+  'labelling.provider': 'Source of the labels: truth (the dataset\'s labels), model or model:NAME (an image classifier, or a model of images and texts, on the labeller\'s machine), recorded (a file), openai (a vision model behind an API) or own (your own agent).',
   'labelling.model': 'With the labeller openai: the name of a vision model. With the labeller model: a name on the Hugging Face hub, such as timm/convnext_tiny.fb_in22k_ft_in1k for ImageNet\'s classes or google/siglip2-base-patch16-224 for your own, or a folder written by save_pretrained.',
   'labelling.error_rate': 'With the labeller truth: fraction of labels replaced by wrong ones.',
   'labelling.images_per_request': 'With the labeller openai: images in one request. Other servers than OpenAI\'s get one, unless FEDBUS_LABELLER_SEES_ALL_IMAGES is set.',

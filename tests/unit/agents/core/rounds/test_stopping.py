@@ -22,8 +22,8 @@ from fedbus.agents.core.schemas.results import Halves, Score
 from fedbus.agents.core.schemas.run_config import AsynchronousSpec
 from fedbus.agents.core.views.run import RunView
 from fedbus.agents.tools.analysis.replay import replay_run
-from fedbus.agents.tools.cli.stall_diagnosis import awaited
 from fedbus.agents.tools.simulation.run import Restart
+from fedbus.agents.tools.status.needs import awaited
 from fedbus.artifacts.task_type_names import REGRESSION
 from fedbus.bus.schemas.envelope import Stored, new_event
 from tests.builders import ANY_REF, BASE_REF, RUN, START, config, labelled, planned, ref_of, run_started
@@ -50,7 +50,7 @@ class Run:
 
     def add(self, *payloads):
         for data in payloads:
-            self.events.append(Stored(len(self.events) + 1, START, new_event(data, source="test")))
+            self.events.append(Stored(len(self.events) + 1, START, new_event(data, source="fedbus/test/1")))
 
     def decide(self):
         """Return the decision of a dispatcher that has just started, and reads each event twice."""

@@ -15,6 +15,7 @@ from fedbus.agents.core.views.run import RunView
 from fedbus.agents.tools.cli import watch as run_display_module
 from fedbus.agents.tools.cli.event_lines import detailed_line, log_line
 from fedbus.agents.tools.cli.watch import longest_silence, run_display
+from fedbus.agents.tools.status.advice import NO_BROKER, NO_CLIENT
 from fedbus.bus.process.tasks import background
 from fedbus.bus.recording.files import RecordingContent
 from fedbus.bus.schemas.envelope import Stored, new_event
@@ -32,8 +33,8 @@ base model: accuracy 67.8% on 2000 held-out images
 base model: accuracy 40.0% on own images
 round 1: accuracy 72.5% on held-out images (+4.7 points), loss 0.911, 3 of 4 updates, 7.0 s
 round 1: accuracy 80.0% on own images (+40.0 points)
-round 2: accuracy 74.2% on held-out images (+6.3 points), loss 0.857, 3 of 4 updates, 1.0 s
-run completed
+round 2: accuracy 74.2% on held-out images (+6.4 points), loss 0.857, 3 of 4 updates, 1.0 s
+run completed; result: round 2, accuracy 74.2% on held-out images, +6.4 points from the base model's 67.8%
 """
 
 
@@ -101,20 +102,21 @@ def test_a_round_that_ended_at_its_deadline_is_worth_a_line() -> None:
     assert log_line(stored, case.view) == "round 1 closed at its deadline: 2 updates accepted, 1 missing"
 
 
-def test_what_is_missing_is_said_once_where_there_is_no_picture(capsys: pytest.CaptureFixture[str]) -> None:
+def test_a_log_gets_an_obstacle_once_in_each_outage(capsys: pytest.CaptureFixture[str]) -> None:
     with run_display(RUN) as display:
-        for lines in (["no labeller"], [], ["no labeller", "no client"]):
-            display.show_missing(lines)
-    assert capsys.readouterr().err.splitlines() == ["no labeller", "no client"]
+        for obstacles in ([NO_BROKER], [], [NO_BROKER], [NO_BROKER, NO_CLIENT]):
+            display.show_obstacles(obstacles)
+    output = capsys.readouterr()
+    assert output.err.splitlines() == [str(NO_BROKER), str(NO_BROKER), str(NO_CLIENT)]
+    assert output.out.count("no longer held up") == 1
 
 
-@pytest.mark.parametrize(("accuracy", "advice"), [(0.499, ""), (0.49, ": try a lower learning rate")])
-def test_a_lower_learning_rate_is_suggested_from_a_loss_of_one_point(accuracy: float, advice: str) -> None:
+@pytest.mark.parametrize(("accuracy", "advice"), [(0.4, ""), (0.0, ": try a lower learning rate")])
+def test_a_lower_learning_rate_is_suggested_only_after_a_clear_loss(accuracy: float, advice: str) -> None:
     case = begun()
     case.add(evaluated(1, accuracy))
     ended = case.add(RunFinished(run=RUN, status="completed", rounds=1))
-    told = "run completed; no round was better than the base model: 50.0% on held-out images"
-    assert log_line(ended, case.view) == f"{told}{advice}"
+    assert (log_line(ended, case.view) or "").endswith(f"from the base model's 50.0%{advice}")
 
 
 async def test_a_log_tells_the_progress_while_no_event_comes(

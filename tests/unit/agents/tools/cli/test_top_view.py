@@ -15,7 +15,7 @@ from fedbus.agents.tools.cli.bus_picture import BusPicture
 from fedbus.agents.tools.cli.bus_view import BusView, bus_json
 from fedbus.agents.tools.cli.console import PlainConsole
 from fedbus.agents.tools.cli.listed_runs import update_summaries
-from fedbus.agents.tools.cli.stall_diagnosis import QUIET_S
+from fedbus.agents.tools.status.pulse import QUIET_S
 from fedbus.agents.tools.system import AGENTS
 from fedbus.bus.workers.backlogs import Backlog
 from fedbus.bus.workers.measuring import Measured

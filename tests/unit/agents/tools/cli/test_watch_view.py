@@ -16,9 +16,9 @@ from fedbus.agents.core.schemas.results import Score
 from fedbus.agents.core.views.pace import time_left
 from fedbus.agents.core.views.run import RunView
 from fedbus.agents.tools.cli.console import PlainConsole
-from fedbus.agents.tools.cli.stall_diagnosis import NO_CLIENT
 from fedbus.agents.tools.cli.waiting_lines import progress_line, waiting_line
 from fedbus.agents.tools.cli.watch_view import RunPicture
+from fedbus.agents.tools.status.advice import NO_CLIENT
 from fedbus.bus.recording.files import RecordingContent
 from tests.builders import ANY_REF, RUN, START
 from tests.unit.agents.tools.analysis.report.runs import a_run
@@ -56,10 +56,10 @@ def base_scored() -> ModelEvaluated:
 
 
 def test_an_open_round_shows_how_far_it_is_and_who_does_what() -> None:
-    lines = drawn(at_work().view)
-    assert lines[:2] == [f"{RUN}: running, 0 of 2 rounds done, 0:29", "waiting for 1 more update of round 1"]
+    lines = drawn(at_work().view, after_s=10)
+    assert lines[:2] == [f"{RUN}: running, 0 of 2 rounds done, 0:09", "waiting for 1 more update of round 1"]
     assert lines[2].startswith("round 1  ━━━━━━━━━━━━━━━━━━━━──")
-    assert lines[2].endswith("1 of 2 updates, about 20 s to go")
+    assert lines[2].endswith("1 of 2 updates, about 10 s to go")
     assert lines[3] == "users    ▓▒░░░░░░░×"
     assert lines[4].strip() == "▓ 1 uploaded  ▒ 1 working  ░ 7 assigned  × 1 rejected"
     assert "base     accuracy 50.0%, loss 1.500" in lines
@@ -208,8 +208,9 @@ def test_the_next_round_is_awaited_with_the_users_of_the_last_one_at_rest() -> N
 
 
 def test_what_is_missing_stands_in_the_picture_in_full() -> None:
-    picture = RunPicture(at_work().view, START, 15, missing=[NO_CLIENT])
+    picture = RunPicture(at_work().view, START + timedelta(seconds=10), 15, obstacles=[NO_CLIENT])
     console = PlainConsole(file=io.StringIO(), width=60)
     console.print(picture)
     assert isinstance(console.file, io.StringIO)
-    assert NO_CLIENT in " ".join(console.file.getvalue().split())
+    assert "to go" not in console.file.getvalue()
+    assert str(NO_CLIENT) in " ".join(console.file.getvalue().split())
