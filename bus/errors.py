@@ -35,6 +35,14 @@ class FedbusError(Exception):
         """The error message without the hint."""
         return str(self.args[0])
 
+    @property
+    def with_hint(self) -> str:
+        """The message and the hint in one line, without brackets inside or right after brackets."""
+        if not self.hint:
+            return self.message
+        has_brackets = "(" in self.hint or "[" in self.hint or self.message.endswith(")")
+        return f"{self.message}; {self.hint}" if has_brackets else f"{self.message} ({self.hint})"
+
 
 class MalformedEventError(FedbusError):
     """A message is not a valid CloudEvents 1.0 event, has an unknown type, violates its schema, or is too large.

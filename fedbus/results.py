@@ -9,6 +9,8 @@ from datetime import datetime
 from typing import TYPE_CHECKING, Any
 
 from fedbus.agents.core.learning.evaluation import EvaluationDetails
+from fedbus.agents.core.schemas.criterion import Criterion
+from fedbus.agents.core.views.best import name_of
 from fedbus.agents.core.views.run import RunView
 from fedbus.agents.core.views.user_results import NoUserResultsError, user_results
 from fedbus.agents.tools.analysis import report
@@ -16,7 +18,7 @@ from fedbus.agents.tools.analysis.fit_tables import effects_table, result_in_wor
 from fedbus.agents.tools.analysis.report.agreement_text import true_accuracies_in_a_line
 from fedbus.agents.tools.analysis.report.real_text import pooled_table, real_users_table
 from fedbus.agents.tools.analysis.report.rounds_text import model_headings, model_rows
-from fedbus.agents.tools.analysis.report.text import best_in_words
+from fedbus.agents.tools.analysis.report.text import choice_line, result_line
 from fedbus.agents.tools.analysis.report.visitor_text import visitor_lines
 from fedbus.agents.tools.analysis.text_tables import NONE, TextTable, as_html
 from fedbus.bus.errors import FedbusError
@@ -67,25 +69,29 @@ class Report(report.RunReport):
     """The content of ``report.json`` as typed fields. Notebooks display it as a table."""
 
     def __repr__(self) -> str:
-        # `final` has the scores of the last model, from which the run's main metric, such as accuracy, takes its value.
-        metric = self.metric
-        value = self.metric.of(self.final)
         warnings = "".join(f"warning: {escaped(with_local_pages(line))}\n" for line in self.warnings)
-        result = true_accuracies_in_a_line(self) or f"{metric.name} {metric.text(value, NONE)}"
+        result = true_accuracies_in_a_line(self) or self._result_figure()
         return f"{warnings}<Report of {self.run}: {self.status}, {result}>"
 
+    def _result_figure(self) -> str:
+        if self.result is None:
+            return f"{self.metric.name} {NONE}"
+        figure = self.result.further_figure(Criterion.parse(self.best_by)) or self.result.figure
+        return f"{figure} with {name_of(self.result.round)}"
+
     def _caption(self) -> str:
-        """Return the line above the table: warnings, how the run has ended, its best round and its privacy."""
+        """Return the line above the table: warnings, how the run has ended, its result and its privacy."""
         warnings = "".join(f"Warning: {with_local_pages(line)}. " for line in self.warnings)
         reason = f" ({self.reason})" if self.reason else ""
         parts = [f"{warnings}{self.run}: {self.status}{reason}, {self.wall_seconds:.1f} s in all"]
         if accuracies := true_accuracies_in_a_line(self):
             parts.append(accuracies)
-        if best := best_in_words(self):
-            parts.append(best)
+        parts.append(result_line(self))
+        if self.visitors is None:
+            parts.append(choice_line(self))
         if self.privacy is not None:
             parts.append(f"{self.privacy.line}. {' '.join(self.privacy.notes)}")
-        return "; ".join(parts)
+        return "; ".join(filter(None, parts))
 
     def _repr_html_(self) -> str:
         """Return the tables that Jupyter displays, with a row for each round's model.

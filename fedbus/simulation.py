@@ -13,12 +13,11 @@ from functools import cached_property
 from pathlib import Path
 from typing import TYPE_CHECKING, Unpack
 
-from fedbus.agents.core.views.contents import contents_of
-from fedbus.agents.core.views.doubts import earlier_result
 from fedbus.agents.core.views.run import RunView
 from fedbus.agents.runtime.driver import without_waiting
 from fedbus.agents.runtime.run_control.data_notices import DataNotice
 from fedbus.agents.runtime.run_control.run_commands import new_run_name
+from fedbus.agents.runtime.run_control.run_models import find_models
 from fedbus.agents.runtime.run_control.run_sources import SiteSources
 from fedbus.agents.runtime.run_control.site_lookup import with_sites
 from fedbus.agents.runtime.run_control.start_notices import start_notices
@@ -245,9 +244,8 @@ def simulate(
         raise failure
     if not own_data:
         # Warn if the model is no better than guessing, or if faults in the data make its scores doubtful.
-        # The view takes time to build, and only a run with a labeller needs it here.
-        earlier = earlier_result(simulation.view) if contents_of(simulated.started).labeller else None
-        judged_round = earlier.round if earlier else simulated.finished.rounds
+        models = run_to_end(find_models(simulated.bus, simulated.started))
+        judged_round = models.result_round or simulated.finished.rounds
         fitted = simulation.recording.view.fit_result if prepared.config.fit else None
         log_doubts(fitted.warnings if fitted else ())
         log_doubts(run_to_end(find_doubts(simulated.bus, simulated.started, judged_round)))

@@ -78,5 +78,5 @@ class ClientPaths:
                 if self._packed is None:
                     self._packed = await asyncio.to_thread(self._package.tarball)
         except ClientNotBuiltError as error:
-            return PlainTextResponse(f"{error.message} ({error.hint}) [{error.code}]\n", 503)
+            return PlainTextResponse(f"{error.with_hint} [{error.code}]\n", 503)
         return Response(self._packed, media_type="application/gzip")

@@ -69,7 +69,7 @@ class HostGuard:
             self._check(headers.getlist("host"))
         except HostRefusedError as error:
             log.info("refused a request: %s", escaped(error.message))
-            response: Response = PlainTextResponse(f"{error.message} ({error.hint}) [{error.code}]\n", 421)
+            response: Response = PlainTextResponse(f"{error.with_hint} [{error.code}]\n", 421)
         else:
             takes_post = any(path.fullmatch(scope["path"]) for path in self._post_paths)
             methods = (*METHODS, "POST") if takes_post else METHODS

@@ -83,7 +83,7 @@ def reporting_errors(
         try:
             return await handler(request)
         except FedbusError as error:
-            text = spell(f"{error.message} ({error.hint})" if error.hint else error.message)
+            text = spell(error.with_hint)
             status = 404 if isinstance(error, not_found) else 400
             return PlainTextResponse(f"{text} [{error.code}]\n", status)
 

@@ -154,8 +154,7 @@ class _FollowedRun:
                 raise
             return error.message
         except FedbusError as error:
-            hint = f" ({error.hint})" if error.hint else ""
-            return f"{error.message}{hint} [{error.code}]"
+            return f"{error.with_hint} [{error.code}]"
         except Exception as error:
             # The events come from the server's operator, whom a helper does not trust. No combination of them may stop
             # the helper's other runs.

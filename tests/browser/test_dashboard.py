@@ -296,7 +296,7 @@ async def test_compared_runs_are_shown_with_their_differences(page: Page) -> Non
     await expect(page.locator("h1")).to_have_text("Compare runs")
     await expect(page.locator("#differences")).to_contain_text("All settings are the same.")
     await expect(page.locator("#results thead")).to_contain_text("other")
-    await expect(page.locator("#results tbody")).to_contain_text("83.5%, round 4")
+    await expect(page.locator("#results tbody")).to_contain_text(re.compile("round 4.*83.5%"))
     await go(page, f"runs/{RUN}")
     best = page.locator("#rounds tr", has_text="best")
     await expect(best).to_have_count(1)
@@ -388,16 +388,13 @@ async def test_a_simulation_that_stopped_early_has_the_figures_of_its_report(
     )
     report = result.report()
     result.record(tmp_path / "run.jsonl.gz")
-    assert report.best is not None
+    assert report.result is not None
     page = await chromium.new_page()
     await page.goto(viewer.as_uri())
     await page.locator("input[type=file]").set_input_files(tmp_path / "run.jsonl.gz")
     await expect(page.locator("#ended")).to_contain_text("No gain in 1 round")
-    await expect(page.locator(".figure").first).to_contain_text(f"{report.final.of_class:.1%}")
+    await expect(page.locator(".figure").first).to_contain_text(f"{report.result.score.of_class:.1%}")
     await expect(page.locator(".figure").first).to_contain_text("F1 of shirt on the report half")
-    await expect(page.locator(".figure", has_text=re.compile("(best|chosen) model"))).to_contain_text(
-        f"{report.best.of_class:.1%}"
-    )
     await expect(page.locator(".figure", has_text="completed").locator("dd")).to_have_text(str(len(report.rounds)))
     await expect(page.locator("#rounds tbody tr")).to_have_count(min(10, len(report.rounds)))
     await expect(page.locator("#subject")).to_contain_text(f"{1_000 * report.cost.megabytes_up:.0f} kB up")
@@ -464,8 +461,8 @@ async def test_thousands_of_users_are_shown_and_found(
     await page.goto(viewer.as_uri())
     (tmp_path / "a.jsonl.gz").write_bytes(recording_of(*a_run(users=users, rounds=1)))
     await page.locator("input[type=file]").set_input_files(tmp_path / "a.jsonl.gz")
+    await page.get_by_role("link", name="Round 1").click()
     await expect(page.locator(".key").first).to_contain_text(f"{users:,} accepted")
-    await go(page, f"runs/{RUN}/rounds/1")
     assert await page.locator("#users .fall").count() < 100, "only visible rows are in the document"
     await page.locator(".grid canvas").focus()
     for key in ("ArrowRight", "ArrowDown", "Enter"):

@@ -39,7 +39,7 @@ async def test_pages_show_the_privacy_and_no_blank_metrics(chromium: Browser, vi
     await expect(page.locator("#rounds tbody")).to_contain_text(f"{epsilon:g}")
     await expect(main).not_to_contain_text("on own images")
 
-    await page.get_by_role("link", name="Round details").click()
+    await page.locator("#rounds").get_by_role("link", name="Round 1").click()
     await expect(page.locator("#helper-steps tbody td")).to_contain_text(["after"] * 4)
     await expect(page.locator("#means")).to_contain_text("too much noise")
     await page.locator("#users .fall").first.click()

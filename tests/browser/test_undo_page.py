@@ -61,7 +61,7 @@ async def test_an_owner_sees_a_worse_model_and_repairs_it_with_clicks(chromium: 
     await expect(pages.get_by_role("button", name="Go back")).to_have_text("Go back to round 1")
     question = page.get_by_role("dialog")
     await use_model(page, 2)
-    await expect(question).to_contain_text("clearly worse on the held-out examples. It brings back answers")
+    await expect(question).to_contain_text("scores too low on the held-out examples. It brings back answers")
     assert await problems_of(page) == []
     await question.get_by_role("button", name="Cancel").click()
 

@@ -201,12 +201,10 @@ async def test_the_address_of_the_page_comes_with_a_word_when_nothing_listens_th
     assert known is not None
     address = known.page()
     assert address.startswith(f"http://127.0.0.1:{port}/#/?token=")
-    printed, said = (await shell.run("page", code=1)).splitlines()
+    printed, said, hint = (await shell.run("page", code=1)).splitlines()
     assert printed == address
-    assert said.startswith(
-        f"fedbus: no gateway is running at http://127.0.0.1:{port} (start fedbus up, or fedbus agent"
-    )
-    assert said.endswith("[gateway_unreachable]")
+    assert said == f"fedbus: no gateway is running at http://127.0.0.1:{port} [gateway_unreachable]"
+    assert hint.startswith("  start fedbus up, or fedbus agent")
     with socket.create_server(("127.0.0.1", port)):
         assert (await shell.run("page")).splitlines() == [address]
 

@@ -7,7 +7,7 @@ import pytest
 from fedbus.agents.tools.cli.doctor import examine
 from tests.commands.conftest import Shell
 
-SAYS = "finds no usable sandbox (on Debian, apt-get install -y chromium-sandbox; or train with --clients native:2)"
+HINT = "on Debian, apt-get install -y chromium-sandbox; or train with --clients native:2"
 
 
 @pytest.fixture
@@ -24,7 +24,7 @@ async def test_browsers_that_cannot_start_are_refused_before_anything_starts(
     command: str, shell: Shell, broken: str
 ) -> None:
     said = await shell.run(*command.split(), "--clients", "browser:1", code=1, FEDBUS_CHROMIUM=broken)
-    assert said == f"fedbus: {broken} {SAYS} [chromium_unusable]\n"
+    assert said == f"fedbus: {broken} finds no usable sandbox [chromium_unusable]\n  {HINT}\n"
     assert not (shell.folder / ".fedbus").exists()
     assert not (shell.folder / "runs").exists()
 

@@ -35,6 +35,10 @@ async def test_a_demo_estimates_prices_and_exports_a_model_that_returns_them(she
     assert "fedbus artifacts build --data flats/users -o flats/model" in said
     assert "round 3: R² 0." in said
     assert "misclassified" not in said
+    ending = said[said.index(": completed, 3 rounds in") :].splitlines()
+    assert ending[2].startswith("Result: round ")
+    assert "Open next:" in ending
+    assert len(ending) <= 12
 
     report = json.loads((shell.folder / "out" / "report.json").read_text())
     assert report["kind"] == "regression"

@@ -36,7 +36,7 @@ def run_with(tmp_path: Path):
 def test_the_report_names_the_best_round(run_with, tmp_path, means, best_by, best):
     run, path = run_with(means, best_by=best_by), tmp_path / "run.jsonl.gz"
     run.record(path)
-    assert f"best: {best}" in said("report", path, "-o", tmp_path / "report")
+    assert f"result: {best}" in said("report", path, "-o", tmp_path / "report")
     assert run.replay().differences == []
     assert best.split()[2] in " ".join(drawn(run.view))
     said("model", "export", path, "--round", "best", "-o", tmp_path / "model")

@@ -11,14 +11,11 @@ from pathlib import Path
 import pytest
 
 from fedbus.agents.core.schemas.events import ModelEvaluated
-from fedbus.agents.core.schemas.results import Halves, Score
-from fedbus.agents.core.views.best import ScoredRound
+from fedbus.agents.core.schemas.results import Halves
 from fedbus.agents.core.views.run import RunView
-from fedbus.agents.core.views.status import RunSummary
 from fedbus.agents.runtime.run_control.run_file import resolve_settings
 from fedbus.agents.tools.analysis.replay import replay_run
 from fedbus.agents.tools.analysis.replay_evaluation import recorded_held_out
-from fedbus.agents.tools.cli.run_show import best_row
 from fedbus.agents.tools.experiments.measures import BEST, RunMeasure
 from fedbus.agents.tools.experiments.scores import read_scores
 from fedbus.agents.tools.simulation.blocking import run_to_end
@@ -119,14 +116,3 @@ def test_a_recording_with_the_auc_of_rounded_probabilities_is_accepted(
     aucs = [RunView.of(recording.events).evaluations[1].updated.auc or 0 for recording in (old, new)]
     assert abs(aucs[0] - aucs[1]) > 0.005
     assert differences(old) == differences(new) == []
-
-
-def test_run_show_says_why_the_chosen_model_looks_worse_than_the_newest() -> None:
-    def score(accuracy: float) -> Score:
-        return Score(accuracy=accuracy, loss=1)
-
-    chosen = ScoredRound(1, score(0.375), Halves(selection=score(0.5), report=score(0.25)))
-    summary = RunSummary(score=score(0.3), _contenders=(chosen,))
-    assert best_row(summary) == {"best": "37.5%, round 1"}
-    summary.score = score(0.475)
-    assert best_row(summary)["chosen"].endswith("half of the held-out examples that chooses a model (50.0%)")

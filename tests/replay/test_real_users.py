@@ -138,7 +138,8 @@ def test_an_absent_site_is_named_and_its_round_does_not_compete() -> None:
     assert [(row.updates_missing, row.updates_rejected) for row in report.rounds] == [(0, 0), (1, 0), (0, 0)]
     assert report.real_users[0].excused == {2: "it is not connected"}
     assert results_in_words(report) == [
-        "best: round 1, loss 1.000 on held-out examples; only rounds that the same sites have scored compete"
+        "so far: round 3, loss 1.500 on held-out examples, no clear change from the base model's 2.000",
+        "best: round 1, loss 1.000 on held-out examples; only rounds that the same sites have scored compete",
     ]
 
 

@@ -11,10 +11,13 @@ from pydantic import TypeAdapter
 from fedbus.agents.core.client_protocol.open_run import OpenRunState
 from fedbus.agents.core.schemas.criterion import DEFAULT_CRITERION, Criterion
 from fedbus.agents.core.schemas.protection import SignedStatement
+from fedbus.agents.core.schemas.results import Score
 from fedbus.agents.core.schemas.run_config import RunConfig
 from fedbus.agents.core.schemas.run_dataset import RunDataset
 from fedbus.agents.core.views.best import best_json
+from fedbus.agents.core.views.chance import Verdict
 from fedbus.agents.core.views.metric import further_criterion
+from fedbus.agents.core.views.result import RunResult
 from fedbus.agents.core.views.status import RunStatus, RunSummary
 from fedbus.bus.schemas.values import Ref
 
@@ -45,6 +48,18 @@ class RunFacts:
             has_visitors=config.visitors is not None,
             has_class_sums=config.has_class_sums,
         )
+
+
+@dataclass(frozen=True)
+class ResultLine:
+    """The model that a run's page and its download are about. ``RunLine`` has the same figures for the newest one."""
+
+    round: int
+    accuracy: float | None
+    base_accuracy: float | None
+    change: Verdict | None
+    further: str = ""
+    further_value: float | None = None
 
 
 @dataclass
@@ -95,6 +110,7 @@ class RunLine:
     """Whether only the visitors of a website train the run, each on their own examples."""
     has_class_sums: bool = False
     """Whether clients send the sum of each class's feature vectors instead of training. Each example counts once."""
+    result: ResultLine | None = None
 
 
 _LINE = TypeAdapter(RunLine)
@@ -114,11 +130,8 @@ def line_as_json(
     # Until a round is evaluated, assume the default criterion, which is the accuracy.
     criterion = run.best.criterion if run.best else Criterion()
     score = run.score
-    further = further_criterion(criterion, run.kind, score.accuracy, score.recall) if score else None
-    # A model without an accuracy shows its loss instead. ``declared`` also finds a negative loss, for which
-    # ``score.loss`` is None.
-    if score and score.accuracy is None and score.declared("loss") is not None:
-        further = further or Criterion("loss")
+    further = _further(criterion, run.kind, score) if score else None
+    result = run.result
     # A run of visitors may have no held-out examples, and so no evaluations.
     models = run.models if facts.has_visitors else run.evaluated
     if run.finished:
@@ -140,9 +153,31 @@ def line_as_json(
         **best,  # best_round, best_accuracy and best_is_independent
         helpers=_statements(opened) if opened else None,
         artifacts=opened.artifacts if opened else None,
+        result=_result_line(result, criterion, run.kind) if result else None,
         **vars(facts),
     )
     return dict(_LINE.dump_python(line, mode="json", exclude_defaults=True))
+
+
+def _further(criterion: Criterion, kind: str, score: Score) -> Criterion | None:
+    further = further_criterion(criterion, kind, score.accuracy, score.recall)
+    # A model without an accuracy shows its loss instead. ``declared`` also finds a negative loss, for which
+    # ``score.loss`` is None.
+    if score.accuracy is None and score.declared("loss") is not None:
+        return further or Criterion("loss")
+    return further
+
+
+def _result_line(result: RunResult, criterion: Criterion, kind: str) -> ResultLine:
+    further = _further(criterion, kind, result.score)
+    return ResultLine(
+        round=result.round,
+        accuracy=result.score.accuracy,
+        base_accuracy=result.base.accuracy if result.base else None,
+        change=result.change,
+        further=str(further or ""),
+        further_value=further.value(result.score) if further else None,
+    )
 
 
 def _statements(run: OpenRunState) -> dict[str, SignedStatement | None] | None:

@@ -19,6 +19,7 @@ from fedbus.agents.core.schemas.criterion import Criterion
 from fedbus.agents.core.schemas.events import ModelEvaluated
 from fedbus.agents.core.schemas.measures import LOSS
 from fedbus.agents.core.schemas.results import Halves, Score
+from fedbus.agents.core.views.metric import BEST_MARK, CHOSEN_MARK
 
 CLEARLY_WORSE = 0.01
 """Smallest difference in the criterion, a fraction of 1 or nats, that is worth a warning.
@@ -37,6 +38,7 @@ class ScoredRound(NamedTuple):
         users: the sites whose examples gave the score. It is empty if the server has the examples.
         is_step: whether the round is an iteration of Newton's method for a statistical model. Only the converged model
             is a result there, so the latest iteration is the best, whatever its score is.
+        examples: the number of examples behind ``score``.
     """
 
     round: int
@@ -45,6 +47,7 @@ class ScoredRound(NamedTuple):
     criterion: Criterion = Criterion()
     users: tuple[str, ...] = ()
     is_step: bool = False
+    examples: int = 0
 
     @property
     def name(self) -> str:
@@ -74,7 +77,17 @@ def choice_note(best: int, merits: Mapping[int, float]) -> str:
 
     That can happen because only one half selects the best round. ``merits`` has the merit on all examples by round.
     """
-    return ", chosen on half of them" if max(merits.values()) > merits[best] else ""
+    return ", chosen on half of them" if is_outdone(best, merits) else ""
+
+
+def is_outdone(number: int, merits: Mapping[int, float]) -> bool:
+    """Return whether another round is better on all examples."""
+    return number in merits and max(merits.values()) > merits[number]
+
+
+def marks_for(number: int, merits: Mapping[int, float]) -> dict[int, str]:
+    """Return the word that marks a round in a table, by round."""
+    return {number: CHOSEN_MARK if is_outdone(number, merits) else BEST_MARK}
 
 
 def comparable_rounds(scored: Iterable[ScoredRound]) -> list[ScoredRound]:
@@ -131,10 +144,15 @@ def rounds_in(evaluated: ModelEvaluated) -> tuple[ScoredRound, ScoredRound]:
     # Only the evaluations of a fitted regression have a calibration.
     is_step = evaluated.calibration is not None
     base_users = () if evaluated.round else evaluated.users
-    return (
-        ScoredRound(0, evaluated.base, evaluated.base_halves, criterion, base_users),
-        ScoredRound(evaluated.round, evaluated.updated, evaluated.updated_halves, criterion, evaluated.users, is_step),
+    base = ScoredRound(0, evaluated.base, evaluated.base_halves, criterion, base_users, examples=evaluated.images)
+    updated = base._replace(
+        round=evaluated.round,
+        score=evaluated.updated,
+        halves=evaluated.updated_halves,
+        users=evaluated.users,
+        is_step=is_step,
     )
+    return base, updated
 
 
 Contenders = tuple[ScoredRound, ...]
@@ -144,12 +162,13 @@ They are the best round on the selection half, and the best on all examples. In 
 has scored a round has these two, and also its newest round."""
 
 
-def contenders_with(evaluated: ModelEvaluated, before: Contenders) -> Contenders:
+def contenders_with(evaluated: ModelEvaluated, before: Contenders, *, with_base: bool = True) -> Contenders:
     """Return the contenders after an evaluation, given those before it. ``best_round`` selects the best of them.
 
     Evaluations may come in any order and more than once.
     """
-    rounds = [*rounds_in(evaluated), *before]
+    base, updated = rounds_in(evaluated)
+    rounds = [base, updated, *before] if with_base else [updated, *before]
     if not evaluated.users:
         return _leading(rounds)
     # Only the contenders of the same sites can be beaten. Those of other groups stay, because a later round may be

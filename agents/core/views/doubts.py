@@ -14,7 +14,6 @@ from collections.abc import Container, Sequence
 from fedbus.agents.core.learning.evaluation import EvaluationDetails
 from fedbus.agents.core.schemas.events import ModelEvaluated, RunStarted
 from fedbus.agents.core.schemas.measures import ACCURACY, R2
-from fedbus.agents.core.views.agreement import agreement_of
 from fedbus.agents.core.views.contents import contents_of, is_for_estimates
 from fedbus.agents.core.views.real_user import doubts_of_users
 from fedbus.agents.core.views.run import RunView
@@ -64,10 +63,10 @@ def doubts_of_classes(classes: Sequence[str], labels: Container[int | None]) -> 
 
 
 def earlier_result(view: RunView) -> ModelEvaluated | None:
-    """Return the evaluation of the model that the summary of a run with a labeller names, unless it is the newest."""
-    agreement = agreement_of(view)
-    result = view.evaluations[agreement.round] if agreement else None
-    return None if result == view.newest_evaluation else result
+    """Return the evaluation of the run's result, unless that is the newest model."""
+    result = view.result
+    evaluation = view.evaluations.get(result.round) if result else None
+    return None if evaluation == view.newest_evaluation else evaluation
 
 
 def model_doubts(

@@ -23,6 +23,8 @@ from fedbus.agents.core.schemas.run_config import noun_for_examples
 
 BEST_MARK = "best "
 """Marks the accuracy of the best model. It precedes the number, so that the numbers stay aligned on the right."""
+CHOSEN_MARK = "chosen "
+"""Replaces that mark if another model has a higher score in the table."""
 HIDDEN_GAP = 0.1
 """An accuracy hides classes on which the model fails if it is at least this much above the mean recall."""
 

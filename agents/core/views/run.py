@@ -49,6 +49,7 @@ from fedbus.agents.core.views.best import ScoredRound, best_round, comparable_ro
 from fedbus.agents.core.views.classes import ClassResults
 from fedbus.agents.core.views.cost import RunCost
 from fedbus.agents.core.views.real_user import RealUserView
+from fedbus.agents.core.views.result import RunResult, result_model, result_of
 from fedbus.agents.core.views.round import RoundView
 from fedbus.agents.core.views.status import RunPhase
 from fedbus.agents.core.views.visitors import VisitorsView
@@ -236,7 +237,8 @@ class RunView(RunPhase):
         """The scores of each evaluated model by round, in ascending order. The base model counts as round 0."""
         rounds = {}
         if self.base is not None:
-            rounds[0] = ScoredRound(0, self.base, self.base_halves, self.criterion)
+            examples = next((evaluation.images for evaluation in self.evaluations.values()), 0)
+            rounds[0] = ScoredRound(0, self.base, self.base_halves, self.criterion, examples=examples)
         for number, evaluation in self.evaluations.items():
             # Round 0 was added above. Replace it only if sites have scored it, so that its entry names these sites.
             if number > 0 or evaluation.users:
@@ -248,6 +250,16 @@ class RunView(RunPhase):
     def best(self) -> ScoredRound | None:
         """The round with the best model so far. The base model counts as round 0. See ``best_round``."""
         return best_round(self.scored.values())
+
+    @property
+    def result(self) -> RunResult | None:
+        """The model that all views of the run are about, or None while it has no score."""
+        scored = self.scored
+        shared = self.visitors.shared_round if self.visitors else None
+        model = result_model(scored.values(), has_ended=self.finished is not None, shared=shared)
+        if model is None or self.started is None:
+            return None
+        return result_of(model, scored.get(0), self.has, has_stop_rule=self.started.config.has_stop_rule)
 
     @property
     def held_out_accuracy(self) -> dict[int, float]:

@@ -25,6 +25,7 @@ from fedbus.agents.core.schemas.events import (
 from fedbus.agents.core.schemas.results import Score
 from fedbus.agents.core.views.best import Contenders, ScoredRound, best_round, contenders_with, rounds_in
 from fedbus.agents.core.views.contents import BEFORE_START, RunContents, contents_of
+from fedbus.agents.core.views.result import RunResult, result_model, result_of
 from fedbus.agents.core.views.wording import DEFAULT_WORDING, Wording, wording_of
 from fedbus.artifacts.task_type_names import DEFAULT_TASK_TYPE
 from fedbus.bus.schemas.envelope import Stored
@@ -111,12 +112,14 @@ class RunSummary(RunPhase):
     has_stop_rule: bool = False
     _contenders: Contenders = ()
     """The few scored rounds that can still turn out to be the best."""
+    _trained: Contenders = ()
+    """The same without the base model."""
     _published: int = 0
     """The newest round with a model."""
     _choice: ModelChoice | None = None
     """Which model the pages get, in a run with visitors."""
-    _scores: dict[int, Score] = field(default_factory=dict)
-    """The score of each round of such a run."""
+    _scores: dict[int, ScoredRound] = field(default_factory=dict)
+    """The base model and the newest evaluated one, and in a run with visitors all of them."""
 
     def fold(self, stored: Stored) -> None:
         """Apply an event of the run. Repeated events have no effect, and evaluations may come in any order."""
@@ -136,6 +139,7 @@ class RunSummary(RunPhase):
             case ModelEvaluated():
                 # Any evaluation can change the best round, but only the newest one changes the shown scores.
                 self._contenders = contenders_with(data, self._contenders)
+                self._keep_scores(data)
                 if data.round >= self.evaluated:
                     self.evaluated = data.round
                     base_round, evaluated_round = rounds_in(data)
@@ -144,6 +148,16 @@ class RunSummary(RunPhase):
         if self._choice is not None:
             self._follow_pages(self._choice, data)
 
+    def _keep_scores(self, evaluation: ModelEvaluated) -> None:
+        """Keep the scores that ``result`` can need."""
+        base, updated = rounds_in(evaluation)
+        self._scores.setdefault(0, base)
+        self._scores[updated.round] = updated
+        if updated.round > 0:
+            self._trained = contenders_with(evaluation, self._trained, with_base=False)
+        if self._choice is None:
+            self._scores = {number: self._scores[number] for number in (0, max(self._scores))}
+
     def shown_score(self, scored: ScoredRound) -> Score:
         """Return the score that lists show: that on the report half if the run has a stop rule, else that on all."""
         return scored.reported if self.has_stop_rule else scored.score
@@ -151,15 +165,24 @@ class RunSummary(RunPhase):
     def _follow_pages(self, choice: ModelChoice, data: Payload) -> None:
         """Show the score of the model that pages get, instead of the newest one."""
         choice.fold(data)
-        if isinstance(data, ModelEvaluated):
-            self._scores |= {scored.round: self.shown_score(scored) for scored in rounds_in(data)}
         # Some callers pass the evaluations but no ``model.published``. ``models`` is then 0 and the choice is unknown,
         # so the newest score stays.
         if self._scores and self.models:
             self.evaluated = choice.round
-            self.score = self._scores.get(choice.round)
+            shared = self._scores.get(choice.round)
+            self.score = self.shown_score(shared) if shared else None
 
     @property
     def best(self) -> ScoredRound | None:
         """The round with the best model so far. The base model counts as round 0."""
         return best_round(self._contenders)
+
+    @property
+    def result(self) -> RunResult | None:
+        """The model that all views of the run are about, or None while it has no score."""
+        scores = (*self._scores.values(), *self._trained)
+        shared = self.evaluated if self._choice else None
+        model = result_model(scores, has_ended=self.finished is not None, shared=shared)
+        if model is None:
+            return None
+        return result_of(model, self._scores[0], self.has, has_stop_rule=self.has_stop_rule)

@@ -65,11 +65,13 @@ class LabelledUsers:
         started: the event that started the run.
         labels: the labels of each honest user, sorted by their names. Examples without a label have None.
         hostile: the number of hostile users.
+        provider: the source of the labels. With a labeller of the user's own, it is not the one in the settings.
     """
 
     started: RunStarted
     labels: Mapping[str, Labels]
     hostile: int
+    provider: str
 
     @cached_property
     def examples(self) -> NDArray[np.int64]:
@@ -86,7 +88,7 @@ class LabelledUsers:
         """The share of labels that the run made wrong on purpose."""
         labelling = self.started.config.labelling
         # The provider "truth" copies the dataset's labels, and can simulate errors in them.
-        return labelling.error_rate if labelling.provider == "truth" else 0.0
+        return labelling.error_rate if self.provider == "truth" else 0.0
 
 
 def labelled_users(events: Iterable[Stored]) -> LabelledUsers:
@@ -96,6 +98,7 @@ def labelled_users(events: Iterable[Stored]) -> LabelledUsers:
         NoUserResultsError: no user counts. The message has the reason.
     """
     started = None
+    provider = ""
     labels: dict[str, Labels] = {}
     for stored in events:
         match stored.event.data:
@@ -103,6 +106,7 @@ def labelled_users(events: Iterable[Stored]) -> LabelledUsers:
                 started = data
             case ImagesLabelled() as data:
                 labels.setdefault(data.user, data.labels)
+                provider = data.provider
             case _:
                 pass
     if started is None:
@@ -115,7 +119,7 @@ def labelled_users(events: Iterable[Stored]) -> LabelledUsers:
     # ``has.labels`` is false if the users keep their examples, as sites and the visitors of a website do.
     if not (has.labels and honest):
         raise NoUserResultsError(wording_of(started).no_user_results)
-    return LabelledUsers(started, honest, len(hostile))
+    return LabelledUsers(started, honest, len(hostile), provider)
 
 
 def user_results(events: Sequence[Stored], details: EvaluationDetails | None) -> UserResults:

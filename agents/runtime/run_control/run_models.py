@@ -18,6 +18,7 @@ from fedbus.agents.core.schemas.events import (
 )
 from fedbus.agents.core.views.best import ScoredRound, best_round, is_clearly_worse, name_of, rounds_in
 from fedbus.agents.core.views.metric import criterion_text
+from fedbus.agents.core.views.result import result_model
 from fedbus.agents.runtime.retention import expired_in
 from fedbus.agents.runtime.run_control.run_lookup import events_so_far
 from fedbus.bus.errors import FedbusError
@@ -57,6 +58,12 @@ class RunModels:
     def best(self) -> ScoredRound | None:
         """The round with the best model, or ``None`` if no model was evaluated."""
         return best_round(scored for number, scored in self.scores.items() if number in self.models)
+
+    @property
+    def result_round(self) -> int | None:
+        """The round that is the run's result if the run ends now, or ``None`` without its score."""
+        model = result_model(self.scores.values(), has_ended=True, shared=self.shared)
+        return model.round if model else None
 
     def pick(self, choice: RoundChoice) -> int:
         """Return the number of the chosen round.

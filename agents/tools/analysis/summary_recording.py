@@ -13,7 +13,6 @@ from typing import Literal
 
 from fedbus.agents.core.schemas.events import ModelEvaluated, RoundPlanned, SiteWithdrawn, UserEvaluated
 from fedbus.agents.core.schemas.run_dataset import RunDataset
-from fedbus.agents.core.views.agreement import result_round
 from fedbus.agents.runtime.retention import expired_in
 from fedbus.agents.runtime.run_control.run_lookup import events_so_far
 from fedbus.agents.runtime.run_control.run_models import find_models
@@ -73,8 +72,8 @@ async def summary_objects(bus: EventBus, events: Sequence[Stored]) -> list[Ref]:
     if models.best:
         rounds.add(models.best.round)
     # This is another round only if the base model is the best.
-    if taught := result_round(started, models.scores.values()):
-        rounds.add(taught)
+    if chosen := models.result_round:
+        rounds.add(chosen)
     refs: list[Ref | None] = [started.dataset, started.artifacts, dataset.truth]
     # Statistical fits and the models of the user's own code have no ONNX graph. A fit has a table of results instead.
     if started.config.has_graph:

@@ -33,15 +33,14 @@ from fedbus.agents.runtime.run_control.run_setup import start_run
 from fedbus.agents.runtime.run_control.run_sources import RunSources
 from fedbus.agents.runtime.run_control.start_notices import start_notices
 from fedbus.agents.tools.analysis.model_export import (
-    INFERENCE,
     check_model_outputs,
 )
 from fedbus.agents.tools.analysis.report import check_report_outputs
 from fedbus.agents.tools.cli.clients_option import given_clients
 from fedbus.agents.tools.cli.console import console, errors, print_notice, print_warnings
 from fedbus.agents.tools.cli.demo_folder import DATA_FOLDER, LOG_FOLDER, STATE_FOLDER, demo_folder, remove_earlier_logs
-from fedbus.agents.tools.cli.demo_outputs import export_round, record_demo, write_all
-from fedbus.agents.tools.cli.demo_summary import short_summary, summarised_round
+from fedbus.agents.tools.cli.demo_outputs import export_round, record_demo, written_models
+from fedbus.agents.tools.cli.demo_summary import closing_lines
 from fedbus.agents.tools.cli.expected_time import expected_time
 from fedbus.agents.tools.cli.interruption import INTERRUPTED, until_interrupted
 from fedbus.agents.tools.cli.options import with_settings
@@ -65,7 +64,6 @@ from fedbus.agents.tools.starting.server_run import check_sources
 from fedbus.agents.tools.system.chromium import check_page, find_chromium
 from fedbus.agents.tools.system.client_mix import ClientMix
 from fedbus.agents.tools.system.local_system import running_system
-from fedbus.artifacts.exported.pretrained import CARD
 from fedbus.bus.client import Bus
 from fedbus.bus.errors import ConflictingEventError, FedbusError
 from fedbus.bus.process.garbage import keep_freed_memory
@@ -211,7 +209,7 @@ def default_clients(browsers: int = 2) -> ClientMix:
         find_chromium()
         check_page()
     except FedbusError as error:
-        console.print(f"{error.message}: two native clients train instead ({error.hint})", soft_wrap=True)
+        console.print(f"{error.message}: two native clients train instead; {error.hint}", soft_wrap=True)
         return ClientMix(native=2)
     return ClientMix(browser=browsers)
 
@@ -239,24 +237,21 @@ async def _demo(
         started_clients = StartedClients(mix, logs, none_started=NO_CLIENT)
         async with Bus.connect(system.connection.settings(), name="demo", wait_s=CONNECT_S) as bus:
             started = await _start_once(bus, run, config, sources)
-            # Erase the live display at the end, because the report's table repeats its content.
+            # Erase the live display at the end, so that the summary stands out.
             with run_display(run, stays=False) as display:
                 async with background(started_clients.report_failures(print_notice)):
                     finished = await follow_to_the_end(bus, display, started_clients.none_joined, logs)
             await record_demo(bus, display.view, out / RECORDING)
-            # A pretrained model gets a short summary of its best trained round. ``chosen`` is None if the run
-            # does not suit that summary, for instance because it has failed.
-            chosen = summarised_round(display.view) if is_pretrained else None
-            if chosen is None:
-                await write_all(bus, display.view, out, mix, photos=photos)
-                return finished.status
             saved = await save_report(bus, run, out, clients=mix, photos=photos)
-            # Export only this model, because each export repeats the large frozen layers. The recording has the
-            # trained layers of every round. The empty path is the subfolder, so the files go directly into ``out``.
-            await export_round(bus, started, chosen, out, Path())
-    files = [f"{out / INFERENCE} ({CARD} beside it shows how to use it)", str(out / RECORDING), *saved.lines]
+            # Each export of a pretrained model repeats its large frozen layers, so the main job writes only one. The
+            # recording has the trained layers of every round.
+            is_main_job = is_pretrained and saved.report.agreement is not None and saved.view.has.user_figures
+            models = written_models(saved.view, with_newest=not is_main_job)
+            for folder, number in models.items():
+                await export_round(bus, started, number, out, folder)
+    console.print()
     print_warnings(saved.report.warnings)
-    console.print("", *short_summary(saved.report, chosen), *files, sep="\n", soft_wrap=True)
+    console.print(*closing_lines(saved, out, models), sep="\n", soft_wrap=True)
     return finished.status
 
 

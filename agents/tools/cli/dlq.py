@@ -103,7 +103,7 @@ async def dlq_retry(
             try:
                 _print_retry(letter, await bus.retry(letter))
             except (DeadLetterMalformedError, DeadLetterUnclaimedError) as error:
-                console.print(f"{error.message} ({error.hint}) [{error.code}]", soft_wrap=True)
+                console.print(f"{error.with_hint} [{error.code}]", soft_wrap=True)
                 failed += 1
         obsolete = f" {removed} removed," if removed else ""
         console.print(f"{len(letters) - removed - failed} dead letters retried,{obsolete} {failed} cannot be retried")

@@ -14,6 +14,7 @@ from rich.table import Column, Table
 
 from fedbus.agents.core.schemas.criterion import CLASS_MEASURES, Criterion
 from fedbus.agents.core.schemas.measures import ACCURACY, MEASURES, Measure
+from fedbus.agents.core.views.chance import change_text
 from fedbus.agents.runtime.bundled_files import DEFAULT_ARTIFACTS
 from fedbus.agents.tools.cli.console import console
 
@@ -76,10 +77,10 @@ def _empty_table() -> Table:
     return Table("", *(Column(heading, justify="right") for heading in ("A", "B", "change")))
 
 
-def _add_change(table: Table, metric: Measure, a: float | None, b: float | None) -> None:
+def _add_change(table: Table, metric: Measure, a: float | None, b: float | None, examples: int = 0) -> None:
     """Add a row with both values and their change, unless a model lacks this metric."""
     if a is not None and b is not None:
-        table.add_row(metric.name, metric.text(a), metric.text(b), metric.change(b - a))
+        table.add_row(metric.name, metric.text(a), metric.text(b), change_text(metric, a, b, examples))
 
 
 def rare_tables(result: ModelComparison) -> list[Table]:
@@ -113,7 +114,7 @@ def comparison_table(result: ModelComparison) -> Table:
     table = _empty_table()
     a = result.a.score
     b = result.b.score
-    _add_change(table, a.metric, a.value, b.value)
+    _add_change(table, a.metric, a.value, b.value, result.images)
     _, loss_a = a.value_and_loss
     _, loss_b = b.value_and_loss
     table.add_row("loss", f"{loss_a:.4f}", f"{loss_b:.4f}", f"{loss_b - loss_a:+.4f}")
@@ -127,9 +128,13 @@ def comparison_table(result: ModelComparison) -> Table:
         return table
     table.add_row("only this model right", str(result.only_a_right), str(result.only_b_right), "", end_section=True)
     rows = [
-        (name, recall_a, recall_b)
-        for name, recall_a, recall_b in zip(
-            result.classes, result.a.by_class.per_class, result.b.by_class.per_class, strict=True
+        (name, recall_a, recall_b, examples)
+        for name, recall_a, recall_b, examples in zip(
+            result.classes,
+            result.a.by_class.per_class,
+            result.b.by_class.per_class,
+            result.a.by_class.examples,
+            strict=True,
         )
         if recall_a is not None and recall_b is not None
     ]
@@ -137,8 +142,9 @@ def comparison_table(result: ModelComparison) -> Table:
     rows.sort(key=lambda row: row[1] - row[2])
     if len(rows) > MAX_CLASS_ROWS:
         rows = rows[: MAX_CLASS_ROWS // 2] + rows[-MAX_CLASS_ROWS // 2 :]
-    for name, recall_a, recall_b in rows:
-        table.add_row(name, ACCURACY.text(recall_a), ACCURACY.text(recall_b), ACCURACY.change(recall_b - recall_a))
+    for name, recall_a, recall_b, examples in rows:
+        change = change_text(ACCURACY, recall_a, recall_b, examples)
+        table.add_row(name, ACCURACY.text(recall_a), ACCURACY.text(recall_b), change)
     table.caption = (
         f"{result.images} examples: {result.both_right} both right, {result.both_wrong} both wrong, "
         f"{result.same_prediction} same predictions"

@@ -36,7 +36,8 @@ from fedbus.agents.core.schemas.events import (
 from fedbus.agents.core.schemas.fits import FitProgress
 from fedbus.agents.core.schemas.measures import ACCURACY, LOSS
 from fedbus.agents.core.schemas.real_users import EXCUSED
-from fedbus.agents.core.views.best import choice_note, is_clearly_worse, name_of
+from fedbus.agents.core.views.best import name_of
+from fedbus.agents.core.views.chance import change_text
 from fedbus.agents.core.views.metric import criterion_text, leading_measure
 from fedbus.agents.core.views.privacy import privacy_of
 from fedbus.agents.core.views.round import RoundView, seconds_between
@@ -45,7 +46,6 @@ from fedbus.agents.core.views.visitors import VisitorsView
 from fedbus.agents.tools.cli.run_phrases import (
     SHOWN_USERS,
     attack_text,
-    best_text,
     further_of,
     marked_user,
     noun_of,
@@ -121,7 +121,7 @@ def log_line(stored: Stored, view: RunView) -> str | None:
         case RunFinished() as data:
             reason = f": {data.reason}" if data.reason else ""
             by = f" by {data.by}" if data.by else ""
-            return f"run {data.status}{by}{reason}{_result_clause(view)}{_best_clause(view)}"
+            return f"run {data.status}{by}{reason}{_result_clause(view)}"
         case _:
             return None
 
@@ -165,31 +165,19 @@ def _held_back_clause(view: RunView, number: int) -> str:
     if view.visitors is None or number not in view.visitors.choice.held_back:
         return ""
     choice = view.visitors.choice
-    why = "clearly worse, so " if choice.held_back[number] == "worse" else ""
+    why = "too low, so " if choice.held_back[number] == "worse" else ""
     return f"; {why}pages keep {name_of(choice.round)}"
 
 
 def _result_clause(view: RunView) -> str:
     text = result_text(view)
-    return f"; result: {text}" if text else ""
-
-
-def _best_clause(view: RunView) -> str:
-    """Return a clause that names the best model if that is not the newest, else an empty string."""
-    better = view.best_before_newest
-    if better is None:
+    if not text:
         return ""
-    quality = best_text(view, better)
-    if better.round:
-        return f"; the best model is that of {better.name}: {quality}"
-    # The best round is 0, the base model. ``choice_note`` is empty unless a round beats it on all held-out examples.
-    if choice_note(better.round, view.merits):
-        # Only half of those examples select the best model, so "no round was better" would be wrong here.
-        return f"; the best model is {better.name}: {quality}"
-    newest = view.newest_evaluation
-    is_worse = newest is not None and is_clearly_worse(newest.updated, better)
-    advice = ": try a lower learning rate" if is_worse else ""
-    return f"; no round was better than the base model: {quality}{advice}"
+    has_only_lost = view.result is not None and view.result.change == "loss"
+    # With another criterion, a run can lose accuracy on purpose.
+    is_base_best = view.best is not None and view.best.round == 0
+    advice = ": try a lower learning rate" if has_only_lost and is_base_best else ""
+    return f"; result: {text}{advice}"
 
 
 def detailed_line(stored: Stored, view: RunView) -> str | None:
@@ -262,7 +250,10 @@ def _own_accuracy_line(view: RunView, round_number: int) -> str | None:
     accuracies = view.own_accuracy
     if (accuracy := accuracies.get(round_number)) is None:
         return None
-    gain = f" ({ACCURACY.change(accuracy - accuracies[0])})" if round_number and 0 in accuracies else ""
+    gain = ""
+    if round_number and 0 in accuracies and not view.has.untrained_base:
+        examples = view.rounds[round_number + 1].compared_images
+        gain = f" ({change_text(ACCURACY, accuracies[0], accuracy, examples)})"
     model = f"round {round_number}" if round_number else "base model"
     return f"{model}: {view.has.worded_on_own(ACCURACY).named(accuracy)} on own {noun_of(view)}{gain}"
 
@@ -307,8 +298,8 @@ def _evaluation_line(data: ModelEvaluated, view: RunView) -> str:
     line = f"round {data.round}: {metric.named(after)} on {examples}"
     # The gain means something only if the same sites have scored the base model, which is round 0.
     is_comparable = not data.users or data.users == view.scored[0].users
-    if is_comparable and before is not None and after is not None:
-        line += f" ({metric.change(after - before)})"
+    if is_comparable and not view.has.untrained_base and before is not None and after is not None:
+        line += f" ({change_text(metric, before, after, data.images)})"
     line += further
     shown = {metric.name, criterion.name} if criterion else {metric.name}
     # Side measures are those that cannot select a best round, such as the mean error.

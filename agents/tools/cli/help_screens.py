@@ -24,6 +24,9 @@ MAX_COLUMNS = 120
 """The help is as wide as the terminal, within these limits."""
 _NAME_COLUMNS = 22
 """Width of the left column. The text of a longer name begins on the next line."""
+_PLACEHOLDERS = {"str": "TEXT", "float": "NUMBER"}
+_RANGE = re.compile(r"(; |(?<=\[))([-\d.e]+<=?)?x[<>]=?[-+\d.e]+")
+"""The limits that typer adds to its note on a number, as in ``[default: 0; 0<=x<=65535]``."""
 Row = tuple[str, str]
 """A name and its description."""
 
@@ -82,7 +85,8 @@ def option_row(parameter: Any, context: Any, *, is_brief: bool = False) -> Row:
     if parameter.param_type_name == "option" and parameter.is_flag:
         names = ", ".join([*parameter.opts, *parameter.secondary_opts])
     # Write placeholders such as <str> and <int range> as TEXT and INT.
-    names = re.sub(r"<(\w+)( range)?>", lambda found: {"str": "TEXT"}.get(found[1], found[1].upper()), names)
+    names = re.sub(r"<(\w+)( range)?>", lambda found: _PLACEHOLDERS.get(found[1], found[1].upper()), names)
+    text = _RANGE.sub("", text).replace("[; ", "[").removesuffix("[]")
     if is_brief:
         # The default is our own sentence "Default: …", or the note in brackets that typer appends.
         default = re.search(r"Default: [^\[]*|\[default: .*\]|\[required\]", text)

@@ -18,8 +18,9 @@ from fedbus.agents.core.schemas.events import (
     RunStarted,
 )
 from fedbus.agents.core.schemas.measures import ACCURACY
+from fedbus.agents.core.views.best import name_of
+from fedbus.agents.core.views.chance import NO_CLEAR_CHANGE
 from fedbus.agents.core.views.metric import (
-    criterion_text,
     epsilon_text,
 )
 from fedbus.agents.core.views.status import BEFORE_TRAINING, RunSummary
@@ -43,6 +44,7 @@ class ListedRun(RunSummary):
     Attributes:
         code: the error code of the first failed round that the run could not survive.
         epsilon: the ε of differential privacy that the run has spent so far, if it adds noise.
+        evaluator: the name of an evaluator of the user's own, if one scores the run.
     """
 
     started: RunStarted
@@ -50,6 +52,7 @@ class ListedRun(RunSummary):
     rounds_started: int = 0
     code: str | None = None
     epsilon: float | None = None
+    evaluator: str = ""
 
     @property
     def accuracy(self) -> float | None:
@@ -58,11 +61,11 @@ class ListedRun(RunSummary):
 
     @property
     def quality(self) -> str:
-        """Its main measure as text for a list of runs, such as "74.2%", or an empty string."""
-        if self.score is None:
+        """The main measure of its result as text for a list of runs, such as "74.2%", or an empty string."""
+        if (result := self.result) is None:
             return ""
-        metric = self.score.metric
-        value = metric.of(self.score)
+        metric = result.score.metric
+        value = metric.of(result.score)
         return metric.text(value) if metric is ACCURACY else metric.named(value)
 
     @property
@@ -75,14 +78,17 @@ class ListedRun(RunSummary):
         return f"{count}/{self.rounds}" if self.started.config.planned_rounds else str(count)
 
 
-def best_model_text(summary: RunSummary) -> str:
-    """Return the value of the criterion and the round of the best model, such as ``74.2%, round 2``."""
-    best = summary.best
-    # If a website uses one of the run's models, that model is the result, and no best one is named.
-    if best is None or summary.has.shared_model:
+def result_note(summary: ListedRun) -> str:
+    """Say whose score a list shows, such as ``round 2, no clear change``, with the criterion unless that is shown."""
+    result = summary.result
+    if result is None or not summary.has.interim_models:
         return ""
-    value = criterion_text(best.criterion, summary.shown_score(best))
-    return f"{value}, {best.name if best.round else 'base'}"
+    parts = [name_of(result.round) if result.round else "base"]
+    if further := result.further_figure(summary.started.config.criterion):
+        parts.append(further)
+    elif result.change == "unclear":
+        parts.append(NO_CLEAR_CHANGE)
+    return ", ".join(parts)
 
 
 async def read_summaries(run: str) -> list[ListedRun]:
@@ -115,6 +121,8 @@ def update_summaries(summaries: dict[str, ListedRun], stored: Stored) -> None:
     match data:
         case RoundStarted():
             summary.rounds_started += 1
+        case ModelEvaluated():
+            summary.evaluator = data.evaluator or ""
         case ModelPublished():
             summary.epsilon = data.privacy.epsilon if data.privacy else None
         # A run with the visitors of a website survives some failures: it drops the round and goes on.

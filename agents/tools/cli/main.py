@@ -174,7 +174,7 @@ def _fedbus(
 def main() -> None:
     """Run the command line. Exit with 2 after a usage error, 130 if Ctrl-C aborts it, and 1 after other errors.
 
-    Errors that an operator can correct are printed as one line: wrong usage, invalid settings, unusable files, and
+    Errors that an operator can correct are printed briefly: wrong usage, invalid settings, unusable files, and
     each ``FedbusError``. Others keep their traceback.
     """
     # Run the garbage collector less often, and escape characters that the output's encoding lacks.
@@ -231,12 +231,14 @@ def _check_variables() -> None:
 
 
 def _print_error(error: FedbusError) -> None:
-    hint = f" ({error.hint})" if error.hint else ""
-    text = f"fedbus: {error.message}{hint} [{error.code}]"
+    """Print what went wrong with its code, and below it what to do."""
+    text = f"fedbus: {error.message} [{error.code}]"
     lines = [text]
     if error.code in _WITH_TRACEBACKS:
         # With the indent, quoted text cannot pose as another message.
         lines = text.replace("\n", "\n  ").split("\n")
+    if error.hint:
+        lines.append(f"  {error.hint}")
     for line in lines:
         errors.print(line, soft_wrap=True)
 

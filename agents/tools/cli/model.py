@@ -67,6 +67,9 @@ async def export(
         elif choice is None and model.warning:
             # The warning says that this model is clearly worse than the run's best one.
             errors.print(model.warning, soft_wrap=True)
+        elif choice is None and model.best and model.best.round != model.round and not model.run_shares_model:
+            other = f"--round best selects {model.best.name}"
+            errors.print(f"{run}: exporting round {model.round}, the newest; {other}", soft_wrap=True)
         elif choice == BEST:
             errors.print(f"{run}: {describe_best(model)}", soft_wrap=True)
         chosen = tuple(forms or ())

@@ -131,14 +131,13 @@ def _type(setting: Setting) -> Any:
 
 
 def _metavar(setting: Setting) -> str | None:
-    """Return the form of a value for the help. For a number, these are its limits, such as ``0<x<=1``."""
-    if setting.value_type not in (int, float):
-        return setting.metavar or None
-    limits = setting.limits
-    lower = [f"{limits[name]}{sign}" for name, sign in (("gt", "<"), ("ge", "<=")) if name in limits]
-    upper = [f"{sign}{limits[name]}" for name, sign in (("lt", "<"), ("le", "<=")) if name in limits]
-    number = "n" if setting.value_type is int else "x"
-    return "".join([*lower, number, *upper])
+    """Return the form of a value for the help. The reference has the limits, and an error names the broken one."""
+    if setting.value_type is int:
+        return "INT"
+    if setting.value_type is float:
+        upper = setting.limits.get("le", setting.limits.get("lt"))
+        return "FRACTION" if upper == 1 else "NUMBER"
+    return setting.metavar or None
 
 
 def given_settings(options: Mapping[str, Any]) -> dict[str, Any]:

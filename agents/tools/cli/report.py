@@ -1,4 +1,4 @@
-"""``fedbus report``: write the report of a run, and print its summary. ``demo`` and ``simulate`` end in the same way.
+"""``fedbus report``: write the report of a run, and print its summary. ``simulate`` ends in the same way.
 
 ``saved_report.py`` writes the files. It returns the ``report``, which is the content of report.json, and the ``view``,
 which is the run's state after its events. The summary is a table of rounds with lines on the results. A *fit* is a
@@ -36,6 +36,7 @@ from fedbus.agents.tools.analysis.report import (
     users_table,
 )
 from fedbus.agents.tools.analysis.report.agreement_text import agreement_in_words
+from fedbus.agents.tools.analysis.report.build import class_reports
 from fedbus.agents.tools.analysis.report.real_text import absences, sites_table
 from fedbus.agents.tools.analysis.terminal_tables import ruled_table
 from fedbus.agents.tools.cli.async_commands import asynchronous
@@ -43,7 +44,6 @@ from fedbus.agents.tools.cli.console import console, print_warnings
 from fedbus.agents.tools.cli.run_source import RunOrRecording, RunSource, opened_run
 from fedbus.agents.tools.cli.saved_report import SavedReport, save_report
 from fedbus.agents.tools.cli.token_options import for_researchers
-from fedbus.agents.tools.system.client_mix import ClientMix
 from fedbus.bus.interface import EventBus
 from fedbus.data.wording import one_line
 
@@ -84,25 +84,19 @@ async def make_report(
     run: str,
     out: Path | None,
     *,
-    clients: ClientMix | None = None,
     others: Sequence[RunSource] = (),
-    note: str = "",
     users: UserResults | None = None,
     photos: bool = False,
 ) -> None:
-    """Call ``save_report``, and print the run's summary and the paths of the files.
-
-    ``note`` ends the summary's caption. All other arguments are only passed on, such as ``others``, the runs to
-    compare.
-    """
-    saved = await save_report(bus, run, out, clients=clients, others=others, users=users, photos=photos)
+    """Call ``save_report``, and print the run's summary and the paths of the files."""
+    saved = await save_report(bus, run, out, others=others, users=users, photos=photos)
     if saved.view.has.coefficients:
         _print_fit(saved)
     else:
         print_warnings(saved.report.warnings)
         for line in agreement_in_words(saved.report):
             console.print(line, soft_wrap=True)
-        _print_training(saved, note)
+        _print_training(saved)
     for line in saved.lines:
         console.print(line, soft_wrap=True)
 
@@ -140,12 +134,12 @@ def print_estimates(result: FitResult) -> None:
         console.print(one_line(line), soft_wrap=True)
 
 
-def _print_training(saved: SavedReport, note: str) -> None:
+def _print_training(saved: SavedReport) -> None:
     """Print the summary of a trained model: its rounds, its results and costs, and how it serves each user."""
     result = saved.report
     view = saved.view
     has_rare_classes = print_rare_classes(view)
-    console.print(summary_table(result, note=note))
+    console.print(summary_table(result))
     lines = (*results_in_words(result), means_in_words(result), cost_in_words(result), *privacy_in_words(result))
     for line in filter(None, lines):
         console.print(line, soft_wrap=True)
@@ -155,18 +149,34 @@ def _print_training(saved: SavedReport, note: str) -> None:
         console.print(advice, soft_wrap=True)
     if timing := timing_in_words(view):
         console.print(timing, soft_wrap=True)
-    # This line shows which classes have gained and lost against the base model, which is round 0. ``compared`` means
-    # that a trained model was evaluated. ``merits`` has the rounds that were scored on the same examples as the newest.
-    if result.compared and result.per_class and 0 in view.merits:
-        whose = "the newest model's " if earlier_result(view) else ""
-        console.print(sides_in_a_line(result.per_class, whose + result.accuracy_name))
+    if by_class := classes_line(saved):
+        console.print(by_class, soft_wrap=True)
     baseline = baseline_in_words(result.per_class, result.accuracy_name)
     # The baseline always predicts the most frequent class. The caption of the rare classes states it already.
     if baseline and not has_rare_classes:
         console.print(baseline)
     if result.real_users:
         print_sites(result, view)
-    elif result.user_results is not None:
+    elif not result.untrained_base:
+        _print_users(saved)
+
+
+def classes_line(saved: SavedReport) -> str:
+    """Say on which classes the run's result differs from the base model, or return "" without a fair comparison."""
+    result = saved.report.result
+    if result is None or result.base is None or not saved.report.per_class:
+        return ""
+    classes = saved.report.per_class
+    if earlier_result(saved.view):
+        # report.json has the classes of the newest model.
+        details = saved.view.result_details
+        classes = class_reports(details) if details else ()
+    return sides_in_a_line(classes, saved.report.accuracy_name) if classes else ""
+
+
+def _print_users(saved: SavedReport) -> None:
+    result = saved.report
+    if result.user_results is not None:
         console.print(users_table(result.user_results, result.users_accuracy_name))
         console.print(users_caption(result.user_results), soft_wrap=True)
     elif saved.why_no_users:

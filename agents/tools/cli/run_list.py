@@ -1,4 +1,4 @@
-"""``fedbus run list``: print a row for each run of the bus, with its status and the score of its newest model."""
+"""``fedbus run list``: print a row for each run of the bus, with its status and its result."""
 
 from __future__ import annotations
 
@@ -9,18 +9,20 @@ from typing import Annotated
 import typer
 from rich.table import Table
 
+from fedbus.agents.core.views.chance import NO_CLEAR_CHANGE
 from fedbus.agents.core.views.metric import (
     list_heading,
 )
 from fedbus.agents.tools.analysis.terminal_tables import plain_table
 from fedbus.agents.tools.cli.console import console
-from fedbus.agents.tools.cli.listed_runs import ListedRun, best_model_text, read_summaries
+from fedbus.agents.tools.cli.listed_runs import ListedRun, read_summaries, result_note
 from fedbus.agents.tools.cli.token_options import for_researchers
 from fedbus.bus.errors import NoStreamsError
 
-BEST_WIDTH = 79
-"""Columns that a terminal needs to show the best round and the time of day. In a narrower one, names of runs would be
-wrapped."""
+FULL_WIDTH = 79
+"""Columns that a terminal needs for the result's round and the time of day, without wrapping the names of runs."""
+_OTHER_WIDTH = 65
+"""Width of the columns before that round, with a name that fedbus has chosen."""
 
 
 # The decorator adds --gateway and --token, for researchers who have no access to the broker.
@@ -41,8 +43,8 @@ def run_list(
 
 
 def _runs_table(summaries: list[ListedRun]) -> Table:
-    """Return the list. It has columns for ε and for the best round only if some run fills them."""
-    is_wide = console.width >= BEST_WIDTH
+    """Return the list. It has columns for ε and for the result's round only if some run fills them."""
+    is_wide = console.width >= FULL_WIDTH
     # The score's column is named after the measures that the runs use, such as accuracy or R².
     heading = list_heading(summary.started.config.kind for summary in summaries)
     columns = {
@@ -60,11 +62,15 @@ def _runs_table(summaries: list[ListedRun]) -> Table:
     if any(epsilons):
         columns["ε"] = epsilons
         sides += ">"
-    best_models = [best_model_text(summary) if summary.models else "" for summary in summaries]
-    if is_wide and any(best_models):
-        columns["best"] = best_models
+    notes = [result_note(summary) for summary in summaries]
+    if is_wide and any(notes):
+        columns["model"] = notes
         sides += "<"
     table = plain_table(list(columns), sides=sides, padding=(0, 1, 0, 0))
+    # A long note wraps, so that the names of runs stay whole.
+    for column in table.columns:
+        if column.header == "model":
+            column.max_width = max(len(NO_CLEAR_CHANGE), console.width - _OTHER_WIDTH)
     for row in zip(*columns.values(), strict=True):
         table.add_row(*row)
     return table

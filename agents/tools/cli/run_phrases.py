@@ -13,7 +13,7 @@ from fedbus.agents.core.schemas.events import (
 )
 from fedbus.agents.core.schemas.results import Score
 from fedbus.agents.core.schemas.run_config import noun_for_examples
-from fedbus.agents.core.views.best import REPORT_HALF, ScoredRound, choice_note
+from fedbus.agents.core.views.best import ScoredRound, choice_note
 from fedbus.agents.core.views.metric import criterion_text, further_criterion
 from fedbus.agents.core.views.run import RunView
 from fedbus.artifacts.task_type_names import DEFAULT_TASK_TYPE
@@ -27,15 +27,17 @@ SHOWN_ATTACKERS = 5
 
 
 def result_text(view: RunView) -> str:
-    """Return the last model's score on the half that did not decide when to stop. Without a stop rule, it is empty."""
-    result = view.independent_result
-    return f"{criterion_text(result.criterion, result.reported, is_named=True)} on {REPORT_HALF}" if result else ""
+    """Return the run's result with its round, or "" without the score of a trained model."""
+    result = view.result
+    if result is None or result.round == 0 or not view.has.interim_models:
+        return ""
+    return result.in_words(view.criterion, noun_of(view))
 
 
 def best_text(view: RunView, best: ScoredRound) -> str:
     """Return the value of the run's criterion for its best round, and on what it was measured."""
     if view.independent_result:
-        # The run has a stop rule. "That half" refers to ``result_text``, which the displays show before this text.
+        # The run has a stop rule. "That half" refers to the result, which the displays show before this text.
         return f"{criterion_text(best.criterion, best.reported)} on that half"
     # The note explains why another round may score higher on all examples than the selected one.
     note = choice_note(best.round, view.merits)

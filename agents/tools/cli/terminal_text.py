@@ -13,15 +13,18 @@ LEVELS, PLAIN_LEVELS = "▁▂▃▄▅▆▇█", "_.-=*#"
 """Characters of a chart, and those for a terminal without block characters."""
 
 
-def sparkline(values: Sequence[float], width: int, *, plain: bool) -> str:
-    """Draw values as a line of block characters. Of more than ``width`` values, evenly spaced ones are drawn."""
+def sparkline(values: Sequence[float], width: int, *, plain: bool, span: float = 0) -> str:
+    """Draw values as a line of block characters, whose full height stands for at least ``span``.
+
+    Of more than ``width`` values, evenly spaced ones are drawn.
+    """
     if len(values) > width:
         values = [values[round(index * (len(values) - 1) / max(1, width - 1))] for index in range(width)]
     if not values:
         return ""
     levels = PLAIN_LEVELS if plain else LEVELS
     low = min(values)
-    high = max(values)
+    high = max(*values, low + span)
     levels_per_unit = (len(levels) - 1) / (high - low) if high > low else 0.0
     return "".join(levels[round((value - low) * levels_per_unit)] for value in values)
 

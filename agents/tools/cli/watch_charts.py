@@ -15,13 +15,13 @@ from fedbus.agents.core.schemas.criterion import Criterion
 from fedbus.agents.core.schemas.measures import LOSS, Measure
 from fedbus.agents.core.schemas.results import Score
 from fedbus.agents.core.views.best import comparable_rounds, name_of
+from fedbus.agents.core.views.chance import change_text, least_span
 from fedbus.agents.core.views.run import RunView
 from fedbus.agents.tools.cli.console import one_line
 from fedbus.agents.tools.cli.run_phrases import (
     best_text,
     further_of,
     noun_of,
-    result_text,
 )
 from fedbus.agents.tools.cli.terminal_text import sparkline
 
@@ -57,8 +57,14 @@ def _own_examples_row(view: RunView, accuracies: dict[int, float], width: int, *
         return labelled_row("own", f"{metric.named(accuracies[newest])} on own {noun_of(view)} with {model}")
     values = list(accuracies.values())
     when = f" after round {newest}"
-    curve = sparkline(values, max(1, width - len(when)), plain=plain)
-    return _chart_row("own", metric, values, curve, f"{when}, {metric.change(values[-1] - values[0])}")
+    examples = view.rounds[newest + 1].compared_images
+    span = least_span(metric, values[-1], examples)
+    curve = sparkline(values, max(1, width - len(when)), plain=plain, span=span)
+    return _chart_row("own", metric, values, curve, when + _change_clause(view, metric, values, examples))
+
+
+def _change_clause(view: RunView, metric: Measure, values: Sequence[float], examples: int) -> str:
+    return "" if view.has.untrained_base else f", {change_text(metric, values[0], values[-1], examples)}"
 
 
 def _held_out_rows(view: RunView, width: int, *, plain: bool) -> Iterator[RenderableType]:
@@ -87,18 +93,20 @@ def _held_out_rows(view: RunView, width: int, *, plain: bool) -> Iterator[Render
     # A model of a quantity (regression) is measured by R². One very negative value would flatten its curve.
     heights = [max(0, value) for value in values] if view.has.quantity else values
     label = "held-out" if metric.is_percentage else metric.name
-    gain = metric.change(values[-1] - values[0])
-    yield _chart_row(label, metric, values, sparkline(heights, width, plain=plain), f", {gain}")
+    examples = view.scored[max(view.scored)].examples
+    curve = sparkline(heights, width, plain=plain, span=least_span(metric, heights[-1], examples))
+    yield _chart_row(label, metric, values, curve, _change_clause(view, metric, values, examples))
     if has_loss:
-        curve = sparkline(losses, width, plain=plain)
+        curve = sparkline(losses, width, plain=plain, span=least_span(LOSS, losses[-1], examples))
         yield labelled_row("loss", f"{LOSS.text(losses[0])} ", (curve, "magenta"), f" {LOSS.text(losses[-1])}")
-    # Only a run that can stop early has such a result: its score on examples that did not decide when to stop.
-    if result := result_text(view):
-        yield labelled_row("result" if view.finished else "so far", result)
+    result = view.result
+    # While a run is open, the chart ends with its result, unless that is measured on one half of the examples.
+    if result and (view.finished or result.is_independent):
+        yield labelled_row("result" if view.finished else "so far", result.headline(view.criterion, noun_of(view)))
     # This is the best round, or None unless it beats the newest one on all held-out examples.
     better = view.best_before_newest
     # If web pages use the run's model (``shared_model``), the run itself decides which round they get.
-    if better and not view.has.shared_model:
+    if better and not view.has.shared_model and not view.finished:
         yield labelled_row("best", f"{better.name}, {best_text(view, better)}")
     # In a simulated backdoor attack, this is the share of marked examples that get the attacker's class.
     if first.backdoor is not None and last.backdoor is not None:

@@ -19,7 +19,8 @@ from fedbus.agents.core.schemas.criterion import Criterion
 from fedbus.agents.core.schemas.events import Progress
 from fedbus.agents.core.schemas.measures import MEASURES
 from fedbus.agents.core.schemas.results import Score
-from fedbus.agents.core.views.metric import BEST_MARK, MetricColumns, epsilon_text
+from fedbus.agents.core.views.best import marks_for
+from fedbus.agents.core.views.metric import MetricColumns, epsilon_text
 from fedbus.agents.core.views.round import RoundView
 from fedbus.agents.core.views.run import RunView
 from fedbus.agents.tools.analysis.report import build_report
@@ -41,7 +42,7 @@ WORK = {"predict": "predicting", "train": "training", "upload": "uploading"}
 def rounds_listing(view: RunView) -> Listing:
     """Return a table of the newest finished rounds, with the base model on top if all of them fit.
 
-    ``BEST_MARK`` marks the best model.
+    A word marks the run's result, or the best model so far.
     """
     if view.has.places:
         # The visitors of a website train this run, and have a table of their own.
@@ -85,10 +86,10 @@ class _ScoreColumns:
         self._first_columns = MetricColumns(task_type_of(view), view.has.user_figures)
         self._metric_decides = view.criterion == Criterion()
         self._last_column = Criterion("loss") if self._metric_decides else view.criterion
-        best = view.best
+        marked = view.result if view.finished or view.visitors else view.best
         # The base model gets no mark while it is the only one with a score.
         is_compared = any(round_.evaluation for round_ in view.rounds.values())
-        self._best_round = best.round if best and is_compared else None
+        self._marks = marks_for(marked.round, view.merits) if marked and is_compared else {}
 
     @property
     def headings(self) -> tuple[str, ...]:
@@ -98,11 +99,11 @@ class _ScoreColumns:
         """Return the cells of a round's model. If it is the best, mark the score by which it was chosen."""
         held_out = self._metric.text(score.value)
         last = self._last_column.metric().text(self._last_column.value(score))
-        if number == self._best_round:
+        if mark := self._marks.get(number):
             if self._metric_decides:
-                held_out = BEST_MARK + held_out
+                held_out = mark + held_out
             else:
-                last = BEST_MARK + last
+                last = mark + last
         return *self._first_columns.cells(self._own_accuracy.get(number), held_out, score.mean_absolute_error), last
 
     def of_round(self, round_: RoundView) -> tuple[str, ...]:

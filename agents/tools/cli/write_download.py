@@ -57,6 +57,5 @@ if __name__ == "__main__":
     try:
         asyncio.run(write(BusSettings(**request["broker"]), request["run"], request["round"], Path(request["file"])))
     except FedbusError as error:
-        hint = f" ({error.hint})" if error.hint else ""
-        sys.stdout.write(f"{error.message}{hint} [{error.code}]\n")
+        sys.stdout.write(f"{error.with_hint} [{error.code}]\n")
         sys.exit(EXIT_UNKNOWN if isinstance(error, RunUnknownError | ModelUnknownError) else EXIT_REFUSED)

@@ -224,7 +224,7 @@ class RunControl:
             return FormResult(result.run, notices=await start_notices(result.run, objects, max_upload=limit))
         except (RunFileError, ProtectionConflictError, NoiseTooStrongError) as error:
             # The empty key marks a problem of the whole form, and not of one field.
-            return FormResult(None, {"": f"{error.message} ({error.hint})"})
+            return FormResult(None, {"": error.with_hint})
 
     async def as_operator(self, work: Callable[[Bus], Awaitable[Any]]) -> Any:
         """Do some work with the operator's login. Raise MayNotManageError if the gateway lacks it."""

@@ -247,7 +247,7 @@ def read_form(texts: Mapping[str, str], basis: Basis = None) -> FormResult:
         cause = error.__context__
         return FormResult(None, dict(_by_field(cause)) if isinstance(cause, ValidationError) else {"": error.message})
     except FedbusError as error:
-        return FormResult(None, {"": f"{error.message} ({error.hint})" if error.hint else error.message})
+        return FormResult(None, {"": error.with_hint})
 
 
 def _chosen(shown: Sequence[Field], texts: Mapping[str, str], basis: Basis) -> dict[Field, str]:

@@ -69,7 +69,7 @@ class VisitorRuns:
         problem = job.report.problem
         if job.is_over and problem:
             # ``as_labels`` replaces the names of settings by their labels in the form.
-            return "failed", as_labels(f"{problem.message} ({problem.hint})" if problem.hint else problem.message)
+            return "failed", as_labels(problem.with_hint)
         if job.is_over:
             return "started", ""
         if job.report.is_prepared:

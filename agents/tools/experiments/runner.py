@@ -89,4 +89,4 @@ def record(run: PlannedRun, path: Path, options: SimulationOptions, report: Call
 
 def problem_of(error: FedbusError) -> str:
     """Return the text for a run that has failed with this error."""
-    return f"{error.message} ({error.hint})" if error.hint else error.message
+    return error.with_hint

@@ -101,8 +101,7 @@ def main() -> None:
     try:
         command = demo_arguments(sys.argv[1:])
     except FedbusError as error:
-        hint = f" ({error.hint})" if error.hint else ""
-        errors.print(as_options(error.message + hint), soft_wrap=True)
+        errors.print(as_options(error.with_hint), soft_wrap=True)
         sys.exit(1)
     except KeyboardInterrupt:
         sys.exit(INTERRUPTED)

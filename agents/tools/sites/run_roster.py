@@ -118,8 +118,7 @@ class RunRoster:
         if name == self._site.only_run:
             _end_site(name, finished, run.problem)
         if problem := run.problem:
-            hint = f" ({problem.hint})" if problem.hint else ""
-            log.error("%s: %s%s", name, problem.message, hint)
+            log.error("%s: %s", name, problem.with_hint)
             log.error("%s: this site stays out of the run until you start the site again", name)
 
     def takes_part(self, run: str) -> bool:

@@ -9,16 +9,16 @@ export const percent = (fraction: number | null, digits = 0): string =>
 /** Round halves to the even digit as Python does, so that dashboard and terminal show the same numbers. */
 function rounded(value: number, digits: number): string {
   const scaled = value * 10 ** digits;
-  // The scaling can round a value to a half that was none. This check assumes that `digits` is 0 or 1. The only true
-  // halves that a float can then represent, such as 2.5 or 0.75, are multiples of a quarter.
-  const isHalf = Number.isInteger(4 * value) && Math.abs(scaled % 1) === 0.5;
+  // The scaling can round a value to a half that was none. The true halves that a float can represent, such as 2.5 or
+  // 0.75, have one more binary digit than the decimals that are kept.
+  const isHalf = Number.isInteger(2 ** (digits + 1) * value) && Math.abs(scaled % 1) === 0.5;
   if (!isHalf) return value.toFixed(digits);
   const even = 2 * Math.round(scaled / 2);
   return (even / 10 ** digits).toFixed(digits);
 }
 
 export const toDecimals = (value: number | null, digits: number): string =>
-  value === null ? NONE : value.toFixed(digits);
+  value === null ? NONE : rounded(value, digits);
 
 /** Format a number with three significant digits, because it may be far below 1: "0.00002". */
 export const toSignificant = (value: number): string => String(Number(value.toPrecision(3)));

@@ -8,6 +8,7 @@
  * Mirrors agents/core/views/metric.py.
  */
 import { scoredRounds } from '../runs/best';
+import { NO_CLEAR_CHANGE, type Spread, type Verdict, verdictOn } from '../runs/chance';
 import { type TaskTraits, traitsOf } from '../runs/contents';
 import {
   classOf,
@@ -26,7 +27,7 @@ import { DEFAULT_KIND } from '../schemas/generated/constants';
 import type { Score } from '../schemas/generated/events';
 import { MEASURES, R2 as R2_MEASURE } from '../schemas/generated/measures';
 import { CONCORDANCE, DEFAULT_CRITERION, HIDDEN_GAP } from '../schemas/generated/results';
-import { NONE, percent, signedPoints, toSignificant } from './format';
+import { NONE, percent, signedPoints, toDecimals, toSignificant } from './format';
 
 export interface Metric {
   readonly name: string;
@@ -34,18 +35,19 @@ export interface Metric {
   readonly unitOfChange: string;
   /** Null if that is unknown. */
   readonly isLessBetter: boolean | null;
+  readonly spread: Spread;
   text(value: number | null): string;
   /** Format the difference between two values, with its sign. */
   change(difference: number): string;
 }
 
-const threeDecimals: Metric['text'] = (value) => (value === null ? NONE : value.toFixed(3));
+const threeDecimals: Metric['text'] = (value) => toDecimals(value, 3);
 
 /** Three decimals cannot show a smaller value. A reported δ of 1e-5 would read as 0, and so overstate the privacy. */
 const SMALLEST_DECIMAL = 0.001;
 
 /** Format a custom metric with three decimals, or in scientific notation if it is tiny. */
-function namedMean(value: number | null): string {
+export function namedMean(value: number | null): string {
   if (!value || Math.abs(value) >= SMALLEST_DECIMAL) return threeDecimals(value);
   return value.toExponential(2);
 }
@@ -53,11 +55,13 @@ function namedMean(value: number | null): string {
 /** Return the name and the formats of a built-in measure. */
 function metricOfMeasure({ name, unit, is_more_better }: (typeof MEASURES)[keyof typeof MEASURES]): Metric {
   const isLessBetter = !is_more_better;
+  const spread = isLessBetter ? 'loss' : 'share';
   if (unit === 'percent') {
     return {
       name,
       unitOfChange: 'percentage points',
       isLessBetter,
+      spread,
       text: (value) => percent(value, 1),
       change: (difference) => signedPoints(100 * difference),
     };
@@ -66,6 +70,7 @@ function metricOfMeasure({ name, unit, is_more_better }: (typeof MEASURES)[keyof
     name,
     unitOfChange: `change of ${name}`,
     isLessBetter,
+    spread,
     text: threeDecimals,
     change: (difference) => `${difference >= 0 ? '+' : '−'}${threeDecimals(Math.abs(difference))}`,
   };
@@ -75,7 +80,11 @@ export const ACCURACY = metricOfMeasure(MEASURES.accuracy);
 /** What pages call the accuracy if a labeller has chosen the labels. */
 const AGREEMENT: Metric = { ...ACCURACY, name: 'agreement' };
 // `Score.accuracy` is 0 for every negative R².
-const R2: Metric = { ...metricOfMeasure(R2_MEASURE), text: (value) => (value === 0 ? '≤ 0' : threeDecimals(value)) };
+const R2: Metric = {
+  ...metricOfMeasure(R2_MEASURE),
+  spread: 'r2',
+  text: (value) => (value === 0 ? '≤ 0' : threeDecimals(value)),
+};
 
 /**
  * Return the default metric of a task type (`kind`), such as image classification or regression. The result is one of
@@ -90,7 +99,7 @@ export function metricBy(criterion: string, kind: string): Metric {
     const isMore = isMoreBetter(criterion);
     const isLessBetter = isMore === null ? null : !isMore;
     // A named mean has no unit, like the loss. `classOf` returns the text after the colon, here the mean's name.
-    return { ...metricOfMeasure(MEASURES.loss), name: classOf(criterion), isLessBetter, text: namedMean };
+    return { ...metricOfMeasure(MEASURES.loss), name: classOf(criterion), isLessBetter, spread: null, text: namedMean };
   }
   if (keyOf(criterion) === DEFAULT_CRITERION) return metricOf(kind);
   const metric = metricOfMeasure(MEASURES[keyOf(criterion)]);
@@ -128,17 +137,18 @@ export function shownChange(metric: Pick<Metric, 'text'>, before: number, after:
   return shown(after) - shown(before);
 }
 
-/** Return whether a change is a gain or a loss. A change that is written as zero is neither. */
-export function toneOf(metric: Metric, change: number): 'gain' | 'loss' | undefined {
-  if (metric.isLessBetter === null || metric.change(Math.abs(change)) === metric.change(0)) return undefined;
-  const isBetter = metric.isLessBetter ? change < 0 : change > 0;
-  return isBetter ? 'gain' : 'loss';
+/** A difference as pages show it. Only a clear gain or loss has a colour. */
+export interface JudgedChange {
+  readonly text: string;
+  readonly tone: Verdict | null;
 }
 
-/** Return whether a change is a gain or a loss, for a value of which more is better. Even a tiny change counts. */
-export function toneOfGain(change: number): 'gain' | 'loss' | undefined {
-  if (change === 0) return undefined;
-  return change > 0 ? 'gain' : 'loss';
+/** Judge and word a change on so many examples: "+3.1", or "no clear change". */
+export function judgedChange(metric: Metric, before: number, after: number, examples: number): JudgedChange {
+  const tone = verdictOn(metric.spread, before, after, examples);
+  if (tone === 'unclear') return { text: NO_CLEAR_CHANGE, tone };
+  const change = shownChange(metric, before, after);
+  return { text: change === 0 ? '±0' : metric.change(change), tone };
 }
 
 /**

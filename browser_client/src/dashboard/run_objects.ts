@@ -5,9 +5,9 @@
  * The hooks use `useLoaded`, which loads again whenever its first argument changes, and loads nothing if that is null.
  * `run.object` resolves to null if the run comes from a recording that lacks the object.
  */
-import { resultModel } from '../runs/agreement';
 import { keptRounds } from '../runs/best';
 import { type ClassResults, parseDetails } from '../runs/details';
+import { chosenModel } from '../runs/result';
 import type { RunStart } from '../runs/settings_table';
 import { optional, parseJson } from '../schemas/checks';
 import type { Manifest } from '../schemas/generated/manifest';
@@ -26,7 +26,7 @@ export function useDetails(run: OpenRun, round: number | null = null): Loadable<
   const { view } = run.playback;
   // Web pages may get an older model than the latest one. `keptRounds` ends with the round whose model they get.
   if (round === null && view.has.shared_model) round = keptRounds(view).at(-1)?.round ?? null;
-  round ??= resultModel(view)?.round ?? null;
+  round ??= chosenModel(view)?.round ?? null;
   const ref = run.playback.latestData('fedbus.model.evaluated', round)?.details;
   return useLoaded(
     ref?.sha256 ?? null,

@@ -4,8 +4,9 @@
  * The result of such a run is its best trained model, which is compared with the base model on groups of photos.
  * The run's page and its download are about this model. Mirrors agents/core/views/agreement.py.
  */
-import { bestRound, keptRounds, type ScoredRound } from './best';
+import type { ScoredRound } from './best';
 import type { DataOf } from './entry';
+import { chosenModel } from './result';
 import { ownAccuracyByRound, type RunView } from './run_view';
 
 /**
@@ -28,19 +29,16 @@ export interface Agreement {
 }
 
 /** Return the best trained model of a completed run with a labeller, or null for any other run. */
-export function resultModel(view: RunView): ScoredRound | null {
+export function taughtModel(view: RunView): ScoredRound | null {
   if (view.status !== 'completed' || !view.has.labeller || !view.has.images) return null;
   // A run with a stop rule has its result on one half of the held-out photos.
   if (view.has_stop_rule) return null;
-  return bestRound({ ...view, base: null });
+  return chosenModel(view);
 }
 
-/** Return the model that a run's page is about: its `resultModel`, or else the newest one that counts. */
-export const shownModel = (view: RunView): ScoredRound | undefined => resultModel(view) ?? keptRounds(view).at(-1);
-
-/** Return the agreement of the `resultModel` on each group of photos. */
+/** Return the agreement of the `taughtModel` on each group of photos. */
 export function agreementOf(view: RunView): Agreement | null {
-  const round = resultModel(view)?.round;
+  const round = taughtModel(view)?.round;
   if (round === undefined) return null;
   const groups = heldOutGroups(view.rounds.get(round)!.evaluation!, view.has.true_classes);
   const own = ownAccuracyByRound(view);

@@ -94,7 +94,8 @@ export async function userResults(
   const ditto = started.config.training.ditto > 0;
   // Ditto's reported predictions are those of the shared model, so they say nothing about the personal ones.
   if (started.config.held_back && !ditto) {
-    const { provider, error_rate } = started.config.labelling;
+    const { error_rate } = started.config.labelling;
+    const provider = dataOf(entries, 'fedbus.images.labelled')[0]?.provider;
     const results = await onHeldBack(entries, started.base_model.sha256, labelled, pause);
     // The provider `truth` uses the dataset's labels, and makes the share `error_rate` of them wrong on purpose.
     if (results !== null) return { ...results, personal, wrong_labels: provider === 'truth' ? error_rate : 0 };

@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest';
 import { capital } from '../../src/dashboard/format';
-import { errorText, metricBy, metricOf, scoreText, sharedName, sharedText, toneOf } from '../../src/dashboard/metric';
+import { errorText, metricBy, metricOf, scoreText, sharedName, sharedText } from '../../src/dashboard/metric';
 import { parseDetails } from '../../src/runs/details';
 import { parseJson } from '../../src/schemas/checks';
 import { Score } from '../../src/schemas/generated/events';
@@ -18,13 +18,6 @@ test('a run of quantities is judged by R², all others by accuracy', () => {
     'score',
   ]);
   expect(capital('accuracy')).toBe('Accuracy');
-});
-
-test('a change that is written as zero is neither a gain nor a loss', () => {
-  const tones = (criterion: string) =>
-    [0.001, 0.0004, 0, -0.0004, -0.001].map((change) => toneOf(metricBy(criterion, 'vectors'), change));
-  expect(tones('accuracy')).toEqual(['gain', undefined, undefined, undefined, 'loss']);
-  expect(tones('loss')).toEqual(['loss', undefined, undefined, undefined, 'gain']);
 });
 
 test('mean errors have three digits, as in the terminal', () => {

@@ -1,6 +1,7 @@
 import { expect, test } from 'vitest';
-import { errorText, metricBy, metricOf } from '../../src/dashboard/metric';
+import { errorText, metricBy, metricOf, shownChange } from '../../src/dashboard/metric';
 import { thingsOf } from '../../src/dashboard/run_texts';
+import { examplesOfMean, leastRange, type Verdict, verdictOn } from '../../src/runs/chance';
 import { leadingClasses, meansOf, measuredClasses, type Measures, rareClasses } from '../../src/runs/class_measures';
 import { CLASS_MEASURE_KEYS } from '../../src/runs/criterion';
 import { parseDetails } from '../../src/runs/details';
@@ -12,6 +13,7 @@ import { vectors } from '../vectors';
 const cases = vectors<{
   about: [number, string][];
   classes: { scores: { confusion: unknown[] }; values: Measures[]; means: Measures; rare: number[] }[];
+  changes: [string, number, number, number, Verdict | null, number][];
   criteria: [string, string][];
   errors: [number, string][];
   metrics: [string, number, string[]][];
@@ -59,4 +61,27 @@ test.each(cases.steps)('clients train on the same examples as in Python: $config
   const start = { config } as RunStart;
   expect(trainsOnAll(start)).toBe(select === 'all');
   expect(expectedExamples(start)({ images_seen: 1, mismatched_images: 1 })).toBe(1 + copies);
+});
+
+test.each(cases.changes)('%s from %d to %d on %d examples is judged and rounded as in Python', (...change) => {
+  const [key, before, after, examples, verdict, shown] = change;
+  const metric = key === 'r2' ? metricOf('regression') : metricBy(key, 'vectors');
+  expect(verdictOn(metric.spread, before, after, examples)).toBe(verdict);
+  expect(shownChange(metric, before, after)).toBeCloseTo(shown, 6);
+});
+
+test.each([0, 0.5, 0.9, 1])('one example of 60 is a small part of an axis near %d', (share) => {
+  const [low, high] = leastRange('share', share, 60) as [number, number];
+  expect(high - low).toBeGreaterThan(7 / 60);
+  expect(low).toBeGreaterThanOrEqual(0);
+  expect(high).toBeLessThanOrEqual(1);
+});
+
+test('a rare class makes a mean over the classes uncertain', () => {
+  expect(
+    [
+      [100, 100],
+      [190, 10],
+    ].map(examplesOfMean),
+  ).toEqual([200, 38]);
 });

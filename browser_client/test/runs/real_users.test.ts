@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest';
-import { metricBy, reportedCriteria, scoreText, toneOf } from '../../src/dashboard/metric';
+import { metricBy, reportedCriteria, scoreText } from '../../src/dashboard/metric';
 import { statusText } from '../../src/dashboard/run/progress_text';
 import { stateOf } from '../../src/dashboard/user_states';
 import { bestRound } from '../../src/runs/best';
@@ -82,7 +82,7 @@ test('a named mean is shown, but not judged', () => {
   const score = { accuracy: null, loss: null, metrics: { reward: -2 } };
   add('model.evaluated', { round: 0, images: 60, users: SITES, base: score, updated: score });
   const metric = metricBy(reportedCriteria(view)[0], view.kind);
-  expect([metric.name, toneOf(metric, 1), bestRound(view)]).toEqual(['reward', undefined, null]);
+  expect([metric.name, metric.spread, bestRound(view)]).toEqual(['reward', null, null]);
   expect(scoreText(view.base!)).toBe('reward -2.000');
 });
 

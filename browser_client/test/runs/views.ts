@@ -4,6 +4,7 @@ import { bestRound, isIndependent, resultOf, scoredRounds } from '../../src/runs
 import type { Cost } from '../../src/runs/cost';
 import { readEntry } from '../../src/runs/entry';
 import { epsilonSoFar, privacyNotes } from '../../src/runs/privacy';
+import { shownModel } from '../../src/runs/result';
 import { awaitedHelpers, phaseOf, type RoundView } from '../../src/runs/round_view';
 import { foldEvent, ownAccuracyByRound, type RunView } from '../../src/runs/run_view';
 import type { Score } from '../../src/schemas/generated/events';
@@ -65,6 +66,7 @@ const roundJson = (round: RoundView): object => ({
 export function runJson(view: RunView): object {
   const best = bestRound(view);
   const agreement = agreementOf(view);
+  const shown = shownModel(view);
   const latest = scoredRounds(view).at(-1);
   return {
     ...without(view, 'router', 'simulated', 'attack', 'attackers', 'base_halves', 'protection', 'real_users', 'pooled'),
@@ -96,6 +98,7 @@ export function runJson(view: RunView): object {
     kind: view.started_at === null ? null : view.kind,
     ...(agreement && { agreement: { ...agreement, groups: Object.fromEntries(agreement.groups) } }),
     base: scoreJson(view.base),
+    result: shown ? { round: shown.round, score: scoreJson(resultOf(view, shown)) } : null,
     best_round: best?.round ?? null,
     best_accuracy: best && (best.halves?.report ?? best.score).accuracy,
     best_is_independent: best && best.halves !== null,

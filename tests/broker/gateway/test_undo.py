@@ -194,7 +194,7 @@ async def test_taking_out_a_liar_repairs_the_model_at_once_and_keeps_the_open_an
     await replayed(site, path := tmp_path / "run.jsonl", "all")
     recording = load_recording(path)
     log = log_of(recording.events)
-    assert "clearly worse, so pages keep round 1" in log
+    assert "too low, so pages keep round 1" in log
     assert f"round 4: new model without {eve}; it rests on 8 answers" in log
     what_if = WhatIf(recording)
     assert [row.accuracy for row in what_if.by_round(OtherAggregation(without=[eve]))] == [1] * 4

@@ -6,6 +6,7 @@ from pathlib import PurePath
 
 from fedbus.agents.core.schemas.measures import ACCURACY
 from fedbus.agents.core.views.agreement import Agreement, Group, GroupAgreement
+from fedbus.agents.core.views.chance import change_text
 from fedbus.agents.tools.analysis.report.content import RunReport
 from fedbus.data.labeller_score import LabellerScore
 
@@ -15,7 +16,7 @@ _TITLES: dict[Group, str] = {
     "seen": "new photos of the same things",
     "unseen": "things that no user had",
 }
-_ROW = "  {:<29}  {:>7}  {:>10}  {:>8}  {:>6}"
+_ROW = "  {:<29}  {:>7}  {:>10}  {:>8}  {}"
 """The columns of the table. The first is as wide as the longest title."""
 
 
@@ -27,10 +28,10 @@ def agreement_in_words(report: RunReport) -> list[str]:
         return [_labeller_in_words(score), ""] if score else []
     if report.true_classes:
         heading = f"True accuracy on {agreement.groups['held_out'].images:,} held-out photos:"
-        figures = [_true_accuracies(report, agreement), _table(_further_groups(agreement))]
+        figures = [_true_accuracies(report, agreement), _table(report, _further_groups(agreement))]
     else:
         heading = f"How often the model of round {agreement.round} agrees with the labels:"
-        figures = [_table({_TITLES[name]: group for name, group in agreement.groups.items()})]
+        figures = [_table(report, {_TITLES[name]: group for name, group in agreement.groups.items()})]
     paragraphs = filter(None, ([heading], *figures, _notes(report)))
     return [line for paragraph in paragraphs for line in (*paragraph, "")]
 
@@ -55,7 +56,7 @@ def _true_rows(report: RunReport, agreement: Agreement) -> list[tuple[str, float
     """Return the title, the true accuracy and a remark for both models and the labeller."""
     whole = agreement.groups["held_out"]
     # A gain over an untrained head would only flatter.
-    gain = "" if report.untrained_base else f"  {_points(whole)} points"
+    gain = "" if report.untrained_base else f"  {_change(whole)}"
     rows = [("base model", whole.base, ""), (f"trained model (round {agreement.round})", whole.trained, gain)]
     if score := report.labeller_score:
         rows.append((_title_of(score), score.accuracy, ""))
@@ -76,25 +77,25 @@ def _further_groups(agreement: Agreement) -> dict[str, GroupAgreement]:
     return groups
 
 
-def _table(groups: dict[str, GroupAgreement]) -> list[str]:
+def _table(report: RunReport, groups: dict[str, GroupAgreement]) -> list[str]:
     if not groups:
         return []
-    lines = [_ROW.format("", "photos", "base model", "trained", "points")]
+    lines = [_ROW.format("", "photos", "base model", "trained", "")]
     for title, group in groups.items():
         shares = map(ACCURACY.text, (group.base, group.trained))
-        lines.append(_ROW.format(title, f"{group.images:,}", *shares, _points(group)))
-    return lines
+        change = "" if report.untrained_base else _change(group)
+        lines.append(_ROW.format(title, f"{group.images:,}", *shares, change))
+    return [line.rstrip() for line in lines]
 
 
-def _points(group: GroupAgreement) -> str:
-    # Subtract the rounded values, so that a reader's subtraction gives the same.
-    return f"{round(100 * group.trained, 1) - round(100 * group.base, 1):+.1f}"
+def _change(group: GroupAgreement) -> str:
+    return change_text(ACCURACY, group.base, group.trained, group.images)
 
 
 def _notes(report: RunReport) -> list[str]:
     notes = []
     if report.best and report.best.round == 0:
-        notes.append("The base model is the best: no round beats it on the held-out photos that choose the model.")
+        notes.append("No round beats the base model on the held-out photos that choose the model.")
     if report.untrained_base:
         notes.append("The base model has a new head for these classes, and can only guess.")
     score = report.labeller_score

@@ -110,13 +110,15 @@ def build_report(
         base=_with_means(view, 0, view.base) if view.base else None,
         base_own_accuracy=own_accuracy.get(0),
         rounds=tuple(round_report(view, round_view, own_accuracy.get(round_view.number)) for round_view in rounds),
+        result=view.result,
+        evaluator=(newest.evaluator or "") if newest else "",
         final=_final(view, rounds),
         # At sites, the criterion in effect can depend on the metrics that their code returns.
         best_by=str(view.criterion) if view.real_users else config.best_by,
         best=_best(view),
         wall_seconds=wall_s,
         labels=_labels(view),
-        per_class=_per_class(by_class) if by_class else (),
+        per_class=class_reports(by_class) if by_class else (),
         confusion=Confusion(base=by_class.base.confusion, final=by_class.updated.confusion) if by_class else None,
         user_results=summary_of(users) if users else None,
         time=_time(view, rounds, counts.total, wall_s),
@@ -290,7 +292,8 @@ def _labels(view: RunView) -> LabelsReport | None:
     )
 
 
-def _per_class(details: EvaluationDetails) -> tuple[ClassReport, ...]:
+def class_reports(details: EvaluationDetails) -> tuple[ClassReport, ...]:
+    """Return the results by class of an evaluated model, beside those of the base model."""
     results = ClassResults.of(details.classes, details.updated)
     rare = set(rare_classes(results.examples))
     rows = zip(details.classes, details.base.per_class, details.updated.per_class, strict=True)

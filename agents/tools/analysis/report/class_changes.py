@@ -9,6 +9,8 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import NamedTuple
 
+from fedbus.agents.core.schemas.measures import ACCURACY
+from fedbus.agents.core.views.chance import NO_CLEAR_CHANGE, verdict_on
 from fedbus.agents.tools.analysis.report.class_text import quoted_name
 from fedbus.agents.tools.analysis.report.content import ClassReport
 
@@ -19,7 +21,7 @@ _FEW_EXAMPLES = 10
 
 
 class Change(NamedTuple):
-    """Accuracy of one class on its held-out examples with the base model and the newest model, as fractions of 1."""
+    """Accuracy of one class on its held-out examples with the base model and a trained model, as fractions of 1."""
 
     name: str
     examples: int
@@ -31,6 +33,11 @@ class Change(NamedTuple):
         """Change of the accuracy in percentage points."""
         return 100 * (self.final - self.base)
 
+    @property
+    def is_clear(self) -> bool:
+        """Whether the change is larger than chance explains."""
+        return verdict_on(ACCURACY, self.base, self.final, self.examples) in ("gain", "loss")
+
 
 class Sides(NamedTuple):
     """Improved and worsened classes, each with the largest change first."""
@@ -40,22 +47,25 @@ class Sides(NamedTuple):
 
 
 def both_sides(classes: Sequence[ClassReport]) -> Sides:
-    """Return the improved and the worsened classes, without those that did not change."""
+    """Return the improved and the worsened classes, without those whose change is within chance."""
     changes = [
         Change(report.name, report.images, report.base, report.final)
         for report in classes
         if report.base is not None and report.final is not None
     ]
-    ordered = sorted(changes, key=lambda change: change.points, reverse=True)
+    clear = [change for change in changes if change.is_clear]
+    ordered = sorted(clear, key=lambda change: change.points, reverse=True)
     better = [change for change in ordered if change.points > 0]
     worse = [change for change in reversed(ordered) if change.points < 0]
     return Sides(better, worse)
 
 
 def sides_in_a_line(classes: Sequence[ClassReport], measure: str = "accuracy") -> str:
-    """Return a line such as "accuracy by class (points), better: sneaker +70, bag +40, 3 more; worse: sandal -14"."""
+    """Return a line that names the classes with the largest clear gains and losses, such as "sneaker +70"."""
     better, worse = both_sides(classes)
-    return f"{measure} by class (points), better: {_named(better)}; worse: {_named(worse)}"
+    if not (better or worse):
+        return f"{measure} by class: {NO_CLEAR_CHANGE}"
+    return f"{measure} by class (points), clearly better: {_named(better)}; clearly worse: {_named(worse)}"
 
 
 def _named(side: Sequence[Change]) -> str:
@@ -68,7 +78,9 @@ def _named(side: Sequence[Change]) -> str:
 def _amount(change: Change) -> str:
     """Return the change in points. For a class with few examples, return the counts of correct predictions instead."""
     if change.examples >= _FEW_EXAMPLES:
-        return in_points(change.points)
+        # Pages show a class in whole percentages, and subtract those.
+        shown = round(100 * change.final) - round(100 * change.base)
+        return in_points(shown or change.points)
     return f"from {change.base * change.examples:.0f} to {change.final * change.examples:.0f} of {change.examples}"
 
 

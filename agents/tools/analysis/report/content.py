@@ -28,8 +28,10 @@ from fedbus.agents.core.schemas.protection import RoundPrivacy
 from fedbus.agents.core.schemas.results import Score
 from fedbus.agents.core.schemas.run_config import Select
 from fedbus.agents.core.views.agreement import Agreement
+from fedbus.agents.core.views.best import is_outdone, marks_for
 from fedbus.agents.core.views.metric import leading_measure, metric_of
 from fedbus.agents.core.views.privacy import Privacy
+from fedbus.agents.core.views.result import RunResult
 from fedbus.agents.core.views.user_statistics import UserSummary
 from fedbus.agents.core.views.visitors import Pool
 from fedbus.artifacts.task_type_names import DEFAULT_TASK_TYPE
@@ -241,6 +243,8 @@ class RunReport(Frozen):
         default=None, description="accuracy of the base model on the users' own labelled examples"
     )
     rounds: tuple[RoundReport, ...]
+    result: RunResult | None = optional(None, "the model that pages and summaries are about, once it has a score")
+    evaluator: str = optional("", "only if an evaluator of your own has scored the models: its name")
     final: FinalModel
     best_by: str = Field(default=DEFAULT_CRITERION, description="criterion of the best round")
     best: BestModel | None = Field(default=None, description="null until a model was evaluated")
@@ -318,3 +322,23 @@ class RunReport(Frozen):
     def compared(self) -> bool:
         """Whether a round's model was evaluated and can be compared with the base model."""
         return any(row.measures() for row in self.rounds)
+
+    @property
+    def merits(self) -> dict[int, float]:
+        """The criterion's value by round, with the sign that makes more better."""
+        criterion = Criterion.parse(self.best_by)
+        sign = 1 if criterion.is_more_better else -1
+        return {number: sign * value for number, value in self.values_by_round(criterion).items()}
+
+    @property
+    def is_best_outdone(self) -> bool:
+        """Whether another round beats the best one on all held-out examples, of which only half have chosen it."""
+        return self.best is not None and is_outdone(self.best.round, self.merits)
+
+    @property
+    def marks(self) -> dict[int, str]:
+        """The word before a model's score in the table of rounds, by round."""
+        if not self.compared or self.best is None or self.result is None:
+            return {}
+        is_decided = self.status != "running" or self.visitors is not None
+        return marks_for(self.result.round if is_decided else self.best.round, self.merits)

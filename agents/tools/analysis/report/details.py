@@ -21,7 +21,7 @@ async def read_details(bus: EventBus, view: RunView) -> EvaluationDetails | None
     """Return the confusion matrices of the run's newest evaluation, or None before the first one.
 
     As a side effect, this stores in ``view`` the results by class of that model, of the best one, and of the one that
-    is the result of a run with a labeller. It also stores the result of a fit.
+    is the run's result. It also stores the result of a fit.
     """
     await note_fit_result(bus, view)
     newest = view.newest_evaluation

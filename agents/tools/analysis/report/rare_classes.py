@@ -32,7 +32,7 @@ def rare_classes_summary(view: RunView) -> list[Table | str]:
     by class into ``view``.
     """
     newest = view.newest_evaluation
-    best = view.best
+    best = view.result if view.finished else view.best
     if newest is None or best is None or newest.round not in view.by_class:
         return []
     results = view.by_class[newest.round]
@@ -55,7 +55,7 @@ def _table(view: RunView, shown: list[int], newest_round: int, best_round: int) 
         results = view.by_class.get(number)
         if results is None:
             continue
-        model = f"{name_of(number)}, best" if number == best_round else name_of(number)
+        model = f"{name_of(number)}, chosen" if number == best_round else name_of(number)
         for index in shown:
             label = model if index == shown[0] else ""
             table.add_row(label, shown_name(names[index]), str(examples[index]), *_cells(results.values(index)))

@@ -16,7 +16,7 @@ from fedbus.agents.core.schemas.criterion import Criterion
 from fedbus.agents.core.schemas.measures import LOSS, Measure
 from fedbus.agents.core.schemas.results import Score
 from fedbus.agents.core.views.contents import RunContents
-from fedbus.agents.core.views.metric import BEST_MARK, epsilon_text
+from fedbus.agents.core.views.metric import epsilon_text
 from fedbus.agents.tools.analysis.report.content import RealUserReport, RoundReport, RunReport
 from fedbus.agents.tools.analysis.report.visitor_text import MAX_ROUNDS, visitor_rounds
 from fedbus.agents.tools.analysis.text_tables import NONE, TextTable
@@ -42,8 +42,8 @@ def pooled_table(report: RunReport) -> TextTable:
 def _site_rounds(report: RunReport, models: Sequence[RoundReport]) -> TextTable:
     """Return a table with a row for each of these models. ``report.users`` is the number of sites."""
     # ``compared`` is false while only the base model has a score. No model is marked as the best then.
-    best_round = report.best.round if report.best and report.compared else None
-    columns = [("round", [_round_cell(model, best_round) for model in models])]
+    marks = report.marks
+    columns = [("round", [_round_cell(model, marks) for model in models])]
     criterion = Criterion.parse(report.best_by)
     if criterion.class_name:
         # The best round is selected by a single class, as in ``recall:fraud``. That score gets a column of its own.
@@ -79,9 +79,9 @@ def _shown_measures(report: RunReport, models: Sequence[RoundReport]) -> list[Me
     return list(filter(has_values, by_name.values()))[:MAX_MEASURES]
 
 
-def _round_cell(model: RoundReport, best_round: int | None) -> str:
+def _round_cell(model: RoundReport, marks: dict[int, str]) -> str:
     name = str(model.round) if model.round else "base"
-    return BEST_MARK + name if model.round == best_round else name
+    return marks.get(model.round, "") + name
 
 
 def _scored_by_cell(model: RoundReport, sites: int) -> str:

@@ -13,7 +13,6 @@ from rich.table import Table
 from fedbus.agents.core.schemas.criterion import Criterion
 from fedbus.agents.core.schemas.measures import MEASURES, ModelFigures
 from fedbus.agents.core.views.metric import (
-    BEST_MARK,
     MetricColumns,
     epsilon_text,
     further_criterion,
@@ -28,11 +27,8 @@ FURTHER_WIDTH = 12
 """Width of the column that ``_further`` chooses. Its heading breaks into lines."""
 
 
-def summary_table(report: RunReport, *, note: str = "") -> Table:
-    """Return a table with the base model and each round: accuracy, loss, examples, updates and duration.
-
-    ``note`` is added to the caption with the total duration.
-    """
+def summary_table(report: RunReport) -> Table:
+    """Return a table with the base model and each round: accuracy, loss, examples, updates and duration."""
     title = f"{report.run}: {report.status}"
     total = f"{duration(report.wall_seconds)} in total"
     # Sites ("real users") and website visitors keep their examples, so their table pools the scores that they report.
@@ -68,8 +64,6 @@ def summary_table(report: RunReport, *, note: str = "") -> Table:
     notes = [total]
     if has_copies:
         notes.append("trained includes augmented copies")
-    if note:
-        notes.append(note)
     table.caption = "; ".join(notes)
     return table
 
@@ -118,15 +112,13 @@ def model_rows(report: RunReport, time_text: Callable[[float], str], *, with_bac
     own_accuracy = report.own_by_round
     further = _further(report)
     best_by = Criterion.parse(report.best_by)
-    # Mark no best round while only the base model has been evaluated.
-    best_round = report.best.round if report.best and report.compared else None
+    marks = report.marks
 
     def cell(criterion: Criterion, number: int, model: ModelFigures) -> str:
         """Format one score of the model of round ``number``. Mark it if that score makes the round the best."""
         # A criterion's ``value`` picks its score from the model's, and its ``metric`` knows how to format that score.
         text = criterion.metric(metric).text(criterion.value(model), NONE)
-        is_best = criterion == best_by and number == best_round
-        return BEST_MARK + text if is_best else text
+        return marks.get(number, "") + text if criterion == best_by else text
 
     def scores(number: int, model: ModelFigures) -> list[str]:
         # A criterion is a measure by which models are compared. The default one is the accuracy or R².

@@ -13,6 +13,7 @@ from fedbus.agents.core.schemas.counting import number_of
 from fedbus.agents.core.schemas.criterion import Criterion
 from fedbus.agents.core.schemas.run_config import noun_for_examples
 from fedbus.agents.core.views.best import REPORT_HALF, choice_note, name_of
+from fedbus.agents.core.views.chance import verdict_on
 from fedbus.agents.core.views.metric import (
     means_text,
     measures_text,
@@ -24,25 +25,56 @@ from fedbus.agents.tools.analysis.report.real_text import MAX_MEASURES
 from fedbus.agents.tools.analysis.report.rounds_text import duration
 from fedbus.agents.tools.analysis.report.visitor_text import download_clause, visitor_lines
 
+_SAME_SITES = "only rounds that the same sites have scored compete"
+
 
 def results_in_words(report: RunReport) -> list[str]:
-    """Return lines on the users' own examples, the best round, a newest model worse than the base, and the result."""
+    """Return lines on the users' own examples, the result, and a newest model that is worse than the base."""
     lines = []
     # Only a run with secure aggregation has ``privacy``. Its reason is printed by ``privacy_in_words``.
     if report.status == "completed" and report.reason and not report.privacy:
         lines.append(f"ended: {report.reason}")
-    lines += [_left_out_line(report), _own_examples_line(report)]
+    lines += [left_out_line(report), _own_examples_line(report)]
     # These are lines by their printed labels. There are none unless the visitors of a website have trained.
     of_visitors = visitor_lines(report.visitors)
-    # The line labelled "shared" names the model that the visitors' pages use. It replaces the line on the best model.
-    if "shared" not in of_visitors and not report.agreement:
-        lines.append(best_in_words(report))
-    lines += [_step_back_line(report), _independent_result_line(report)]
+    if not report.agreement:
+        lines.append(result_line(report))
+        # The line labelled "shared" names the model that the visitors' pages use, whichever is the best.
+        if "shared" not in of_visitors:
+            lines.append(choice_line(report))
+    lines += [_step_back_line(report), evaluator_line(report)]
     lines += [f"{label}: {line}" for label, line in of_visitors.items()]
     return [line for line in lines if line]
 
 
-def _left_out_line(report: RunReport) -> str:
+def result_line(report: RunReport) -> str:
+    """Return the run's result with its round and its change from the base model, or "" without a trained one."""
+    if report.result is None or not report.compared:
+        return ""
+    label = "so far" if report.status == "running" else "result"
+    return f"{label}: {report.result.in_words(Criterion.parse(report.best_by), noun_for_examples(report.kind))}"
+
+
+def choice_line(report: RunReport) -> str:
+    """Name the best model if it is not the result, or else explain why another round looks better. Or return ""."""
+    if report.result is None or report.best is None or report.best.round != report.result.round:
+        return best_in_words(report)
+    notes = []
+    if report.is_best_outdone:
+        notes.append("half of the held-out examples choose the round, so another one scores better on all of them")
+    if _has_several_scorers(report):
+        notes.append(_SAME_SITES)
+    return "; ".join(notes)
+
+
+def evaluator_line(report: RunReport) -> str:
+    """Name an evaluator of the user's own, with all its measures of the result. Return "" for the built-in one."""
+    if not report.evaluator or report.result is None:
+        return ""
+    return f"evaluated by {report.evaluator}: {measures_text(report.result.score)}"
+
+
+def left_out_line(report: RunReport) -> str:
     """Return in how many rounds updates were rejected, and name the first such update."""
     rows = [row for row in report.rounds if row.left_out]
     if not rows:
@@ -69,51 +101,33 @@ def _own_examples_line(report: RunReport) -> str:
 
 
 def _step_back_line(report: RunReport) -> str:
-    """Return a line if the newest model is worse than the base model, or else ""."""
-    merits = _merits(report)
-    newest = max(merits, default=0)
-    is_worse = 0 in merits and merits[newest] < merits[0]
-    if not is_worse:
+    """Return a line if a model after the result is clearly worse than the base model, or else ""."""
+    values = report.held_out_by_round
+    newest = max(values, default=0)
+    if 0 not in values or report.result is None or report.result.round == newest:
         return ""
-    criterion = Criterion.parse(report.best_by)
-    values = report.values_by_round(criterion)
-    base = criterion.metric(metric_of(report.kind)).text(values[0])
-    change = f"{_value_text(report, values[newest])} instead of {base}"
+    metric = metric_of(report.kind)
+    if verdict_on(metric, values[0], values[newest], report.held_out_images or 0) != "loss":
+        return ""
+    change = f"{metric.text(values[newest])} instead of {metric.text(values[0])}"
     return f"on held-out {noun_for_examples(report.kind)}, round {newest} is worse than the base model: {change}"
 
 
-def _independent_result_line(report: RunReport) -> str:
-    """Return the last model's scores on the half of the held-out examples that did not decide when to stop.
-
-    Only a run that can stop early reports on that half, and its final scores then have ``is_independent``.
-    """
-    if not report.final.is_independent:
-        return ""
-    best_by = Criterion.parse(report.best_by)
-    newest = max(report.values_by_round(best_by), default=0)
-    figures = []
-    # Show the run's criterion, and also the default one if they differ.
-    for criterion in dict.fromkeys((best_by, Criterion())):
-        value = criterion.value(report.final)
-        if value is not None:
-            figures.append(criterion.metric(metric_of(report.kind)).named(value))
-    return f"result: {name_of(newest)}, {', '.join(figures)} on {REPORT_HALF}"
-
-
 def means_in_words(report: RunReport) -> str:
-    """Return a line with a classifier's means over the classes, or for other models with all measures, or ""."""
+    """Return a line with the result's means over the classes, or for other models with all measures, or ""."""
+    result = report.result
+    if result is None:
+        return ""
     if not traits_of(report.kind).classes:
         # The table of rounds has columns for at most ``MAX_MEASURES`` measures.
-        table_has_all = len(report.final.measures()) <= MAX_MEASURES
-        return "" if table_has_all else f"newest model: {measures_text(report.final)}"
-    means = means_text(report.final)
-    if not means:
-        return ""
-    # "That half" refers to the line of ``_independent_result_line``.
-    where = " on that half" if report.final.is_independent else ""
-    if report.agreement and report.agreement.round < max(report.held_out_by_round):
-        where = " with the newest model"
-    return f"mean over the classes{where}: {means}"
+        table_has_all = len(result.score.measures()) <= MAX_MEASURES
+        return "" if table_has_all else f"{name_of(result.round)}: {measures_text(result.score)}"
+    # Events of earlier versions lack the means, which the report has added to its rounds.
+    row = next((row for row in report.rounds if row.round == result.round), result.score)
+    means = means_text(result.score if result.is_independent else row)
+    # "That half" refers to the ``result_line``.
+    where = " on that half" if result.is_independent else ""
+    return f"mean over the classes{where}: {means}" if means else ""
 
 
 def cost_in_words(report: RunReport) -> str:
@@ -131,13 +145,6 @@ def cost_in_words(report: RunReport) -> str:
 
 def _megabytes(size: float) -> str:
     return f"{size:.3g} MB" if size < 100 else f"{size:,.0f} MB"
-
-
-def _merits(report: RunReport) -> dict[int, float]:
-    """Return the criterion's value by round, with the sign that makes more better."""
-    criterion = Criterion.parse(report.best_by)
-    sign = 1 if criterion.is_more_better else -1
-    return {number: sign * value for number, value in report.values_by_round(criterion).items()}
 
 
 def _value_text(report: RunReport, value: float) -> str:
@@ -175,14 +182,16 @@ def best_in_words(report: RunReport) -> str:
         return f"best: {name_of(best.round)}, {_value_text(report, reported)} on {REPORT_HALF}"
     quality = f"{_value_text(report, values[best.round])} on held-out {noun_for_examples(report.kind)}"
     # Only half of the examples select the best round. ``choice_note`` says so if another is better on all of them.
-    line = f"best: {name_of(best.round)}, {quality}{choice_note(best.round, _merits(report))}"
-    # Sites, such as hospitals, score each model on their own examples, so scores from different groups of sites are
-    # not comparable. An empty group stands for a round that no site has scored.
+    line = f"best: {name_of(best.round)}, {quality}{choice_note(best.round, report.merits)}"
+    return f"{line}; {_SAME_SITES}" if _has_several_scorers(report) else line
+
+
+def _has_several_scorers(report: RunReport) -> bool:
+    """Return whether different groups of sites have scored the rounds, whose scores are then not comparable."""
     groups_of_sites = {report.base_scored_by, *(row.scored_by for row in report.rounds)}
+    # An empty group stands for a round that no site has scored.
     groups_of_sites.discard(())
-    if len(groups_of_sites) > 1:
-        line += "; only rounds that the same sites have scored compete"
-    return line
+    return len(groups_of_sites) > 1
 
 
 def _how_to_choose_best(report: RunReport) -> str:

@@ -12,6 +12,7 @@ from rich.table import Table
 
 from fedbus.agents.core.schemas.counting import number_of
 from fedbus.agents.core.schemas.measures import ACCURACY
+from fedbus.agents.core.views.chance import shown_change
 from fedbus.agents.core.views.user_statistics import MeasuredOn, UserSummary
 from fedbus.agents.tools.analysis.terminal_tables import ruled_table
 
@@ -58,13 +59,13 @@ def _users_table(summary: UserSummary, *headings: str) -> Table:
 
 def _before_and_after(before: float, after: float, alone: float | None) -> list[str]:
     """Return the cells of a row: both accuracies, their difference in percentage points, and any accuracy alone."""
-    cells = [ACCURACY.text(before), ACCURACY.text(after), f"{100 * (after - before):+.1f}"]
+    cells = [ACCURACY.text(before), ACCURACY.text(after), f"{100 * shown_change(ACCURACY, before, after):+.1f}"]
     return cells if alone is None else [*cells, ACCURACY.text(alone)]
 
 
 def users_caption(summary: UserSummary) -> str:
     """Return sentences that say what the table counts, and on what the accuracy was measured."""
-    counts = [f"{summary.better} improved", f"{summary.worse} got worse"]
+    counts = [f"{summary.better} score higher", f"{summary.worse} lower, chance included"]
     if summary.hostile:
         counts.append(f"{number_of(summary.hostile, 'hostile users')} left out")
     if summary.unmeasured:

@@ -98,5 +98,5 @@ def _shared_text(report: VisitorsReport) -> str:
         if head.doubted:
             text += f", without {head.doubted} that the trusted examples contradict"
     if report.held_back is not None:
-        text += f"; round {report.held_back} is clearly worse, and held back"
+        text += f"; round {report.held_back} scores too low, and is held back"
     return text

@@ -1,5 +1,6 @@
 /** The table that compares runs class by class, on all held-out examples. */
 import type { ComponentChildren, JSX } from 'preact';
+import { verdictOn } from '../../runs/chance';
 import { leadingClasses, type MeasuredClass, measuredClasses } from '../../runs/class_measures';
 import type { ClassMeasure } from '../../runs/criterion';
 import { type ClassResults, displayName } from '../../runs/details';
@@ -8,7 +9,7 @@ import { MEASURES } from '../../schemas/generated/measures';
 import { CLASS_MEASURES, FEW_CLASS_EXAMPLES } from '../../schemas/generated/results';
 import { capital, changeText, formatPoints, NONE, percent } from '../format';
 import type { Loadable } from '../loading';
-import { metricBy, toneOfGain } from '../metric';
+import { metricBy } from '../metric';
 import { MAX_CLASSES } from '../parts/class_measures';
 import { Card } from '../parts/elements';
 import { useFirstRows } from '../parts/tables';
@@ -52,7 +53,7 @@ function classesIn({ value, isLoading }: Loadable<ClassResults>, model: 'base' |
   return value === null || isLoading ? [] : measuredClasses(value, model);
 }
 
-/** Show a class's value with the latest model, and its change since the base model. */
+/** Show a class's value with the run's result, and its change since the base model. */
 function changeCell(base: MeasuredClass, latest: MeasuredClass, measure: ClassMeasure | null): ComponentChildren {
   const before = base[measure ?? 'recall'];
   const after = latest[measure ?? 'recall'];
@@ -67,7 +68,7 @@ function changeCell(base: MeasuredClass, latest: MeasuredClass, measure: ClassMe
   return (
     <>
       {plainMetric ? plainMetric.text(after) : percent(after)}{' '}
-      <small data-tone={toneOfGain(gained)}>
+      <small data-tone={verdictOn('share', before, after, examples)}>
         {plainMetric ? plainMetric.change(gained) : formatPoints(100 * gained)}
       </small>
     </>

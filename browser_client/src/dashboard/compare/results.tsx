@@ -6,15 +6,17 @@
  */
 import type { ComponentChildren, JSX } from 'preact';
 import { areComparable, bestRound, isIndependent, keptRounds, resultOf, type ScoredRound } from '../../runs/best';
+import { hasBestRound } from '../../runs/contents';
 import { valueIn } from '../../runs/criterion';
 import { duration, formatSeconds } from '../../runs/durations';
 import { privacyText } from '../../runs/privacy';
+import { countInResult, heldOutCount, shownModel } from '../../runs/result';
 import type { RunView } from '../../runs/run_view';
 import { usualSeconds } from '../../runs/timing';
 import { DEFAULT_KIND } from '../../schemas/generated/constants';
 import { DEFAULT_CRITERION } from '../../schemas/generated/results';
 import { byteSize, capital, counted, NONE, quantity } from '../format';
-import { criteriaOf, metricBy, metricOf, sharedName } from '../metric';
+import { criteriaOf, judgedChange, metricBy, metricOf, sharedName } from '../metric';
 import { Card } from '../parts/elements';
 import { roundsText } from '../run/progress_text';
 import { wordingOf } from '../wording';
@@ -39,13 +41,14 @@ export function Results({ names, runs }: Compared): JSX.Element {
   );
 }
 
-/** Yield the rows with the latest scores, the gain over the base model, and the best model. */
+/** Yield the rows with the scores of each run's result, the gain over the base model, and the best model. */
 function* scoreRows(views: readonly RunView[]): Generator<ComparedRow> {
   // This is the displayed name of the main metric, or the word "score" if the runs have different ones.
   const metricName = sharedName(views.map(({ kind }) => kind));
-  const latest = (criterion: string): string[] => views.map((view) => latestText(view, criterion));
+  const scores = (criterion: string): string[] => views.map((view) => resultText(view, criterion));
   if (views.some(isMeasuredOnHalf)) yield { name: 'measured on', cells: views.map(examplesText) };
-  yield { name: `latest ${metricName}`, cells: latest(DEFAULT_CRITERION).map(emphasised) };
+  yield { name: 'model', cells: views.map(modelName) };
+  yield { name: metricName, cells: scores(DEFAULT_CRITERION).map(emphasised) };
   // Changes of different metrics have no common unit. That case is recognised only by the displayed name.
   const unit = metricName === 'score' ? 'change' : metricOf(views[0]!.kind).unitOfChange;
   yield { name: `${unit} vs. base model`, cells: views.map(gainText) };
@@ -55,8 +58,11 @@ function* scoreRows(views: readonly RunView[]): Generator<ComparedRow> {
   if (views.some(({ best_by }) => best_by === 'loss')) further.unshift('loss');
   for (const criterion of further) {
     // The row is shared by runs of any task type, so it takes the name that the default type has for the measure.
-    yield { name: `latest ${metricBy(criterion, DEFAULT_KIND).name}`, cells: latest(criterion) };
+    yield { name: metricBy(criterion, DEFAULT_KIND).name, cells: scores(criterion) };
   }
+  const hasOtherBest = (view: RunView): boolean =>
+    hasBestRound(view.has) && bestRound(view)?.round !== shownModel(view)?.round;
+  if (!views.some(hasOtherBest)) return;
   const isByAccuracy = views.every(({ best_by }) => best_by === DEFAULT_CRITERION);
   yield {
     name: isByAccuracy ? `best ${metricName}` : 'best model',
@@ -88,21 +94,27 @@ function valueOf(view: RunView, model: ScoredRound | undefined, criterion: strin
   return model === undefined ? null : valueIn(resultOf(view, model), criterion, view.best_by);
 }
 
-function latestText(view: RunView, criterion: string): string {
-  // `keptRounds` lists the evaluated models in order, beginning with the base model from before the first round.
-  const value = valueOf(view, keptRounds(view).at(-1), criterion);
+function resultText(view: RunView, criterion: string): string {
+  const value = valueOf(view, shownModel(view), criterion);
   return metricBy(criterion, view.kind).text(value);
 }
 
-/** Format the change from the base model (round 0) to the latest one, if both were scored on the same users' data. */
+/** Format the change from the base model (round 0) to the result, if both were scored on the same users' data. */
 function gainText(view: RunView): string {
   // Some runs solve a statistical model step by step. Only their last model is a result, so there is no gain.
   if (!view.has.interim_models) return NONE;
-  const models = keptRounds(view);
-  const base = valueOf(view, models[0], DEFAULT_CRITERION);
-  const latest = valueOf(view, models.at(-1), DEFAULT_CRITERION);
-  if (base === null || latest === null || !areComparable(view, 0, models.at(-1)!.round)) return NONE;
-  return metricOf(view.kind).change(latest - base);
+  const shown = shownModel(view);
+  if (shown === undefined || !areComparable(view, 0, shown.round)) return NONE;
+  const before = valueOf(view, keptRounds(view)[0], DEFAULT_CRITERION);
+  const after = valueOf(view, shown, DEFAULT_CRITERION);
+  if (before === null || after === null) return NONE;
+  const examples = countInResult(view, shown, heldOutCount(view, shown.round));
+  return judgedChange(metricOf(view.kind), before, after, examples).text;
+}
+
+function modelName(view: RunView): string {
+  const shown = shownModel(view);
+  return shown === undefined ? NONE : wordingOf(view.has).bestModel(shown.round);
 }
 
 /** Format the best model's value, and name that model. Set `namesMetric` if the row's heading lacks the measure. */

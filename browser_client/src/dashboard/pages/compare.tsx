@@ -22,7 +22,7 @@ import { isMissing } from '../model';
 import { type Curve, LineChart } from '../parts/charts';
 import { Banner, Card, Link, markedIn } from '../parts/elements';
 import { Heading } from '../parts/heading';
-import { AxisChoice, useCriterion } from '../parts/learning_curves';
+import { AxisChoice, rangeOfChance, useCriterion } from '../parts/learning_curves';
 import { reportedPoints } from '../parts/visitors';
 import { runStartOf } from '../run_objects';
 import { roundName } from '../run_texts';
@@ -153,6 +153,7 @@ function Comparison({ names, runs }: Compared): JSX.Element {
               xLabel={axis}
               format={chosenMetric?.text ?? sharedText(kinds)}
               curves={scores}
+              includes={views.flatMap((view) => rangeOfChance(view, criterion))}
             />
           )}
           {reported.some(({ points }) => points.length > 0) && (
@@ -164,7 +165,13 @@ function Comparison({ names, runs }: Compared): JSX.Element {
             />
           )}
           {isScored && criterion !== 'loss' && (
-            <LineChart title={`Loss by ${axis}`} xLabel={axis} format={(value) => toDecimals(value, 2)} curves={loss} />
+            <LineChart
+              title={`Loss by ${axis}`}
+              xLabel={axis}
+              format={(value) => toDecimals(value, 2)}
+              curves={loss}
+              includes={views.flatMap((view) => rangeOfChance(view, 'loss'))}
+            />
           )}
           <LineChart title="Duration by round" xLabel="round" hasSeconds format={formatSeconds} curves={time} />
         </div>

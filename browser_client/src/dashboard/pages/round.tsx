@@ -13,6 +13,7 @@ import { areComparable } from '../../runs/best';
 import { hasEvaluations } from '../../runs/contents';
 import { isNamed, valueIn } from '../../runs/criterion';
 import { formatSeconds } from '../../runs/durations';
+import { heldOutCount } from '../../runs/result';
 import { explainRound } from '../../runs/round_explanation';
 import {
   awaitedHelpers,
@@ -213,6 +214,7 @@ function HeldOutScores({ view, round }: { view: RunView; round: RoundView }): JS
         metric={metric}
         label={`${metric.name}${measuredOn(criterion, examples)} after this round`}
         value={valueIn(round.score, criterion, view.best_by)}
+        examples={heldOutCount(view, round.round, criterion)}
         before={showsChange ? valueIn(before, criterion, view.best_by) : null}
       />
     );
@@ -234,6 +236,7 @@ function FurtherFigures(props: { run: OpenRun; round: RoundView; hasScores: bool
           metric={metric}
           label={`${metric.name} on own ${things} after this round`}
           value={ownAccuracy.get(number)}
+          examples={round.compared_images}
           before={ownAccuracy.get(number - 1)}
         />
       )}

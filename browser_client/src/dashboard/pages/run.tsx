@@ -10,7 +10,7 @@ import { Classes } from '../parts/classes';
 import { Confusion } from '../parts/confusion';
 import { Doubts } from '../parts/doubts';
 import { Downloads } from '../parts/downloads';
-import { ReservedCards } from '../parts/elements';
+import { FoldsCards, ReservedCards } from '../parts/elements';
 import { hasPhotos, RunPhotos } from '../parts/photos';
 import { Privacy } from '../parts/privacy';
 import { Sites } from '../parts/sites';
@@ -24,6 +24,7 @@ import { RunStatus } from '../run/status';
 import { VisitorList } from '../run/visitor_list';
 import { YourPages } from '../run/your_pages';
 import { useDetails } from '../run_objects';
+import { isNarrow } from '../screen';
 import { useSections } from '../sections';
 
 /** The page is drawn from the top in this many sections, one more in each frame, so that no frame takes long. */
@@ -44,8 +45,11 @@ export function RunPage({ run }: { run: OpenRun }): JSX.Element {
   const hasSites = view.real_users.size > 0;
   // A model that web pages already use can be downloaded before the run ends.
   const hasDownloads = (view.finished_at !== null || servesWebPages) && roundsDone(view) > 0;
+  // The last round of a completed run is like any other, and has its own page. That of a failed run shows the cause.
+  const isCompleted = view.status === 'completed';
+  const foldsCards = view.finished_at !== null && isLive && isNarrow();
   return (
-    <>
+    <FoldsCards.Provider value={foldsCards}>
       <RunStatus run={run} />
       <Doubts run={run} details={details.value} />
       {isSettled ? <Quality run={run} details={details.value} /> : <div class="card quality" aria-busy="true" />}
@@ -56,7 +60,7 @@ export function RunPage({ run }: { run: OpenRun }): JSX.Element {
           {hasSites && <Sites run={run} />}
           <Privacy view={view} />
           <div class="columns even">
-            <CurrentRound run={run} round={currentRound(view)} />
+            {!isCompleted && <CurrentRound run={run} round={currentRound(view)} />}
             <About run={run} />
           </div>
         </>
@@ -70,7 +74,7 @@ export function RunPage({ run }: { run: OpenRun }): JSX.Element {
       )}
       {drawnSections > 4 && hasDataOnServer && <Clients view={view} />}
       {drawnSections > 4 && hasDownloads && <Downloads run={run} />}
-    </>
+    </FoldsCards.Provider>
   );
 }
 

@@ -36,7 +36,7 @@ export function RunsPage(): JSX.Element {
   const isEmpty = dashboard.runList?.length === 0;
   // `further` names a metric, such as the recall, that a row shows before its accuracy. The heading must then be
   // general.
-  const hasFurther = lines.some(({ further }) => further !== '');
+  const hasFurther = lines.some(({ result }) => result?.further);
   const scoreHeading = hasFurther ? 'Score' : capital(sharedName(lines.map(({ kind }) => kind)));
   const toggle = (run: string): void =>
     setChosen(chosen.includes(run) ? chosen.filter((other) => other !== run) : [...chosen, run]);

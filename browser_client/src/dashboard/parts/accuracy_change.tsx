@@ -1,15 +1,8 @@
 /** Shows how a run has changed accuracies. The cards for classes and for users share these parts. */
 import type { ComponentChildren, JSX } from 'preact';
-import { changeText, counted, formatPoints, percent } from '../format';
-import { shownChange, toneOfGain } from '../metric';
-
-/** End a sentence about how many classes or users improved. */
-export const GotBetter = ({ worse }: { worse: number }): JSX.Element => (
-  <>
-    got <b data-tone="gain">better</b>, {worse > 0 ? counted(worse) : 'none'} got{' '}
-    {worse > 0 ? <b data-tone="loss">worse</b> : 'worse'}
-  </>
-);
+import { NO_CLEAR_CHANGE, verdictOn } from '../../runs/chance';
+import { changeText, formatPoints, percent } from '../format';
+import { shownChange } from '../metric';
 
 interface AccuracyRowProps {
   /** Accuracy as a fraction of 1. */
@@ -19,18 +12,21 @@ interface AccuracyRowProps {
   title: string;
   /** With this number of examples, the row has counts instead of percentages. */
   examples?: number | null;
+  /** The number of examples that decides whether the change is clear, or 0 if it is unknown. */
+  evidence: number;
   /** The name of the row. */
   children: ComponentChildren;
 }
 
 /** A row of a table with an accuracy before and after a run: a ring and a dot, and a line that connects them. */
-export function AccuracyRow({ before, after, title, examples = null, children }: AccuracyRowProps): JSX.Element {
+export function AccuracyRow(props: AccuracyRowProps): JSX.Element {
+  const { before, after, title, examples = null, evidence, children } = props;
   // The change is in percentage points or in examples. `shownChange` subtracts the rounded percentages, so that the
   // three numbers in the row agree.
   const change = Math.round(
     examples === null ? 100 * shownChange({ text: percent }, before, after) : examples * (after - before),
   );
-  const tone = toneOfGain(after - before);
+  const tone = verdictOn('share', before, after, evidence);
   const left = 100 * Math.min(before, after);
   const right = 100 * Math.max(before, after);
   return (
@@ -48,7 +44,9 @@ export function AccuracyRow({ before, after, title, examples = null, children }:
           <span>{changeText(before, after, examples)}</span>
         </div>
       </td>
-      <td data-tone={tone}>{formatPoints(change)}</td>
+      <td data-tone={tone} title={tone === 'unclear' ? NO_CLEAR_CHANGE : undefined}>
+        {formatPoints(change)}
+      </td>
     </tr>
   );
 }

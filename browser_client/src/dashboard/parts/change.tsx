@@ -1,6 +1,6 @@
 /** A figure with the value of a metric, and its difference from that of another model: "74.2% +3.1". */
 import type { JSX } from 'preact';
-import { type Metric, shownChange, toneOf } from '../metric';
+import { judgedChange, type Metric } from '../metric';
 import { Figure } from './elements';
 
 interface Props {
@@ -9,21 +9,19 @@ interface Props {
   readonly value: number | null | undefined;
   /** The value of the other model. */
   readonly before: number | null | undefined;
+  /** The number of examples behind each value, or 0 if it is unknown. */
+  readonly examples: number;
   /** The name of the other model, unless the text around the figure has it. */
   readonly against?: string | undefined;
 }
 
-export function Change({ metric, label, value = null, before = null, against }: Props): JSX.Element {
-  // Subtract the rounded values, so that the difference matches the numbers on the page.
-  const change = value === null || before === null ? null : shownChange(metric, before, value);
+export function Change({ metric, label, value = null, before = null, examples, against }: Props): JSX.Element {
+  const change = value === null || before === null ? null : judgedChange(metric, before, value, examples);
   return (
     <Figure
       value={
         <>
-          {metric.text(value)}{' '}
-          {change !== null && (
-            <small data-tone={toneOf(metric, change)}>{change === 0 ? '±0' : metric.change(change)}</small>
-          )}
+          {metric.text(value)} {change !== null && <small data-tone={change.tone}>{change.text}</small>}
         </>
       }
       label={against === undefined ? label : `${label}, against ${against}`}

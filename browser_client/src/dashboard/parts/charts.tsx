@@ -49,6 +49,10 @@ interface Props {
   readonly format: (value: number) => string;
   /** End of the x axis, which may be beyond the last point. */
   readonly end?: number | undefined;
+  /** Values that the y axis includes besides those of the curves. */
+  readonly includes?: readonly number[];
+  /** The x value that the legend shows while the pointer is elsewhere. The default is the first curve's last one. */
+  readonly restsAt?: number | undefined;
   readonly height?: number | undefined;
 }
 
@@ -61,13 +65,13 @@ export const LineChart = (props: Props): JSX.Element =>
   );
 
 function Plot(props: Props): JSX.Element {
-  const { title, xLabel, curves, format, end, height = HEIGHT } = props;
+  const { title, xLabel, curves, format, end, includes = [], restsAt, height = HEIGHT } = props;
   const container = useRef<HTMLDivElement>(null);
   const chart = useRef<uPlot | null>(null);
   const data = aligned(curves, end);
   // `draw` also runs later, when the colour scheme changes. The ref gives it the current data, not that of its closure.
-  const latest = useRef(data);
-  latest.current = data;
+  const latest = useRef({ data, includes, restsAt });
+  latest.current = { data, includes, restsAt };
   // Create the chart once for each set of curves. New data only updates it. Create it before the browser paints,
   // because the height of its legend would move everything below it.
   const shape = JSON.stringify([title, curves.map(({ name, colour, dashed }) => [name, colour, dashed])]);
@@ -76,7 +80,11 @@ function Plot(props: Props): JSX.Element {
     const scheme = matchMedia('(prefers-color-scheme: dark)');
     const draw = (): void => {
       chart.current?.destroy();
-      chart.current = new uPlot(options(props, element), latest.current as uPlot.AlignedData, element);
+      chart.current = new uPlot(
+        options(props, element, () => latest.current),
+        latest.current.data as uPlot.AlignedData,
+        element,
+      );
     };
     draw();
     const observer = new ResizeObserver(() => chart.current?.setSize({ width: element.clientWidth, height }));
@@ -90,7 +98,7 @@ function Plot(props: Props): JSX.Element {
     };
   }, [shape]);
   // `data` is a new array in every render, so the effect depends on its content instead.
-  const numbers = JSON.stringify(data);
+  const numbers = JSON.stringify(latest.current);
   useEffect(() => chart.current?.setData(data as uPlot.AlignedData), [numbers]);
   const [xValues, ...yColumns] = data;
   return (
@@ -149,9 +157,14 @@ export function aligned(curves: readonly Curve[], end?: number): (number | null)
  * Return uPlot's options. A canvas cannot use CSS variables, so the colours are read from `element`. In uPlot, series 0
  * holds the x values, and series 1 is the first curve.
  */
-function options({ curves, xLabel, hasSeconds, format, height = HEIGHT }: Props, element: HTMLElement): uPlot.Options {
+function options(
+  { curves, xLabel, hasSeconds, format, height = HEIGHT }: Props,
+  element: HTMLElement,
+  current: () => Pick<Props, 'includes' | 'restsAt'>,
+): uPlot.Options {
   const style = getComputedStyle(element);
   const colour = (name: string): string => style.getPropertyValue(`--${name}`);
+  const rest = (chart: uPlot): void => restLegend(chart, current().restsAt);
   const font = `11px ${style.fontFamily}`;
   const axis: uPlot.Axis = {
     stroke: colour('soft'),
@@ -165,8 +178,8 @@ function options({ curves, xLabel, hasSeconds, format, height = HEIGHT }: Props,
     ms: 1,
     cursor: { points: { size: 8 }, drag: { x: false, y: false } },
     legend: { live: true, markers: { dash: (_, series) => (curves[series - 1]?.dashed ? 'dashed' : 'solid') } },
-    hooks: { ready: [showLatest], setData: [showLatest], setLegend: [showLatest] },
-    scales: { x: { time: false }, y: { range: (_, low, high) => yRange(low, high) } },
+    hooks: { ready: [rest], setData: [rest], setLegend: [rest] },
+    scales: { x: { time: false }, y: { range: (_, low, high) => yRange(low, high, current().includes ?? []) } },
     axes: [
       {
         ...axis,
@@ -206,19 +219,22 @@ function options({ curves, xLabel, hasSeconds, format, height = HEIGHT }: Props,
 export const tickTime = (seconds: number): string =>
   seconds < MINUTE ? `${Number(seconds.toFixed(2))} s` : duration(seconds).replace(/ 0 \w+$/, '');
 
-/** While the pointer is outside the chart, show the values at the first curve's last point in the legend. */
-function showLatest(chart: uPlot): void {
+/** While the pointer is outside the chart, show the values at `x` or at the first curve's last point in the legend. */
+function restLegend(chart: uPlot, x: number | undefined): void {
   if (chart.cursor.idx !== null && chart.cursor.idx !== undefined) return;
   const curve = [...(chart.data[1] ?? [])];
   while (curve.length > 0 && (curve.at(-1) ?? null) === null) curve.pop();
+  const found = [...chart.data[0]].findIndex((value) => value === x);
+  const index = found >= 0 ? found : curve.length - 1;
   // `false` keeps uPlot from firing the hook `setLegend`, which would call this function again.
-  if (curve.length > 0) chart.setLegend({ idx: curve.length - 1 }, false);
+  if (index >= 0) chart.setLegend({ idx: index }, false);
 }
 
 /** Return the range of the y axis, with a margin on both sides. It begins below 0 only for a negative value. */
-function yRange(low: number | null, high: number | null): [number, number] {
+function yRange(low: number | null, high: number | null, includes: readonly number[]): [number, number] {
   if (low === null || high === null) return [0, 1];
   const margin = Math.max(MARGIN_SHARE * (high - low), SMALLEST_MARGIN);
   const floor = low < 0 ? -Infinity : 0;
-  return [Math.max(floor, low - margin), high + margin];
+  const bottom = Math.max(floor, low - margin);
+  return [Math.min(bottom, ...includes), Math.max(high + margin, ...includes)];
 }

@@ -1,14 +1,14 @@
 /**
- * The card that shows for each class how the latest model compares with the base model, from which the run started.
+ * The card that shows for each class how the run's result compares with the base model, from which the run started.
  *
- * `details` has the results of both on the held-out examples, and calls the latest model `updated`. `changes` turns
+ * `details` has the results of both on the held-out examples, and calls the run's result `updated`. `changes` turns
  * them into a `ClassChange` for each class, with its number of `examples` and its accuracies `base` and `final`, from 0
  * to 1. `pointsGained` is their difference in percentage points.
  */
 import type { JSX } from 'preact';
 import { useState } from 'preact/hooks';
-import { resultModel, shownModel } from '../../runs/agreement';
 import { bestRound, isOutdone, scoredRounds } from '../../runs/best';
+import { NO_CLEAR_CHANGE, verdictOn } from '../../runs/chance';
 import { leadingClasses, measuredClasses } from '../../runs/class_measures';
 import { hasBestRound } from '../../runs/contents';
 import { measureOf } from '../../runs/criterion';
@@ -20,12 +20,13 @@ import {
   mostFrequent,
   pointsGained,
 } from '../../runs/details';
+import { chosenModel, shownModel } from '../../runs/result';
 import type { RunView } from '../../runs/run_view';
 import { FEW_CLASS_EXAMPLES } from '../../schemas/generated/results';
 import { capital, percent } from '../format';
 import { metricIn } from '../metric';
 import type { OpenRun } from '../model';
-import { AccuracyRow, GotBetter } from './accuracy_change';
+import { AccuracyRow } from './accuracy_change';
 import { ClassMeasures, MAX_CLASSES } from './class_measures';
 import { Card, Choice, ExternalText } from './elements';
 import { Table } from './tables';
@@ -53,7 +54,7 @@ export function Classes({ run, details }: { run: OpenRun; details: ClassResults 
   const roundOfPage = shownModel(view)?.round ?? 0;
   const shownRound = round !== null && rounds.includes(round) ? round : roundOfPage;
   const best = hasBestRound(view.has) ? bestRound(view) : null;
-  const result = resultModel(view);
+  const result = chosenModel(view);
   const optionText = (option: number): string => {
     const name = option === 0 ? 'Base model' : `Round ${option}`;
     if (result !== null) return option === result.round ? `${name}, chosen` : name;
@@ -105,15 +106,13 @@ export const hasFewExamples = (classes: readonly ClassChange[]): boolean =>
  */
 function Changes({ view, details }: { view: RunView; details: ClassResults }): JSX.Element {
   const all = changes(details);
-  const better = all.filter((change) => pointsGained(change) > 0);
-  const worse = all.filter((change) => pointsGained(change) < 0);
   const frequent = mostFrequent(all, MAX_CLASSES);
   const hasCounts = hasFewExamples(frequent);
   const gain = (change: ClassChange): number =>
     hasCounts ? Math.round((change.final - change.base) * change.examples) : pointsGained(change);
   let shown = frequent;
   if (hasCounts && all.length > MAX_CLASSES) {
-    const changed = [...better, ...worse];
+    const changed = all.filter((change) => pointsGained(change) !== 0);
     changed.sort((a, b) => Math.abs(gain(b)) - Math.abs(gain(a)) || b.examples - a.examples);
     shown = changed.slice(0, MAX_CLASSES);
   }
@@ -126,8 +125,7 @@ function Changes({ view, details }: { view: RunView; details: ClassResults }): J
   return (
     <>
       <p class="lead">
-        {better.length} of {all.length} classes <GotBetter worse={worse.length} />. The ring marks the base model, the
-        dot the trained one.
+        <ClassCounts classes={all} /> The ring marks the base model, the dot the trained one.
         {baseline !== null &&
           ` For comparison: a model that always predicts "${baseline.name}" has an ${measure} of ${percent(baseline.share, 1)}.`}
         {hasCounts && ` The numbers count the held-out examples ${counted}.`}
@@ -149,10 +147,32 @@ function Changes({ view, details }: { view: RunView; details: ClassResults }): J
   );
 }
 
+/** Count the classes with a clear gain or loss, and explain the grey rows of the others. */
+function ClassCounts({ classes }: { classes: readonly ClassChange[] }): JSX.Element {
+  const verdicts = classes.map(({ base, final, examples }) => verdictOn('share', base, final, examples));
+  const better = verdicts.filter((verdict) => verdict === 'gain').length;
+  const worse = verdicts.filter((verdict) => verdict === 'loss').length;
+  if (better + worse === 0) return <>There is {NO_CLEAR_CHANGE} in any single class.</>;
+  return (
+    <>
+      {better} of {classes.length} classes got clearly {better > 0 ? <b data-tone="gain">better</b> : 'better'},{' '}
+      {worse || 'none'} got clearly {worse > 0 ? <b data-tone="loss">worse</b> : 'worse'}.
+      {better + worse < classes.length && ` Grey means ${NO_CLEAR_CHANGE}.`}
+    </>
+  );
+}
+
 function classRow({ index, name, examples, base, final }: ClassChange, hasCounts: boolean): JSX.Element {
   const detail = `${examples} held-out examples`;
   return (
-    <AccuracyRow key={index} before={base} after={final} title={detail} examples={hasCounts ? examples : null}>
+    <AccuracyRow
+      key={index}
+      before={base}
+      after={final}
+      title={detail}
+      evidence={examples}
+      examples={hasCounts ? examples : null}
+    >
       <ExternalText>{name}</ExternalText>
     </AccuracyRow>
   );

@@ -4,11 +4,11 @@
  * data. Mirrors agents/core/views/doubts.py.
  */
 import type { JSX } from 'preact';
-import { shownModel } from '../../runs/agreement';
 import type { ScoredRound } from '../../runs/best';
 import { measuredClasses } from '../../runs/class_measures';
 import { estimatesFromAllRows } from '../../runs/contents';
 import type { ClassResults } from '../../runs/details';
+import { shownModel } from '../../runs/result';
 import type { RunView } from '../../runs/run_view';
 import { doubtsOfUsers } from '../../runs/site_answers';
 import { sum } from '../../runs/statistics';

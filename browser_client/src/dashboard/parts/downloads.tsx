@@ -1,9 +1,7 @@
 /** The buttons that download the files of a run: its model, its table of rounds and its report. */
 import type { JSX } from 'preact';
 import { useState } from 'preact/hooks';
-import { resultModel } from '../../runs/agreement';
-import { bestRound } from '../../runs/best';
-import { hasBestRound } from '../../runs/contents';
+import { chosenModel } from '../../runs/result';
 import { roundsDone } from '../../runs/run_view';
 import { messageOf } from '../../training/engine';
 import { useModel } from '../context';
@@ -24,12 +22,8 @@ function useDownloads(run: OpenRun) {
   const { view } = run.playback;
   const [busy, setBusy] = useState('');
   const [problem, setProblem] = useState('');
-  // Offer only trained models: removing the base model's score keeps it from being chosen as the best.
-  const best = hasBestRound(view.has) ? bestRound({ ...view, base: null }) : null;
-  // A run that learns from a website's visitors gives one model to web pages (`shared_round`), so offer that one. Other
-  // runs offer their result or their best model, or the last one if their rounds do not compete.
-  const chosen = resultModel(view) ?? best;
-  const round = view.visitors?.shared_round ?? chosen?.round ?? roundsDone(view);
+  const best = chosenModel(view);
+  const round = view.visitors?.shared_round ?? best?.round ?? roundsDone(view);
   // The gateway serves no files for a run that was opened from a file (it has no `feed`), nor to a token that is
   // limited to one run (`me.run`). Models and photos also need a token that may train.
   const isServed = run.feed !== null && dashboard.me?.run === null;

@@ -1,5 +1,6 @@
 /** The small elements that all views are made of: cards, figures, links, buttons and messages. */
-import type { ComponentChildren, JSX } from 'preact';
+import { type ComponentChildren, createContext, type JSX } from 'preact';
+import { useContext } from 'preact/hooks';
 import { counted } from '../format';
 import { hrefOf, type Route } from '../route';
 import { Advice } from './advice';
@@ -71,6 +72,9 @@ export function Bar({ label, share, mark }: { label: string; share: number; mark
   );
 }
 
+/** Whether cards show only their headings until a person opens them. */
+export const FoldsCards = createContext(false);
+
 /** A section of a view with its heading. `aside` stands beside the heading. */
 export function Card(props: {
   title: string;
@@ -80,6 +84,17 @@ export function Card(props: {
   children: ComponentChildren;
 }): JSX.Element {
   const { title, id, aside, children } = props;
+  if (useContext(FoldsCards)) {
+    return (
+      <details class={`card folded ${props.class ?? ''}`} id={id}>
+        <summary>
+          <h2>{title}</h2>
+        </summary>
+        {aside && <header>{aside}</header>}
+        {children}
+      </details>
+    );
+  }
   return (
     <section class={`card ${props.class ?? ''}`} id={id} aria-label={title}>
       <header>
@@ -92,12 +107,13 @@ export function Card(props: {
 }
 
 /** Keep the space of two cards whose data are loading, so that the cards below them do not jump. */
-export const ReservedCards = (): JSX.Element => (
-  <div class="columns reserved" aria-hidden="true">
-    <div class="card" />
-    <div class="card" />
-  </div>
-);
+export const ReservedCards = (): JSX.Element | null =>
+  useContext(FoldsCards) ? null : (
+    <div class="columns reserved" aria-hidden="true">
+      <div class="card" />
+      <div class="card" />
+    </div>
+  );
 
 /** Text from events, clients or files. Its writing direction does not affect the text around it. */
 export const ExternalText = ({ children }: { children: string }): JSX.Element => <bdi>{children}</bdi>;

@@ -4,7 +4,10 @@
  */
 import type { JSX } from 'preact';
 import { useState } from 'preact/hooks';
+import { leastRange } from '../../runs/chance';
+import { valueIn } from '../../runs/criterion';
 import { modelCurve, ownCurve, type XAxis } from '../../runs/curves';
+import { heldOutCount, shownModel } from '../../runs/result';
 import { roundsDone, roundsNeeded, type RunView } from '../../runs/run_view';
 import { DEFAULT_KIND } from '../../schemas/generated/constants';
 import { DEFAULT_CRITERION } from '../../schemas/generated/results';
@@ -59,11 +62,21 @@ export function Curves({ view, baseName }: { view: RunView; baseName: string }):
         title={`${capital(metric.name)}${measured} by ${axis}`}
         xLabel={axis}
         end={end}
+        restsAt={axis === 'round' ? shownModel(view)?.round : undefined}
+        includes={rangeOfChance(view, criterion)}
         format={metric.text}
         curves={curves}
       />
     </div>
   );
+}
+
+/** Return the values that the axis of a run's curve has to include. */
+export function rangeOfChance(view: RunView, criterion: string): number[] {
+  const shown = shownModel(view);
+  const value = valueIn(shown?.score, criterion, view.best_by);
+  if (shown === undefined || value === null) return [];
+  return leastRange(metricIn(view, criterion).spread, value, heldOutCount(view, shown.round));
 }
 
 /** Repeat the base model's value at every point, so that the legend always shows it beside the latest model. */

@@ -7,7 +7,7 @@
  */
 import type { JSX } from 'preact';
 import { useEffect, useRef, useState } from 'preact/hooks';
-import { resultModel } from '../../runs/agreement';
+import { taughtModel } from '../../runs/agreement';
 import { displayName } from '../../runs/details';
 import { measuresOwn, roundsDone } from '../../runs/run_view';
 import { fromBase64 } from '../../schemas/bytes';
@@ -41,7 +41,7 @@ const WITH_LABELLER: typeof WITH_TRUE_LABELS = {
 
 /** Return true for a run of images whose clients or evaluator report the predicted class of each one. */
 export const hasPhotos = ({ playback: { view } }: OpenRun): boolean =>
-  view.has.images && (measuresOwn(view) || (view.has.user_figures && resultModel(view) !== null));
+  view.has.images && (measuresOwn(view) || (view.has.user_figures && taughtModel(view) !== null));
 
 /** Show the photos of a report or of the gateway, or the reason why they are missing. */
 export function RunPhotos({ run }: { run: OpenRun }): JSX.Element | null {

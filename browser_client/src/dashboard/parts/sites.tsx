@@ -9,8 +9,9 @@
  * and can have that of training `alone`.
  */
 import type { JSX } from 'preact';
+import { leastRange } from '../../runs/chance';
 import type { RunContents } from '../../runs/contents';
-import { isMoreBetter } from '../../runs/criterion';
+import { isMoreBetter, needsClasses } from '../../runs/criterion';
 import { owedBy, problemOf, type RealUser, userCurves } from '../../runs/real_users';
 import type { TaskView } from '../../runs/round_view';
 import { currentRound, roundsDone, roundsNeeded } from '../../runs/run_view';
@@ -176,6 +177,7 @@ function SiteScores({ run, site, criterion, until }: SiteProps): JSX.Element | n
   const metric = metricBy(criterion, view.kind);
   const [lastRound, lastValue] = together.at(-1)!;
   const [aloneRound, aloneValue = null] = bestAlone ?? [];
+  const heldOut = site.evaluations.get(lastRound)?.examples ?? 0;
   // Training alone begins with the base model, too.
   const fromBase = [...together.filter(([round]) => round === 0), ...alone];
   return (
@@ -186,6 +188,7 @@ function SiteScores({ run, site, criterion, until }: SiteProps): JSX.Element | n
           label={lastRound === 0 ? 'base model' : `together, round ${lastRound}`}
           value={lastValue}
           before={aloneValue}
+          examples={needsClasses(criterion) ? 0 : heldOut}
         />
         {bestAlone && (
           <Figure
@@ -198,6 +201,7 @@ function SiteScores({ run, site, criterion, until }: SiteProps): JSX.Element | n
         title={`${capital(metric.name)} at ${site.user} by round`}
         xLabel="round"
         height={CHART_HEIGHT}
+        includes={leastRange(metric.spread, lastValue, heldOut)}
         end={until ?? lastRoundOfAxis(roundsDone(view), roundsNeeded(view))}
         format={metric.text}
         curves={[

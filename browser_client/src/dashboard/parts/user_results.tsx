@@ -8,17 +8,17 @@
 import type { JSX } from 'preact';
 import { useRef } from 'preact/hooks';
 import { sleep } from '../../objects/requests';
-import { resultModel } from '../../runs/agreement';
-import type { ClassResults } from '../../runs/details';
+import { changes, type ClassResults } from '../../runs/details';
+import { chosenModel } from '../../runs/result';
 import type { RunView } from '../../runs/run_view';
 import { needsMeasurement, summaryOf, userResults } from '../../runs/user_results';
 import type { Distribution, UserAccuracy, UserSummary } from '../../schemas/generated/results';
 import { useRunName } from '../context';
 import { capital, counted, percent, quantity, signedPoints } from '../format';
 import { type Loadable, useLoaded } from '../loading';
-import { metricIn, ownMetricIn } from '../metric';
+import { ACCURACY, metricIn, ownMetricIn, shownChange } from '../metric';
 import type { OpenRun } from '../model';
-import { AccuracyRow, GotBetter } from './accuracy_change';
+import { AccuracyRow } from './accuracy_change';
 import { Card, ExternalText, Link, ReservedCards } from './elements';
 import { Table } from './tables';
 
@@ -53,7 +53,7 @@ function useSummary({ run, details, isLoading }: Props): Omit<Loadable<UserSumma
   // The playback applies the run's events (`entries`) up to a `position`. It is live unless a person has rewound it.
   // The report's summary (`run.measured`) is that of the run's end, so it does not apply to an earlier moment.
   const measured = playback.isLive ? run.measured : undefined;
-  const round = resultModel(playback.view)?.round;
+  const round = chosenModel(playback.view)?.round;
   const evaluated = details && measured === undefined ? playback.latest('model.evaluated', round) : null;
   // `useLoaded` computes again whenever its key changes, and not at all for null. The key is the position of the latest
   // evaluation in the event stream. The ref keeps the previous key while that evaluation's `details` are loading,
@@ -87,9 +87,15 @@ export function UserResults(props: Props): JSX.Element | null {
   return (
     <div class="columns">
       <Distributions measure={measure} summary={summary} />
-      <Lowest summary={summary} view={run.playback.view} />
+      <Lowest summary={summary} evidence={evidenceOf(summary, props.details)} view={run.playback.view} />
     </div>
   );
+}
+
+/** Return the size of the smallest class: a weighted mean of classes is at least that exact. Return 0 if unknown. */
+function evidenceOf(summary: UserSummary, details: ClassResults | null): number {
+  if (summary.measured_on !== 'classes' || details === null) return 0;
+  return Math.min(...changes(details).map(({ examples }) => examples));
 }
 
 function measureName(view: RunView, summary: UserSummary | null): string {
@@ -114,8 +120,9 @@ function Distributions({ summary, measure }: { summary: UserSummary; measure: st
   return (
     <Card title={`${capital(measure)} by user`} id="user-results">
       <p class="lead">
-        {counted(better)} of {quantity(users, 'users')} <GotBetter worse={worse} />. Measured on{' '}
-        {MEASURED_ON[summary.measured_on]}.{summary.personal && ' After the run, each user has a personal model.'}
+        {counted(better)} of {quantity(users, 'users')} score higher and {counted(worse)} lower, chance included.
+        Measured on {MEASURED_ON[summary.measured_on]}.
+        {summary.personal && ' After the run, each user has a personal model.'}
         {wrong > 0 && ` The run made ${percent(wrong)} of their labels wrong on purpose.`}
         {hostile > 0 && ` ${quantity(hostile, 'hostile users')} left out.`}
         {unmeasured > 0 && ` ${quantity(unmeasured, 'users')} without a result.`}
@@ -135,7 +142,7 @@ function Distributions({ summary, measure }: { summary: UserSummary; measure: st
               </th>
               <td>{percent(first, 1)}</td>
               <td>{percent(last, 1)}</td>
-              <td>{signedPoints(100 * (last - first))}</td>
+              <td>{signedPoints(100 * shownChange(ACCURACY, first, last))}</td>
             </tr>
           );
         })}
@@ -183,7 +190,7 @@ function Histogram({ summary, measure }: { summary: UserSummary; measure: string
   );
 }
 
-function Lowest({ summary, view }: { summary: UserSummary; view: RunView }): JSX.Element {
+function Lowest({ summary, view, evidence }: { evidence: number; summary: UserSummary; view: RunView }): JSX.Element {
   const { lowest } = summary;
   const measure = measureName(view, summary);
   return (
@@ -198,20 +205,20 @@ function Lowest({ summary, view }: { summary: UserSummary; view: RunView }): JSX
         head={['User', `${capital(measure)} with the base model and the trained model`, 'Change in percentage points']}
       >
         {lowest.map((user) => (
-          <UserRow key={user.user} result={user} view={view} />
+          <UserRow key={user.user} result={user} evidence={evidence} view={view} />
         ))}
       </Table>
     </Card>
   );
 }
 
-function UserRow({ result, view }: { result: UserAccuracy; view: RunView }): JSX.Element {
+function UserRow({ result, view, evidence }: { evidence: number; result: UserAccuracy; view: RunView }): JSX.Element {
   const run = useRunName();
   const { user, examples, before, after } = result;
   // The name links to the user's latest task, if there is one.
   const round = [...view.rounds.values()].reverse().find(({ tasks }) => tasks.has(user))?.round;
   return (
-    <AccuracyRow before={before} after={after} title={quantity(examples, 'labelled examples')}>
+    <AccuracyRow before={before} after={after} evidence={evidence} title={quantity(examples, 'labelled examples')}>
       {round === undefined ? (
         <ExternalText>{user}</ExternalText>
       ) : (

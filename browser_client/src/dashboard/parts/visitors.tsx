@@ -4,6 +4,7 @@
  * `view.visitors` is null for a run without visitors.
  */
 import type { JSX } from 'preact';
+import { leastRange } from '../../runs/chance';
 import type { RunView } from '../../runs/run_view';
 import type { Pool } from '../../runs/visitors';
 import { nounFor, percent } from '../format';
@@ -40,10 +41,12 @@ export function reportedPoints({ visitors }: RunView): Curve['points'] {
 
 export function VisitorCurve({ view }: { view: RunView }): JSX.Element {
   const points = reportedPoints(view);
+  const examples = view.visitors?.pools.at(-1)?.count ?? 0;
   return (
     <LineChart
       title="Right on examples that the model had not seen"
       xLabel="round"
+      includes={leastRange('share', points.at(-1)?.[1], examples)}
       format={(share) => percent(share)}
       curves={[{ name: 'reported by visitors', colour: 'accent', points }]}
     />

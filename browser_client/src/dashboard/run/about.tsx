@@ -2,11 +2,13 @@
 import { Fragment, type JSX } from 'preact';
 import { displayName } from '../../runs/details';
 import { formatSeconds } from '../../runs/durations';
+import { shownModel } from '../../runs/result';
 import type { RunView } from '../../runs/run_view';
 import { settingsOf } from '../../runs/settings_table';
 import { TOKENIZER } from '../../schemas/generated/constants';
 import type { Manifest } from '../../schemas/generated/manifest';
 import { byteSize, capital, percent, quantity, shortList } from '../format';
+import { namedMean } from '../metric';
 import type { OpenRun } from '../model';
 import { Card, ExternalText } from '../parts/elements';
 import { runStartOf, useManifest } from '../run_objects';
@@ -22,7 +24,6 @@ export function About({ run }: { run: OpenRun }): JSX.Element {
   const { has, cost } = view;
   const { value: manifest } = useManifest(run);
   const settings = settingsOf(runStartOf(run));
-  const errorRate = Number(settings.get('labelling.error_rate') ?? 0);
   const hasRounds = cost.rounds.size > 0;
   // The model's manifest can be missing if the users bring their own training code, or keep their examples (the server
   // then has no `labels`). `has.subject`, the task type's description, takes its place.
@@ -32,7 +33,8 @@ export function About({ run }: { run: OpenRun }): JSX.Element {
   const facts = {
     Model: manifest ? modelText(manifest.name) : mayLackManifest && has.subject,
     Data: dataText(view, manifest),
-    Labels: errorRate > 0 ? `${percent(errorRate)} wrong on purpose` : settings.get('labelling.model'),
+    Labels: labelsText(run, settings),
+    'Evaluated by': evaluatorText(view),
     Strategy: strategyText(settings.get('strategy') ?? ''),
     Download: view.visitors && manifest && downloadText(view.visitors.totals.size, manifest),
     Updates: hasRounds && trafficText(view),
@@ -55,6 +57,22 @@ export function About({ run }: { run: OpenRun }): JSX.Element {
       </dl>
     </Card>
   );
+}
+
+/** Name the source of the labels. A labeller of the user's own replaces the one in the run's settings. */
+function labelsText(run: OpenRun, settings: ReadonlyMap<string, string>): string | undefined {
+  const labelled = run.playback.latestData('fedbus.images.labelled');
+  if (labelled?.provider === 'own') return `Your labeller ${labelled.model ?? ''}`;
+  const errorRate = Number(settings.get('labelling.error_rate') ?? 0);
+  return errorRate > 0 ? `${percent(errorRate)} wrong on purpose` : settings.get('labelling.model');
+}
+
+/** Name an evaluator of the user's own, with its further measures of the result. The built-in one gets no text. */
+function evaluatorText(view: RunView): string {
+  const evaluation = view.rounds.get(shownModel(view)?.round ?? 0)?.evaluation;
+  if (!evaluation?.evaluator) return '';
+  const means = Object.entries(evaluation.updated.metrics).map(([name, value]) => `${name} ${namedMean(value)}`);
+  return [evaluation.evaluator, ...means].join(', ');
 }
 
 /** Say what the examples are and who has them. Name some classes, if their names matter, unlike those of tokens. */

@@ -5,7 +5,7 @@ import { bestRound } from '../../runs/best';
 import type { DataOf } from '../../runs/entry';
 import type { RunView } from '../../runs/run_view';
 import { counted, quantity } from '../format';
-import { ACCURACY, shownChange, toneOf } from '../metric';
+import { ACCURACY, type JudgedChange, judgedChange } from '../metric';
 import { ExternalText } from '../parts/elements';
 
 const TITLES: Readonly<Record<Group, string>> = {
@@ -28,9 +28,7 @@ export function AgreementFigures({ title, ...props }: Props & { title: string })
     <div id="agreement">
       <h2>{title}</h2>
       {bestRound(props.view)?.round === 0 && (
-        <p data-tone="loss">
-          The base model is the best: no round beats it on the held-out photos that choose the model.
-        </p>
+        <p>No round beats the base model on the held-out photos that choose the model.</p>
       )}
       {props.view.has.true_classes ? <TrueAccuracies {...props} /> : <Agreements {...props} />}
     </div>
@@ -102,13 +100,13 @@ function GroupFigure({ title, view, group }: { title: string; view: RunView; gro
 }
 
 /** Return the gain over the base model, or null for an untrained head, over which it would only flatter. */
-const changeIn = ({ has }: RunView, { base, trained }: GroupAgreement): number | null =>
-  has.untrained_base ? null : shownChange(ACCURACY, base, trained);
+const changeIn = ({ has }: RunView, { base, trained, images }: GroupAgreement): JudgedChange | null =>
+  has.untrained_base ? null : judgedChange(ACCURACY, base, trained, images);
 
 function Share(props: {
   title: string;
   value: number;
-  change?: number | null;
+  change?: JudgedChange | null;
   children: ComponentChildren;
 }): JSX.Element {
   const { title, value, change = null, children } = props;
@@ -118,7 +116,7 @@ function Share(props: {
       <p>
         <strong>{ACCURACY.text(value)}</strong>{' '}
         {change !== null && (
-          <b data-tone={toneOf(ACCURACY, change)}>{change === 0 ? '±0' : ACCURACY.change(change)} points</b>
+          <b data-tone={change.tone}>{change.tone === 'unclear' ? change.text : `${change.text} points`}</b>
         )}
       </p>
       <p class="soft">{children}</p>

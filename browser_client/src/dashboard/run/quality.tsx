@@ -6,21 +6,24 @@
  * examples, or else from the visitors of a website, who report how often the model was right.
  */
 import type { JSX } from 'preact';
-import { agreementOf, shownModel } from '../../runs/agreement';
+import { agreementOf } from '../../runs/agreement';
 import { resultOf } from '../../runs/best';
+import { NO_CLEAR_CHANGE, verdictOn } from '../../runs/chance';
 import { hasEvaluations } from '../../runs/contents';
 import type { ClassResults } from '../../runs/details';
 import { formatSeconds } from '../../runs/durations';
 import { epsilonSoFar } from '../../runs/privacy';
+import { shownModel } from '../../runs/result';
 import { roundsDone, type RunView } from '../../runs/run_view';
 import { usualSeconds } from '../../runs/timing';
 import { asSentence, capital } from '../format';
-import { ACCURACY, errorText, shownChange, toneOf } from '../metric';
+import { ACCURACY, errorText, shownChange } from '../metric';
 import type { OpenRun } from '../model';
 import { Change } from '../parts/change';
 import { ExternalText, Figure } from '../parts/elements';
 import { Curves } from '../parts/learning_curves';
 import { VisitorCounts, VisitorCurve } from '../parts/visitors';
+import { roundName } from '../run_texts';
 import { wordingOf } from '../wording';
 import { AgreementFigures } from './agreement';
 import { useBaseName } from './base_name';
@@ -48,8 +51,13 @@ export function Quality({ run, details }: { run: OpenRun; details: ClassResults 
       {!agreement && !first && <NoScore run={run} />}
       {hasCurve && (isScored ? <Curves view={view} baseName={baseName} /> : <VisitorCurve view={view} />)}
       <dl class="figures">
-        {others.map(({ metric, label, value, alternatives: [strongest] }) => (
-          <Change key={label} {...{ metric, label, value }} before={strongest?.value} against={strongest?.name} />
+        {others.map(({ metric, label, value, examples, alternatives: [strongest] }) => (
+          <Change
+            key={label}
+            {...{ metric, label, value, examples }}
+            before={strongest?.value}
+            against={strongest?.name}
+          />
         ))}
         {labeller && !agreement && (
           <Figure value={ACCURACY.text(labeller.right / labeller.images)} label="accuracy of the labeller" />
@@ -99,20 +107,17 @@ function Verdict({ view, reading }: { view: RunView; reading: Reading }): JSX.El
   );
 }
 
-/**
- * Name the model that the card is about. That is normally the newest evaluated one.
- * If a run gives an earlier model to web pages (`shared_round`), the later ones are left out.
- */
+/** Name the model that the card is about. */
 function titleOf(view: RunView): string {
   const round = shownModel(view)?.round;
   // Without any evaluation, the figure comes from the visitors' reports.
   if (round === undefined) return 'The model, as visitors found it';
-  if (round === view.visitors?.shared_round) return 'The model on your pages';
+  if (round === view.visitors?.shared_round) return `The model on your pages: ${roundName(round)}`;
   return wordingOf(view.has).modelTitle(round);
 }
 
 /** Say how far the model is from its strongest alternative. */
-function Margin({ reading: { metric, value, alternatives } }: { reading: Reading }): JSX.Element | null {
+function Margin({ reading: { metric, value, examples, alternatives } }: { reading: Reading }): JSX.Element | null {
   const [strongest] = alternatives;
   if (strongest === undefined) return null;
   const change = shownChange(metric, strongest.value, value);
@@ -122,9 +127,11 @@ function Margin({ reading: { metric, value, alternatives } }: { reading: Reading
     .replace('%', ' points')
     .replace(/^1 points/, '1 point');
   const direction = change > 0 ? 'above' : 'below';
+  const distance = change === 0 ? 'The same as' : `${size} ${direction}`;
+  const tone = verdictOn(metric.spread, strongest.value, value, examples);
   return (
     <p class="margin">
-      <b data-tone={toneOf(metric, change)}>{change === 0 ? 'The same as' : `${size} ${direction}`}</b>{' '}
+      <b data-tone={tone}>{tone === 'unclear' ? `${capital(NO_CLEAR_CHANGE)} from` : distance}</b>{' '}
       <ExternalText>{strongest.name}</ExternalText>
     </p>
   );

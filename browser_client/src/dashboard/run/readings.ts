@@ -17,6 +17,7 @@ import {
   resultOf,
   type ScoredRound,
 } from '../../runs/best';
+import { examplesOfMean } from '../../runs/chance';
 import {
   guessOf,
   leadingClasses,
@@ -26,9 +27,10 @@ import {
   rareClasses,
 } from '../../runs/class_measures';
 import { hasBestRound } from '../../runs/contents';
-import { type ClassMeasure, isNamed, valueIn } from '../../runs/criterion';
+import { type ClassMeasure, classOf, isNamed, needsClasses, valueIn } from '../../runs/criterion';
 import { changes, type ClassResults, displayName } from '../../runs/details';
 import { userCurves } from '../../runs/real_users';
+import { countInResult, heldOutCount, shownModel } from '../../runs/result';
 import type { RunView } from '../../runs/run_view';
 import { sum } from '../../runs/statistics';
 import type { Pool } from '../../runs/visitors';
@@ -47,6 +49,8 @@ export interface Alternative {
 export interface Reading {
   readonly metric: Metric;
   readonly value: number;
+  /** The number of examples behind the value, or 0 if it is unknown. */
+  readonly examples: number;
   /** What was measured, and on what. */
   readonly label: string;
   /** Whose value it is: "round 5". */
@@ -74,12 +78,11 @@ const MAX_NAMED_MEANS = 2;
 const MAX_NAMED_CLASSES = 3;
 
 /**
- * Return the readings of the newest evaluated model, the most important one first. If the run gives an earlier model to
- * web pages, they are about that one. Without any evaluation, only the reports of a website's visitors remain.
+ * Return the readings of the run's result, the most important one first. Without any evaluation, only the reports of a
+ * website's visitors remain.
  */
 export function readingsOf(view: RunView, details: ClassResults | null, baseName: string): Reading[] {
-  // `keptRounds` lists the evaluated models in order, from the base model to the one that the page is about.
-  const shown = keptRounds(view).at(-1);
+  const shown = shownModel(view);
   if (shown === undefined) return ofVisitors(view);
   const evidence = { view, shown, details, baseName };
   const read = (criterion: string): Reading[] => ofCriterion(evidence, criterion);
@@ -102,7 +105,7 @@ export function readingsOf(view: RunView, details: ClassResults | null, baseName
 /** Return the reading of a model, without the alternatives that lack a value. */
 function reading(
   { view, shown, baseName }: Evidence,
-  measured: Pick<Reading, 'metric' | 'value' | 'label'>,
+  measured: Pick<Reading, 'metric' | 'value' | 'examples' | 'label'>,
   candidates: readonly { readonly name: string; readonly value: number | null }[],
 ): Reading {
   const alternatives = candidates.filter((candidate): candidate is Alternative => candidate.value !== null);
@@ -118,7 +121,7 @@ function reading(
  * a regression (no `interim_models`), it is only the solver's starting point.
  */
 const hasBase = ({ view, shown }: Evidence): boolean =>
-  shown.round > 0 && view.has.interim_models && areComparable(view, 0, shown.round);
+  shown.round > 0 && view.has.interim_models && !view.has.untrained_base && areComparable(view, 0, shown.round);
 
 const alwaysText = (name: string): string => `always “${displayName(name)}”`;
 
@@ -131,6 +134,17 @@ function examplesText({ view, shown, details }: Evidence): string {
   return `held-out ${thingsOf(view.kind)}${count < FEW_EXAMPLES ? ` (only ${count})` : ''}`;
 }
 
+const examplesOfClasses = (classes: readonly MeasuredClass[]): number =>
+  examplesOfMean(classes.map(({ examples }) => examples));
+
+/** Count the held-out examples that a criterion rests on. For a measure by class, the sizes of the classes decide. */
+function examplesBehind({ view, shown, details }: Evidence, criterion: string): number {
+  if (!needsClasses(criterion) || details === null) return heldOutCount(view, shown.round, criterion);
+  const classes = measuredClasses(details, 'updated');
+  const named = classes.filter(({ name }) => name === classOf(criterion));
+  return examplesOfClasses(named.length > 0 ? named : classes);
+}
+
 /** Return the reading of a criterion, or none without a value. Sites can give two: their mean, and the pooled value. */
 function ofCriterion(evidence: Evidence, criterion: string): Reading[] {
   const { view, shown, details, baseName } = evidence;
@@ -140,8 +154,9 @@ function ofCriterion(evidence: Evidence, criterion: string): Reading[] {
   const value = valueOf(shown);
   if (value === null) return [];
   const metric = metricIn(view, criterion);
+  const examples = countInResult(view, shown, examplesBehind(evidence, criterion));
   // The pooled value is measured on all held-out examples together, even if they are at several sites.
-  const pooled = { metric, value, label: metric.name + measuredOn(criterion, examplesText(evidence)) };
+  const pooled = { metric, value, examples, label: metric.name + measuredOn(criterion, examplesText(evidence)) };
 
   const baselines = [];
   if (hasBase(evidence)) baselines.push({ name: baseName, value: valueOf(keptRounds(view)[0]!) });
@@ -159,7 +174,7 @@ function ofCriterion(evidence: Evidence, criterion: string): Reading[] {
   // A pooled AUC or R² is not the mean of those of the sites, so only two means can be compared.
   const label = `${pooled.label}, averaged over ${quantity(sites.count, 'sites')}`;
   return [
-    reading(evidence, { metric, value: sites.together, label }, [alone]),
+    reading(evidence, { metric, value: sites.together, examples, label }, [alone]),
     reading(evidence, { ...pooled, label: `${pooled.label}, pooled` }, baselines),
   ];
 }
@@ -213,7 +228,8 @@ function ofClasses(evidence: Evidence): Reading[] {
     const examples = sum(group.map((member) => member.examples));
     const label = `${name} on ${measure === 'recall' ? quantity(examples, things) : `all ${things}`}`;
     const before = meansOf(rival.classes.filter(({ index }) => indices.has(index)))[measure];
-    const measured = { metric: metricIn(view, measure), value: meansOf(group)[measure]!, label };
+    const value = meansOf(group)[measure]!;
+    const measured = { metric: metricIn(view, measure), value, examples: examplesOfClasses(group), label };
     return reading(evidence, measured, [{ name: rival.name, value: before }]);
   };
   const leading = leadingClasses(classes, view);
@@ -231,10 +247,10 @@ function ofClasses(evidence: Evidence): Reading[] {
   );
 }
 
-/** Return the value of the best model, if the run chooses one and it is not the newest. */
+/** Return the value of the best model, if an open run chooses one and it is not the newest. */
 function ofEarlierBest(evidence: Evidence): Reading[] {
   const { view, shown } = evidence;
-  const best = bestRound(view);
+  const best = view.finished_at === null ? bestRound(view) : null;
   if (best === null || best.round === shown.round || !hasBestRound(view.has)) return [];
   const value = valueIn(resultOf(view, best), view.best_by, view.best_by);
   const metric = metricIn(view, view.best_by);
@@ -242,7 +258,7 @@ function ofEarlierBest(evidence: Evidence): Reading[] {
   // half. The label then avoids the word "best".
   const mayLookWorse = isOutdone(view, best) || isIndependent(view, best);
   const label = `${metric.name} of the ${mayLookWorse ? 'chosen' : 'best'} model: ${roundName(best.round)}`;
-  return value === null ? [] : [reading({ ...evidence, shown: best }, { metric, value, label }, [])];
+  return value === null ? [] : [reading({ ...evidence, shown: best }, { metric, value, examples: 0, label }, [])];
 }
 
 /**
@@ -259,6 +275,7 @@ function ofVisitors(view: RunView): Reading[] {
     {
       metric: { ...metricIn(view), text: (share) => percent(share) },
       value: shareOf(latest),
+      examples: Math.min(first.count, latest.count),
       label: `right on ${poolText(view, latest)}, as visitors report`,
       model: roundRange(latest),
       alternatives: first === latest ? [] : [{ name: roundRange(first), value: shareOf(first) }],

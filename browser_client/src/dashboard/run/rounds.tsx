@@ -1,9 +1,9 @@
 /** The table of a run's rounds, newest first. round_columns.tsx chooses the columns with figures. */
 import type { JSX } from 'preact';
-import { resultModel } from '../../runs/agreement';
 import { bestRound, isOutdone, type ScoredRound } from '../../runs/best';
 import { hasBestRound } from '../../runs/contents';
 import { valueIn } from '../../runs/criterion';
+import { chosenModel } from '../../runs/result';
 import type { RoundView } from '../../runs/round_view';
 import { ownAccuracyByRound, roundsNeeded, type RunView } from '../../runs/run_view';
 import type { Score } from '../../schemas/generated/events';
@@ -40,8 +40,8 @@ export function Rounds({ run }: { run: OpenRun }): JSX.Element | null {
   // The best round is selected on one half of the held-out examples, but the table shows scores on all of them. If
   // another round looks better there, the selected one is marked "chosen" instead of "best".
   const looksOutdone = best !== null && isOutdone(view, best);
-  // A run with a labeller is about a trained model, even if the base model is the best.
-  const chosen = resultModel(view) ?? best;
+  // A run that has ended is about a trained model, even if the base model is the best.
+  const chosen = chosenModel(view) ?? best;
   const passesOverBest = chosen?.round !== best?.round;
   const mark = looksOutdone || passesOverBest ? 'chosen' : 'best';
   // Rounds can be undone only in a run that gives its current model to websites (`shared_model`).

@@ -84,7 +84,7 @@ export function UseModel(props: { view: RunView; round: number; commands: Comman
 }
 
 const WHY_HELD_BACK = {
-  worse: 'It was held back, because it is clearly worse on the held-out examples.',
+  worse: 'It was held back, because it scores too low on the held-out examples.',
   failed: 'It was held back, because its evaluation failed.',
   unevaluated: 'It has not been measured on the held-out examples yet.',
 };

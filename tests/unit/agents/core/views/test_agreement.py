@@ -16,7 +16,7 @@ def test_the_demo_writes_the_best_model_also_if_it_is_the_last(agreeing: tuple[i
     view = with_labeller(*agreeing).view
     agreement = agreement_of(view)
     assert agreement is not None
-    assert agreement.round == written_models(view)[Path()][0] == number
+    assert agreement.round == written_models(view)[Path()] == number
 
 
 def test_unseen_things_do_not_count_among_the_seen_ones() -> None:

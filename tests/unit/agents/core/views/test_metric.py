@@ -12,7 +12,7 @@ from fedbus.agents.core.views.run import RunView
 from fedbus.agents.tools.analysis.report import build_report, summary_table
 from fedbus.agents.tools.analysis.tables import round_rows, table_of
 from fedbus.agents.tools.cli.event_lines import log_line
-from fedbus.agents.tools.cli.listed_runs import ListedRun, best_model_text, update_summaries
+from fedbus.agents.tools.cli.listed_runs import ListedRun, result_note, update_summaries
 from fedbus.agents.tools.cli.watch_view import RunPicture
 from fedbus.agents.tools.exports.tracked_values import round_metrics
 from fedbus.bus.schemas.envelope import Stored, new_event
@@ -52,8 +52,10 @@ def test_texts_about_a_run_of_a_quantity_have_its_metrics() -> None:
         update_summaries(runs, event)
         lines.append(log_line(event, view) or "")
     assert lines[1] == "base model: R² 0.000 on 10 held-out examples"
-    assert lines[-1].startswith("round 1: R² 0.500 on held-out examples (+0.500), mean error 225, loss 0.500, ")
-    assert (runs[RUN].quality, best_model_text(runs[RUN])) == ("R² 0.500", "0.500, round 1")
+    assert lines[-1].startswith(
+        "round 1: R² 0.500 on held-out examples (no clear change), mean error 225, loss 0.500, "
+    )
+    assert (runs[RUN].quality, result_note(runs[RUN])) == ("R² 0.500", "round 1, no clear change")
     assert [list_heading(kinds) for kinds in ((), ("vectors",), ("vectors", "regression"))] == [
         *("accuracy", "accuracy", "score")
     ]

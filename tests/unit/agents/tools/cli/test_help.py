@@ -44,6 +44,7 @@ def test_each_help_fits_and_help_all_describes_every_option() -> None:
         assert len(short.splitlines()) <= 60, words
         assert max(map(len, short.splitlines())) <= 80, words
         assert short.strip() == full.strip() or "--help-all" in short, words
+        assert not re.search(r"[<>]=|\b[nx][<>]|<[nx]\b|\[\]", short + full), words
         for option in command.params:
             assert option.hidden or " ".join((option.help or "").split()) in " ".join(full.split()), (
                 words,

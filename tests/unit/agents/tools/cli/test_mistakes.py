@@ -1,4 +1,4 @@
-"""A usage error prints one line with a code and the next step, and no traceback."""
+"""A usage error prints a line with a code, a line with the next step, and no traceback."""
 
 from __future__ import annotations
 
@@ -8,14 +8,17 @@ import sys
 from pathlib import Path
 
 import pytest
+from typer.main import get_command
 
-from fedbus.agents.tools.cli.main import main
+from fedbus.agents.tools.cli.main import app, main
+from fedbus.bus.errors import FedbusError
+from tests.unit.agents.tools.cli.test_help import all_commands
 
 MISTAKES = {
-    "runlist": "Did you mean 'run'? (see fedbus --help) [usage]",
-    "run lst": "Did you mean 'list'? (see fedbus run --help) [usage]",
-    "--nats": "No such option: --nats (see fedbus --help) [usage]",
-    "watch": "Missing argument 'run' (see fedbus watch --help) [usage]",
+    "runlist": "Did you mean 'run'? [usage]\n  see fedbus --help",
+    "run lst": "Did you mean 'list'? [usage]\n  see fedbus run --help",
+    "--nats": "No such option: --nats [usage]\n  see fedbus --help",
+    "watch": "Missing argument 'run' [usage]\n  see fedbus watch --help",
     "agent labeler": "'labeler' is not one of labeller,",
     "env king": "'king' is not one of cli,",
     "dashboard": "[no_fedbus_here]",
@@ -44,9 +47,9 @@ MISTAKES = {
     "run start --artifacts none": "[artifact_manifest_invalid]",
     "run start --config none.toml": "[run_file_invalid]",
     "record shop -o shop.jsonl --include everything": "--include is summary, replay or all",
-    "record shop -o shop.gz": "cannot be a recording (let its name end in .jsonl or .jsonl.gz) [recording_name]",
+    "record shop -o shop.gz": "cannot be a recording [recording_name]\n  let its name end in .jsonl or .jsonl.gz",
     "replay none.jsonl": "'none.jsonl' does not exist",
-    "replay words.jsonl": "is not a recording: it does not begin with the header of one (fedbus record",
+    "replay words.jsonl": "is not a recording: it does not begin with the header of one",
     "replay empty.jsonl": "is not a recording",
     "replay json.jsonl --agent labeler": "labeler is not one of",
     "replay json.jsonl": "is not a recording",
@@ -55,7 +58,7 @@ MISTAKES = {
     "dlq retry": "give a sequence or --all",
     "gc --older-than 1": "greater than or equal to 600",
     "model export shop": "Missing option",
-    "model export shop -o .": ". is not empty and has no earlier export (choose a new folder",
+    "model export shop -o .": ". is not empty and has no earlier export [export_folder]\n  choose a new folder",
     "model export shop -o words.jsonl": "words.jsonl is not a folder",
     "evaluate --model nope --model nope --data none": "there is no file or folder nope",
     "evaluate": "Missing option '--model'",
@@ -63,7 +66,7 @@ MISTAKES = {
 
 
 @pytest.mark.parametrize("command", MISTAKES)
-def test_a_mistake_gives_one_line_with_a_code(
+def test_a_mistake_gives_a_code_and_the_next_step(
     command: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     monkeypatch.chdir(tmp_path)
@@ -74,7 +77,28 @@ def test_a_mistake_gives_one_line_with_a_code(
         main()
     output = capsys.readouterr().err
     assert ended.value.code in (1, 2)
-    assert output.count("\n") == 1, output
-    assert re.fullmatch(r"fedbus: .*\S \[[a-z_]+\]\n", output), output
+    assert_readable(output)
     assert MISTAKES[command] in output
     assert not (tmp_path / ".fedbus").exists()
+
+
+def assert_readable(output: str) -> None:
+    assert re.fullmatch(r"fedbus: .*\S \[[a-z_]+\]\n(  \S.*\n)?", output), output
+    assert not re.search(r"\([^)]*\(", output), output
+
+
+def test_every_command_explains_an_unknown_option(
+    monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    for words, _ in all_commands(get_command(app)):
+        monkeypatch.setattr(sys, "argv", ["fedbus", *words, "--nonsense"])
+        with pytest.raises(SystemExit):
+            main()
+        assert_readable(capsys.readouterr().err)
+
+
+@pytest.mark.parametrize(
+    ("hint", "line"), [("", "it fails"), ("wait", "it fails (wait)"), ("wait (1 s)", "it fails; wait (1 s)")]
+)
+def test_an_error_in_one_line_has_no_nested_brackets(hint: str, line: str) -> None:
+    assert FedbusError("it fails", hint=hint).with_hint == line

@@ -217,11 +217,11 @@ def test_images_can_be_trained_on_in_batches() -> None:
         (("client",), "--native N or --browser N"),
     ],
 )
-def test_a_wrong_argument_gets_one_clear_line(fedbus: Fedbus, arguments: tuple[str, ...], says: str) -> None:
+def test_a_wrong_argument_gets_a_clear_line_and_a_hint(fedbus: Fedbus, arguments: tuple[str, ...], says: str) -> None:
     exit_code, _, said = fedbus(*arguments)
     assert exit_code == 2
     assert says in said
-    assert len(said.strip().splitlines()) == 1
+    assert len(said.strip().splitlines()) == 2
 
 
 def test_the_help_of_agents_names_the_variable_of_the_gateways_port() -> None:

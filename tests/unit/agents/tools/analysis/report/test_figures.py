@@ -23,7 +23,6 @@ from fedbus.agents.tools.analysis.tables import round_rows, table_of
 from fedbus.agents.tools.cli.console import PlainConsole
 from fedbus.agents.tools.cli.evaluate import rare_tables
 from fedbus.agents.tools.cli.event_lines import log_line
-from fedbus.agents.tools.cli.listed_runs import best_model_text
 from fedbus.agents.tools.cli.watch_view import RunPicture
 from fedbus.agents.tools.exports.tracked_values import round_metrics
 from tests.builders import Stream
@@ -84,7 +83,7 @@ def rows_of(view, name):
 def test_the_summary_shows_the_rare_class_and_the_score_of_guessing(recorded_run):
     view = view_with(recorded_run)
     text = printed(*rare_classes_summary(view))
-    assert "round 2, best fraud [card] 8 100.0% 25.0% 40.0% 0.625" in text
+    assert "round 2, chosen fraud [card] 8 100.0% 25.0% 40.0% 0.625" in text
     assert "rest on only 8 examples" in text
     assert "always predicts ok would have an accuracy of 98.0%, a mean recall of 50.0%" in text
     assert "best 98.5% 62.5%" in printed(summary_table(build_report(view, None)))
@@ -101,8 +100,8 @@ def test_views_lists_and_reports_agree_on_the_best_round(recorded_run, best_by, 
     view = RunView.of(events)
     report = build_report(view, None)
     assert (view.best.round, report.best.round, report.best_by) == (number, number, best_by)
-    assert best_model_text(listed).endswith(f"{value}, round {number}")
-    assert any(line.startswith(f"best: round {number}") and value in line for line in results_in_words(report))
+    assert listed.result == view.result
+    assert any(line.startswith(f"result: round {number}") and value in line for line in results_in_words(report))
     assert f"best {value.split()[-1]}" in printed(summary_table(report))
     assert f"best {value.split()[-1]}" in printed(RunPicture(view, view.last_at, 40))
 
@@ -113,10 +112,10 @@ def test_the_result_of_a_run_with_a_stop_rule_is_that_of_the_report_half(recorde
     report = build_report(view, None)
     assert (report.final.is_independent, report.final.auc) == (True, SCORES[2].halves.report.auc)
     assert (report.rounds[0].of_class, report.best.of_class) == (0.75, 0.5)
-    best, result = results_in_words(report)[-2:]
-    assert best.startswith("best: round 1, recall of fraud [card] 50.0% on the half")
-    assert result.startswith("result: round 2, recall of fraud [card] 25.0%, accuracy 98.5% on the half")
-    assert "result: recall of fraud [card] 25.0% on the half" in log_line(events[-1], view)
+    result = results_in_words(report)[-1]
+    assert result.startswith("result: round 1, recall of fraud [card] 50.0%, accuracy")
+    assert "on the half" in result
+    assert result in log_line(events[-1], view)
 
 
 def test_tables_and_trackers_have_each_class_and_the_cost(recorded_run):

@@ -175,7 +175,8 @@ def test_a_last_model_that_is_worse_than_the_base_model_is_named():
     report = report_of()
     assert not any("worse" in line for line in results_in_words(report))
     *others, last = report.rounds
-    worse = report.model_copy(update={"rounds": (*others, last.model_copy(update={"accuracy": 0.25}))})
+    rounds = (*others, last.model_copy(update={"accuracy": 0.25}))
+    worse = report.model_copy(update={"rounds": rounds, "result": report.result.model_copy(update={"round": 1})})
     line = f"on held-out images, round {last.round} is worse than the base model: 25.0% instead of 61.0%"
     assert results_in_words(worse)[-1] == line
 

@@ -1,0 +1,97 @@
+"""Decide which model is the result of a run, so that all views name the same round and the same figure.
+
+With visitors, it is the model that their pages get. Otherwise it is the newest evaluated model while the run is open,
+and the best trained one once it has ended. ``browser_client/src/runs/result.ts`` does the same for the dashboard.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+
+from pydantic import Field
+
+from fedbus.agents.core.schemas.criterion import Criterion
+from fedbus.agents.core.schemas.results import Score
+from fedbus.agents.core.views.best import REPORT_HALF, ScoredRound, best_round, name_of
+from fedbus.agents.core.views.chance import Verdict, change_text, verdict_on
+from fedbus.agents.core.views.contents import RunContents
+from fedbus.agents.core.views.metric import criterion_text
+from fedbus.bus.schemas.values import Frozen
+
+
+class RunResult(Frozen):
+    """The model that a run's page, its download, lists and summaries are about."""
+
+    round: int
+    measure: str = Field(description="what texts call the main measure, such as accuracy, agreement or R²")
+    score: Score
+    base: Score | None = Field(description="the base model on the same examples; null if that is no fair comparison")
+    examples: int = Field(description="number of held-out examples behind both scores")
+    is_independent: bool = Field(description="true in a run with a stop rule: these are only the report half")
+    change: Verdict | None = Field(description="of the main measure against the base model; unclear: within chance")
+
+    @property
+    def figure(self) -> str:
+        """The main measure with its name, such as "accuracy 80.7%"."""
+        metric = self.score.metric
+        return f"{self.measure} {metric.text(metric.of(self.score), 'unknown')}"
+
+    @property
+    def comparison(self) -> str:
+        """A text such as "no clear change from the base model's 80.2%", or "" without a fair comparison."""
+        metric = self.score.metric
+        before = metric.of(self.base)
+        after = metric.of(self.score)
+        if before is None or after is None:
+            return ""
+        return f"{change_text(metric, before, after, self.examples)} from the base model's {metric.text(before)}"
+
+    def further_figure(self, criterion: Criterion) -> str:
+        """Return a text such as "mean F1 68.1%", or "" if the criterion is the main measure or has no value."""
+        is_main = criterion == Criterion() or criterion.name == self.score.metric.name
+        if is_main or criterion.value(self.score) is None:
+            return ""
+        return criterion_text(criterion, self.score)
+
+    def headline(self, criterion: Criterion, noun: str) -> str:
+        """Return a text such as "round 9, accuracy 80.7% on held-out images". Another criterion comes first."""
+        where = REPORT_HALF if self.is_independent else f"held-out {noun}"
+        parts = (name_of(self.round), self.further_figure(criterion), f"{self.figure} on {where}")
+        return ", ".join(filter(None, parts))
+
+    def in_words(self, criterion: Criterion, noun: str) -> str:
+        """Return the headline with the comparison."""
+        return ", ".join(filter(None, (self.headline(criterion, noun), self.comparison)))
+
+
+def result_model(scores: Collection[ScoredRound], *, has_ended: bool, shared: int | None) -> ScoredRound | None:
+    """Return the run's result among its evaluated models. ``shared`` is the round that visitors' pages get."""
+    if shared is not None:
+        return next((scored for scored in scores if scored.round == shared), None)
+    newest = max(scores, key=lambda scored: scored.round, default=None)
+    best = best_round(scored for scored in scores if scored.round > 0) if has_ended else None
+    return best or newest
+
+
+def result_of(model: ScoredRound, base: ScoredRound | None, has: RunContents, *, has_stop_rule: bool) -> RunResult:
+    """Return the figures of the ``result_model``."""
+    is_independent = has_stop_rule and model.halves is not None
+    score = model.reported if is_independent else model.score
+    examples = model.examples - model.examples // 2 if is_independent else model.examples
+    # A gain over an untrained head, or over the starting point of a solver, would only flatter.
+    has_rival = model.round > 0 and has.interim_models and not has.untrained_base
+    base_score = None
+    if has_rival and base is not None and base.users == model.users:
+        base_score = base.reported if is_independent else base.score
+    metric = score.metric
+    before = metric.of(base_score)
+    after = metric.of(score)
+    return RunResult(
+        round=model.round,
+        measure=has.worded(metric).name,
+        score=score,
+        base=base_score,
+        examples=examples,
+        is_independent=is_independent,
+        change=None if before is None or after is None else verdict_on(metric, before, after, examples),
+    )

@@ -1,0 +1,23 @@
+/** Decides which model is the result of a run, in all views. Mirrors agents/core/views/result.py. */
+import { bestRound, isIndependent, keptRounds, type ScoredRound } from './best';
+import { hasBestRound } from './contents';
+import { needsClasses } from './criterion';
+import type { RunView } from './run_view';
+
+/** Return the best trained model of a run that has ended, if its rounds compete. */
+export function chosenModel(view: RunView): ScoredRound | null {
+  if (view.finished_at === null || !hasBestRound(view.has)) return null;
+  return bestRound({ ...view, base: null });
+}
+
+/** Return the model that a run's page is about: the chosen one, that of visitors' pages, or else the newest. */
+export const shownModel = (view: RunView): ScoredRound | undefined => chosenModel(view) ?? keptRounds(view).at(-1);
+
+/** Count the held-out examples behind a round's score. A measure by class gets 0: events lack the classes' sizes. */
+export function heldOutCount(view: RunView, round: number, criterion = 'accuracy'): number {
+  return needsClasses(criterion) ? 0 : (view.rounds.get(round)?.evaluation?.images ?? 0);
+}
+
+/** Return how many of these held-out examples are behind a model's result, which can rest on the report half. */
+export const countInResult = (view: RunView, model: ScoredRound, examples: number): number =>
+  isIndependent(view, model) ? Math.ceil(examples / 2) : examples;
