@@ -165,7 +165,7 @@ class Stream:
     def add(self, data: Payload, *, after_s: float = 0.0) -> Stored:
         """Appends ``data``, ``after_s`` seconds after the event before."""
         self.now += timedelta(seconds=after_s)
-        event = new_event(data, source="test").model_copy(update={"time": self.now})
+        event = new_event(data, source="fedbus/test/1").model_copy(update={"time": self.now})
         stored = Stored(len(self.events) + 1, self.now, event)
         self.events.append(stored)
         return stored

@@ -25,6 +25,7 @@ from fedbus.agents.core.rounds.state import RoundState
 from fedbus.agents.core.rounds.submissions import PendingUpdate
 from fedbus.agents.core.schemas.events import (
     HARMLESS_REJECTIONS,
+    Heartbeat,
     ModelPublished,
     RoundExtended,
     RoundPayload,
@@ -35,6 +36,7 @@ from fedbus.agents.core.schemas.events import (
 )
 from fedbus.agents.core.strategies.strategy import StrategyBrokenError
 from fedbus.agents.runtime.driver import FetchedUpdate
+from fedbus.agents.runtime.heartbeats import DECLINED, FAILING, in_heartbeats, reasons_in
 from fedbus.agents.runtime.live_agent import LiveAgent
 from fedbus.agents.runtime.metric_values import MetricValue
 from fedbus.agents.runtime.round_gauges import RoundStatus, round_metrics
@@ -44,7 +46,7 @@ from fedbus.bus.errors import FedbusError
 from fedbus.bus.process.crash_points import crash_point
 from fedbus.bus.process.tasks import background
 from fedbus.bus.schemas.envelope import Event, Stored
-from fedbus.bus.schemas.payload import Payload
+from fedbus.bus.schemas.payload import GATEWAY, Payload
 
 log = logging.getLogger(__name__)
 
@@ -76,8 +78,31 @@ class Aggregator(LiveAgent):
 
     async def serve(self) -> None:
         """Process events and deadlines until cancelled."""
-        async with self._updates.connected(), background(self._progress.serve()):
-            await super().serve()
+        with in_heartbeats(FAILING, self._missing_strategies):
+            async with (
+                self._updates.connected(),
+                background(self._progress.serve()),
+                background(self._note_client_errors()),
+            ):
+                await super().serve()
+
+    async def _note_client_errors(self) -> None:
+        """Tell open rounds why clients fail. A tab stops after a few errors, and then no event reports them."""
+        async with self._bus.subscribe_live(Heartbeat, role=GATEWAY) as heartbeats:
+            async for heartbeat in heartbeats:
+                errors = reasons_in(heartbeat.state, DECLINED)
+                for aggregation in self._open:
+                    if error := errors.get(aggregation.state.run):
+                        aggregation.state.client_error = error
+
+    def _missing_strategies(self) -> dict[str, str]:
+        """Return, by run, why this process cannot create the strategy for which a closed round waits."""
+        reasons = {}
+        for aggregation in self._open:
+            if missing := aggregation.waits_for:
+                hint = f" ({missing.hint})" if missing.hint else ""
+                reasons[aggregation.state.run] = missing.message + hint
+        return reasons
 
     def figures(self) -> list[MetricValue]:
         """Return metrics about the rounds of unfinished runs."""

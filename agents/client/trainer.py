@@ -10,12 +10,13 @@ Longer tasks are trained in a thread, so that the connection to the gateway stay
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import logging
 import math
 import threading
 import time
 from abc import ABC, abstractmethod
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from dataclasses import replace
 from typing import NamedTuple, Protocol, TypeVar
 
@@ -37,6 +38,7 @@ from fedbus.agents.core.schemas.results import Platform, UpdateMetrics
 from fedbus.agents.core.schemas.run_dataset import on_server
 from fedbus.agents.core.schemas.task_spec import TaskSpec
 from fedbus.agents.runtime.engines import choose, open_remembering
+from fedbus.artifacts.errors import EngineError
 from fedbus.artifacts.manifest import ArtifactManifest
 from fedbus.bus.errors import FedbusError
 from fedbus.bus.process.tasks import gather_or_cancel
@@ -200,7 +202,8 @@ class EngineTrainer(_BaseTrainer):
             with self._engine_lock:
                 started = time.monotonic()
                 inputs = TaskInputs(task, spec, examples, base, is_out_of_time, vectors)
-                result = run_task(inputs, task_type, engine, progress, time.monotonic)
+                with _as_engine_error():
+                    result = run_task(inputs, task_type, engine, progress, time.monotonic)
                 metrics = result.metrics.model_copy(update=client_metrics)
                 self._last_timing = spec.run, (time.monotonic() - started) / max(1, len(examples))
                 return uploads.encode(task, replace(result, metrics=metrics))
@@ -239,6 +242,18 @@ class EngineTrainer(_BaseTrainer):
             self._choice = choice
             self._opened = _OpenModel(spec.artifacts.sha256, manifest, engine)
         return self._opened.manifest, self._opened.engine
+
+
+@contextlib.contextmanager
+def _as_engine_error() -> Iterator[None]:
+    """Turn an unexpected error into one that the gateway learns. A client that crashed would hide it from the run."""
+    try:
+        yield
+    except FedbusError:
+        raise
+    except Exception as error:
+        log.exception("the training has failed")
+        raise EngineError(f"the training has failed: {type(error).__name__}: {error}") from error
 
 
 def _parse_object(schema: type[Schema], data: bytes) -> Schema:

@@ -40,7 +40,7 @@ from fedbus.agents.gateway.object_cache import ObjectCache
 from fedbus.agents.gateway.run_documents import RunDocuments
 from fedbus.agents.gateway.settings import GatewaySettings
 from fedbus.agents.gateway.spool import Spool
-from fedbus.agents.runtime.heartbeats import CLIENTS, LEFT_OUT, OUTDATED, in_heartbeats
+from fedbus.agents.runtime.heartbeats import CLIENTS, DECLINED, LEFT_OUT, OUTDATED, in_heartbeats
 from fedbus.agents.runtime.location import Location
 from fedbus.agents.runtime.start_position import find_start_position
 from fedbus.agents.runtime.storage import needing_space
@@ -143,6 +143,7 @@ class CoreDriver:
             opening.enter_context(in_heartbeats(CLIENTS, lambda: len(self.core.clients)))
             opening.enter_context(in_heartbeats(OUTDATED, lambda: len(self.core.presence.outdated)))
             opening.enter_context(in_heartbeats(LEFT_OUT, self.core.left_out))
+            opening.enter_context(in_heartbeats(DECLINED, self.core.pool.client_errors))
             opening.enter_context(needing_space(self.spool.directory))
             self._stack = opening.pop_all()
         return self

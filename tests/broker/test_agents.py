@@ -30,6 +30,7 @@ from fedbus.agents.core.schemas.events import (
 from fedbus.agents.core.schemas.run_dataset import RunDataset
 from fedbus.agents.core.strategies.registry import StrategyNotAllowedError, built_in
 from fedbus.agents.core.views.run import RunView
+from fedbus.agents.runtime.heartbeats import FAILING, heartbeat_values, reasons_in
 from fedbus.agents.runtime.run_control.run_setup import start_run
 from fedbus.agents.tools.analysis.replay import replay_run
 from fedbus.agents.tools.analysis.verify import verify_run
@@ -174,6 +175,7 @@ async def test_a_closed_round_whose_strategy_cannot_be_loaded_any_more_says_so_a
     with caplog.at_level("WARNING", logger=aggregator.__name__):
         async with running(nats, "labeller", "aggregator", "evaluator"):
             await wait_for(lambda: "waits for its strategy" in caplog.text)
+            assert "cannot be imported" in reasons_in(heartbeat_values(), FAILING)[unique_run]
     (said,) = {one.getMessage() for one in caplog.records if "waits for its strategy" in one.getMessage()}
     assert "only_at_the_dispatcher:Class cannot be imported" in said
     assert "[strategy_unknown]" in said

@@ -24,6 +24,8 @@ OTHERS_DELAY_S = 0.5
 FIRST_DELAY_S, MAX_DELAY_S = 1.0, 8.0
 """First and longest delay in seconds until a declined task is delivered again, if all clients that can probably do it
 have declined it. The delay doubles each time."""
+_NO_ERRORS = ("the client paused", "the client stopped")
+"""Reasons with which a tab returns tasks that it has not tried. The protocol has no other message for that."""
 
 
 @dataclass
@@ -34,6 +36,7 @@ class _DeclinedTask:
     clients: set[str] = field(default_factory=set)
     times: int = 0
     enough_at: float = inf
+    error: str = ""
 
 
 class DeclinedTasks:
@@ -61,7 +64,7 @@ class DeclinedTasks:
         """
         return now - self._tasks[key].enough_at if key in self._tasks else -inf
 
-    def decline(self, key: TaskKey, client: str, able: Set[str], now: float) -> float | None:
+    def decline(self, key: TaskKey, client: str, able: Set[str], now: float, reason: str = "") -> float | None:
         """Record that a client declined the task.
 
         Return the seconds until the task is delivered again, or None if it is to be abandoned.
@@ -73,6 +76,8 @@ class DeclinedTasks:
         if len(task.clients) < MAX_NAMES:
             task.clients.add(client)
         task.times += 1
+        if reason not in _NO_ERRORS:
+            task.error = reason
         if task.times == MIN_DECLINES:
             task.enough_at = now
         # ``client`` is missing from ``task.clients`` if that set is full.
@@ -83,6 +88,10 @@ class DeclinedTasks:
             return min(MAX_DELAY_S, FIRST_DELAY_S * 2.0 ** (task.times - 1))
         left_s = task.first_at + MIN_OPEN_S - now
         return min(MAX_DELAY_S, left_s) if left_s > 0 else None
+
+    def errors(self) -> dict[TaskKey, str]:
+        """Return the latest error of each task that has one."""
+        return {key: task.error for key, task in self._tasks.items() if task.error}
 
     def client_count(self, key: TaskKey) -> int:
         """Return how many clients have declined the task."""

@@ -159,6 +159,15 @@ class TaskPool:
         """Return the clients that can probably do the task."""
         return self.scheduler.able(task, self._deadlines.usual_timeout_s(key_of(task)), now)
 
+    def client_errors(self) -> dict[str, str]:
+        """Return, by run, an error with which a client has declined a task that still needs an update."""
+        errors = {}
+        for key, error in self.declined.errors().items():
+            run, _, _ = key
+            if run not in errors and not self._runs.why_over(key, self._runs.sequence):
+                errors[run] = error
+        return errors
+
     def may_bring(self, client: str, lease: str) -> bool:
         """Return whether to verify a lease that a ``hello`` names.
 

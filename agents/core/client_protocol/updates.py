@@ -41,6 +41,7 @@ from fedbus.agents.core.client_protocol.runs import Runs
 from fedbus.agents.core.client_protocol.upload_rules import Progression
 from fedbus.agents.core.client_protocol.uploads import Uploads
 from fedbus.agents.core.rounds.update_checks import Expected, UpdateRefusedError, check_size
+from fedbus.agents.core.schemas.counting import number_of
 from fedbus.agents.core.schemas.events import UpdateRejected
 
 log = logging.getLogger(__name__)
@@ -254,14 +255,13 @@ class Updates:
         declined = self._pool.declined
         able_clients = self._pool.able(lease.record.task, now)
         # This gives the seconds until the task's next delivery, or None if the task is to be abandoned.
-        delay_s = declined.decline(lease.key, lease.record.client, able_clients, now)
+        delay_s = declined.decline(lease.key, lease.record.client, able_clients, now, reason)
         if delay_s is None and self._runs.visitor_round(lease.record.task.run, lease.record.task.round):
             # Any visitor of a website may take this task, and the next one may succeed. So it is never abandoned.
             delay_s = MAX_DELAY_S
         if delay_s is None:
-            reason = (
-                f"{declined.client_count(lease.key)} clients cannot do the task, and no other client does: {reason}"
-            )
+            clients = number_of(declined.client_count(lease.key), "clients")
+            reason = f"{clients} cannot do the task, and no other client does: {reason}"
             # Among the codes of ``UpdateRefusedError``, "refused" means that the task is abandoned.
             self._reject(lease, UpdateRefusedError("refused", reason))
         else:

@@ -100,7 +100,12 @@ class Budget:
             before: the result of the previous round.
         """
         if not users:
-            return RoundFailed(run=self._started.run, round=number, reason="no picked user has a labelled image")
+            # Replays compare a reason up to its first semicolon.
+            reason = (
+                "no picked user has a labelled image; the labeller gave no example a class "
+                "(check that it knows the run's classes, and start another run)"
+            )
+            return RoundFailed(run=self._started.run, round=number, reason=reason)
         return RoundTerms()
 
     def contradicts(self, plan: RoundPlanned, spec: TaskSpec) -> bool:

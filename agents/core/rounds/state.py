@@ -55,6 +55,9 @@ ClosingReason = Literal["quorum", "all", "deadline", "period", "operator"]
 EXTENSION_SHARE = 0.25
 """While clients make progress, the deadline is extended by this share of the round's time so far, and by at least one
 period. So a round of several days needs only some tens of extensions."""
+LONGEST_SILENCE_S = 60.0
+"""Seconds without a report of progress after which clients have stopped. A shorter silence can be a download."""
+_MORE_TIME = "use a longer --deadline, fewer --epochs, fewer --examples or more clients"
 
 
 def inputs_digest(inputs: Iterable[tuple[str, str, int]]) -> str:
@@ -94,6 +97,7 @@ class RoundState:
         idle_extensions: how many of the latest extensions followed a period in which no client made progress.
         has_progress: whether a client made progress since the last deadline. The caller sets it, because messages about
             progress are not in the stream. The next extension resets it.
+        client_error: the latest error with which a client has returned a task. The caller sets this too.
         quorum_at: when the quorum was reached.
         fit_answers: each site's answer on joining the run. All rounds of a run share the dictionary.
         last_sequence, last_time: stream sequence and time of the last event while the round was open.
@@ -114,6 +118,7 @@ class RoundState:
     extensions: int = 0
     idle_extensions: int = 0
     has_progress: bool = False
+    client_error: str = ""
     quorum_at: datetime | None = None
     last_sequence: int = 0
     last_time: datetime | None = None
@@ -450,14 +455,29 @@ class RoundState:
             user, why = min(rejected.items())
             reason += f"; updates of {number_of(len(rejected), 'users')} were rejected, that of {user}: {why}"
         unfinished = self.plan.tasks - len(self.counted.keys() | self.excluded | rejected.keys())
-        if is_late and unfinished > 0:
+        if is_late and unfinished > 0 and self.client_error and not self.undoable:
+            reason += f"; clients left {number_of(unfinished, 'tasks')} undone after this error: {self.client_error}"
+        elif is_late and unfinished > 0:
             periods = f"{self.idle_extensions + 1} times " if self.idle_extensions else ""
-            advice = "use a longer --deadline, fewer --epochs, fewer --examples or more clients"
-            if unfinished == self.plan.tasks and self.idle_extensions == self.extensions:
-                # Nothing shows that any client has worked on this round.
-                advice = "connect a device: open the dashboard and take part, or run fedbus client --native 1"
+            advice = self._advice_at_deadline(unfinished)
             tasks = number_of(unfinished, "tasks")
             reason += f"; no client finished {tasks} within {periods}{self.plan.deadline_s:g} s ({advice})"
         if is_late and self.extensions >= MAX_EXTENSIONS:
             reason += f"; a deadline cannot be extended more than {MAX_EXTENSIONS:,} times"
         return RoundFailed(run=self.run, round=self.round, reason=reason[:MAX_SHORT_TEXT])
+
+    def _advice_at_deadline(self, unfinished: int) -> str:
+        """Say why tasks are unfinished. Clients that work extend the deadline, so its length is rarely the cause."""
+        assert self.plan is not None
+        if self.extensions >= MAX_EXTENSIONS:
+            return _MORE_TIME
+        if len(self.tasks) < self.plan.users:
+            return "the dispatcher has not assigned all tasks: run fedbus agent dispatcher"
+        had_progress = self.extensions > self.idle_extensions
+        if unfinished == self.plan.tasks and not had_progress:
+            return "connect a device: open the dashboard and take part, or run fedbus client --native 1"
+        silent_s = self.plan.deadline_s * (self.idle_extensions + 1)
+        if had_progress and silent_s >= LONGEST_SILENCE_S:
+            return "clients began to work, and then crashed, left or lost the gateway: see their output"
+        # Simulated devices also end here, because they report no progress.
+        return _MORE_TIME

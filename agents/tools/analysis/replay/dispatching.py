@@ -67,7 +67,7 @@ class DispatcherReplay:
             if not (request and (request.base_model or request.without)):
                 expected = "it failed with went_back, but nobody has asked for an earlier model"
             outcome.expect(stored, "dispatcher", f"the failure of round {data.round}", expected)
-        elif self._is_own(data):
+        elif self._is_own(data) and not _is_foreign_command(stored):
             expected = self._task(data) if isinstance(data, TaskAssigned) else self._expected(stored, outcome)
             outcome.expect(stored, "dispatcher", f"the event {data.TYPE}", expected)
         elif isinstance(data, RunFinished) and data.final_model is not None:
@@ -139,6 +139,10 @@ class DispatcherReplay:
         if isinstance(expected, RoundPlanned) and isinstance(data, RoundFailed):
             # Planning failed because of an object in the store. The events do not show that.
             return RoundFailed(run=expected.run, round=expected.round, reason=data.reason)
+        if isinstance(expected, RoundFailed) and isinstance(data, RoundFailed):
+            # Versions of fedbus differ in the advice that follows a semicolon.
+            has_same_cause = expected.reason.partition(";")[0] == data.reason.partition(";")[0]
+            return expected.model_copy(update={"reason": data.reason}) if has_same_cause else expected
         if isinstance(expected, RoundPlanned) and isinstance(data, RoundPlanned):
             self._check_spec(data, stored.sequence, outcome)
             # The deadline depends on the dispatcher's clock. Older dispatchers set no bound on the values in an update.
@@ -175,3 +179,8 @@ class DispatcherReplay:
             # Do not compare the optimizer. Older dispatchers built its graph from artifacts, which may be missing.
             expected = expected.model_copy(update={"optimizer": spec.optimizer})
         outcome.compare(sequence, "dispatcher", f"the spec of round {plan.round}", spec, expected)
+
+
+def _is_foreign_command(stored: Stored) -> bool:
+    """Return whether another program has requested a round or ended the run. No rule of fedbus explains when."""
+    return isinstance(stored.event.data, RoundStarted | RunFinished) and stored.event.is_foreign

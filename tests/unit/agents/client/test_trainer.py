@@ -169,6 +169,14 @@ async def test_a_task_that_does_not_fit_is_refused_with_a_typed_error(objects: O
         await EngineTrainer(objects).run(task, lambda _: None)  # type: ignore[arg-type]
 
 
+async def test_an_unexpected_error_of_the_training_becomes_a_reason_for_the_gateway(objects: Objects) -> None:
+    def exhaust_memory(_: object) -> None:
+        raise MemoryError("3 GiB")
+
+    with pytest.raises(FedbusError, match="the training has failed: MemoryError: 3 GiB"):
+        await EngineTrainer(objects).run(a_task(objects), exhaust_memory)  # type: ignore[arg-type]
+
+
 async def test_an_unknown_task_type_is_refused_before_other_objects_are_downloaded(objects: Objects) -> None:
     task = a_task(objects, kind="poetry")
     with pytest.raises(TaskTypeUnknownError, match="poetry"):

@@ -194,6 +194,26 @@ def test_a_round_that_fails_at_its_deadline_suggests_other_settings(extensions: 
     assert advice.startswith(f"no client finished 2 tasks within {periods} (use a longer --deadline, ")
 
 
+def test_a_round_whose_clients_have_stopped_does_not_blame_the_deadline() -> None:
+    round_ = Round(users=3, quorum=2, deadline_s=600, extensions=0)
+    round_.state.has_progress = True
+    extended = round_.decide(600)
+    assert extended is not None
+    round_.fold(extended)
+    failed = round_.decide(1_200)
+    assert isinstance(failed, RoundFailed)
+    assert "clients began to work, and then crashed" in failed.reason
+    assert "--deadline" not in failed.reason
+
+
+def test_a_round_without_all_its_tasks_names_the_dispatcher() -> None:
+    round_ = Round(users=3, quorum=2, deadline_s=5, extensions=0)
+    round_.state.tasks.clear()
+    failed = round_.decide(5)
+    assert isinstance(failed, RoundFailed)
+    assert "fedbus agent dispatcher" in failed.reason
+
+
 def test_a_round_on_which_nobody_has_worked_asks_for_a_device() -> None:
     failed = Round(users=3, quorum=2, deadline_s=5, extensions=0).decide(5)
     assert isinstance(failed, RoundFailed)
