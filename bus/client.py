@@ -14,7 +14,7 @@ from collections.abc import AsyncGenerator, AsyncIterator, Callable, Iterable, S
 from dataclasses import dataclass
 from typing import TypeVar
 
-from nats.js.api import AckPolicy, ConsumerConfig
+from nats.js.api import AckPolicy, ConsumerConfig, DeliverPolicy
 
 from fedbus.bus.broker.connection import BrokerConnection, open_connection
 from fedbus.bus.broker.pipelining import Pipeline
@@ -84,6 +84,7 @@ class Bus:
 
     Attributes:
         objects: the object store, for data that is too large for an event.
+        checks: decides whether the events of other programs are possible.
         tokens: the records of the join tokens that clients present to the gateway.
         consumers: the durable consumers that this bus pulls from now.
         connection: the underlying NATS connection, for requests that ``Bus`` has no method for.
@@ -98,8 +99,8 @@ class Bus:
         self._reported_cpu_ms = _cpu_ms()
         self.consumers: set[PullConsumer] = set()
         self.objects = ObjectStore(link, self.pipeline)
-        self._checks = ForeignChecks(link, self.objects)
-        self._publisher = Publisher(link, self.pipeline, self._checks)
+        self.checks = ForeignChecks(link, self.objects)
+        self._publisher = Publisher(link, self.pipeline, self.checks)
         self.tokens = TokenStore(link)
 
     @staticmethod
@@ -190,7 +191,7 @@ class Bus:
 
     async def find(self, subject: str) -> Stored | None:
         """Return the event on ``subject``, or ``None``. If there are several, the first valid one counts."""
-        stored, _last_sequence = await find_event(self.connection, subject, self._checks.is_possible)
+        stored, _last_sequence = await find_event(self.connection, subject, self.checks.is_possible)
         return stored
 
     async def newest(self, filter: str) -> Stored | None:
@@ -200,7 +201,7 @@ class Bus:
         leader, because a replica may be behind.
         """
         stored = event_in(await self.connection.last_message(EVENT_STREAM, filter))
-        return stored if stored and await self._checks.is_possible(stored) else None
+        return stored if stored and await self.checks.is_possible(stored) else None
 
     async def send_to_dlq(self, stored: Stored, reason: str, *, by: str) -> bool:
         """Send an event to the dead-letter queue because the consumer ``by`` cannot handle it.
@@ -254,7 +255,7 @@ class Bus:
             ObjectCorruptError, ObjectTimeoutError: a JSON document that events refer to cannot be read, so its own
                 references are unknown. Nothing more is deleted.
         """
-        collector = GarbageCollector(self.connection, self.objects, rule)
+        collector = GarbageCollector(self.connection, self.objects, rule, self.checks.is_possible)
         for entry in await collector.expired(older_than_s):
             if dry_run or await collector.delete(entry):
                 yield ref_of(entry.meta)
@@ -294,7 +295,7 @@ class Bus:
             live: continue with new events. Without it, the iterator ends after ``CaughtUp``.
         """
         filters = (filter,) if isinstance(filter, str) else tuple(filter)
-        reader = EventReader(self.connection, filters, after=after, live=live, checks=self._checks)
+        reader = EventReader(self.connection, filters, after=after, live=live, checks=self.checks)
         try:
             yield reader
         finally:
@@ -310,6 +311,7 @@ class Bus:
         max_deliver: int = 5,
         max_ack_pending: int = 64,
         backoff: Sequence[float] | None = None,
+        only_new: bool = False,
     ) -> AsyncIterator[PullConsumer]:
         """Join a durable consumer, which delivers each event to one of the workers that pull from it.
 
@@ -324,9 +326,11 @@ class Bus:
             max_deliver: how often an event is delivered at most; -1 for no limit.
             max_ack_pending: how many events all workers together may hold without acknowledgement.
             backoff: seconds before the next delivery after each negative acknowledgement. The last one repeats.
+            only_new: skip the events from before the consumer was created. This cannot be changed later.
         """
         config = ConsumerConfig(
             durable_name=valid_token(durable),
+            deliver_policy=DeliverPolicy.NEW if only_new else DeliverPolicy.ALL,
             ack_policy=AckPolicy.EXPLICIT,
             ack_wait=ack_wait_s,
             max_deliver=max_deliver,
@@ -335,7 +339,7 @@ class Bus:
         )
         if self.connection.settings.user == READER:
             config = await claim_reader_consumer(self.connection, config)
-        async with PullConsumer(self.connection, config, backoff, self._checks).open() as consumer:
+        async with PullConsumer(self.connection, config, backoff, self.checks).open() as consumer:
             self.consumers.add(consumer)
             try:
                 yield consumer

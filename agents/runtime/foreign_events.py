@@ -170,8 +170,11 @@ class _Check:
                 await self._earlier(events.RoundPlanned, round=data.round)
             case events.RoundClosed():
                 await self._check_closing(data)
-            case events.SealsChecked() | events.MasksSummed():
+            case events.SealsChecked():
                 await self._earlier(events.RoundClosed, round=data.round)
+            case events.MasksSummed():
+                await self._earlier(events.RoundClosed, round=data.round)
+                await self._check_stored("sum", data.sum)
             case events.RoundFailed():
                 await self._earlier(events.RoundStarted, round=data.round)
             case events.ModelPublished():
@@ -179,7 +182,7 @@ class _Check:
             case events.ModelEvaluated():
                 await self._check_evaluation(data)
 
-    # Who takes part
+    # Users, sites and helpers
 
     def _check_user(self, user: str) -> None:
         if self._run.shards and user not in self._run.shards:
@@ -226,6 +229,8 @@ class _Check:
         _require(data.quorum <= max(1, data.tasks), f"its quorum of {data.quorum} exceeds its {data.tasks} tasks")
         await self._check_model("base_model", data.base_model)
         await self._document("spec", data.spec, TaskSpec)
+        if data.server_state:
+            await self._check_stored("server_state", data.server_state)
 
     async def _check_task(self, data: events.TaskAssigned | events.TaskDropped) -> None:
         plan = await self._earlier(events.RoundPlanned, round=data.round)

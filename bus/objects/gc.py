@@ -15,16 +15,18 @@ from __future__ import annotations
 
 import contextlib
 import logging
+from collections.abc import Awaitable, Callable
 from typing import Protocol
 
 from fedbus.bus.broker.connection import BrokerConnection
-from fedbus.bus.broker.direct_get import read_stored
-from fedbus.bus.errors import BrokerOutdatedError
+from fedbus.bus.broker.direct_get import DirectMessage, read_stored
+from fedbus.bus.errors import BrokerOutdatedError, MalformedEventError
 from fedbus.bus.interface import JSON_TYPE
 from fedbus.bus.objects.bucket import ObjectEntry
-from fedbus.bus.objects.marking import OWN_NAME, MarkedObjects, digests_in, payload_in
+from fedbus.bus.objects.marking import OWN_NAME, MarkedObjects, digests_in
 from fedbus.bus.objects.reader import ref_of
 from fedbus.bus.objects.store import ObjectStore
+from fedbus.bus.schemas.envelope import Stored, parse_event
 from fedbus.bus.schemas.payload import Payload
 from fedbus.bus.schemas.subjects import EVENT_STREAM
 
@@ -54,10 +56,17 @@ class Rule(Protocol):
 class GarbageCollector:
     """``expired`` finds the objects that may be deleted, ``delete`` deletes one. Discard it after an error."""
 
-    def __init__(self, connection: BrokerConnection, objects: ObjectStore, rule: Rule | None = None) -> None:
+    def __init__(
+        self,
+        connection: BrokerConnection,
+        objects: ObjectStore,
+        rule: Rule | None = None,
+        is_possible: Callable[[Stored], Awaitable[bool]] | None = None,
+    ) -> None:
         self._connection = connection
         self._objects = objects
         self._rule = rule
+        self._is_possible = is_possible
         self._kept: set[str] = set()
         """Digests that the rule keeps for now."""
         self._read_up_to = 0
@@ -127,8 +136,17 @@ class GarbageCollector:
         async with contextlib.aclosing(stored) as messages:
             async for message in messages:
                 digests = digests_in(message.data)
-                data = payload_in(message.data)
+                data = await self._payload_in(message)
                 if data is None or self._rule is None or not self._rule.take(data, digests):
                     await self._needed.mark(digests, data)
                 self._read_up_to = message.sequence
         self._kept = self._rule.kept() if self._rule else set()
+
+    async def _payload_in(self, message: DirectMessage) -> Payload | None:
+        """Return the data of an event, or None if it is malformed or impossible. Such an event must release nothing."""
+        try:
+            stored = Stored(message.sequence, message.time, parse_event(message.data))
+        except MalformedEventError:
+            return None
+        counts = self._is_possible is None or await self._is_possible(stored)
+        return stored.event.data if counts else None

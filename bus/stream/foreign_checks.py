@@ -18,7 +18,7 @@ from fedbus.bus.errors import MalformedEventError
 from fedbus.bus.interface import History, Objects
 from fedbus.bus.schemas.envelope import Stored
 from fedbus.bus.schemas.payload import Payload, declared_rules
-from fedbus.bus.schemas.subjects import EVENT_STREAM
+from fedbus.bus.schemas.subjects import EVENT_STREAM, event_subject
 from fedbus.bus.stream.valid_events import event_in, find_event
 
 VERDICTS_KEPT = 200_000
@@ -45,10 +45,15 @@ class ForeignChecks:
         self._verdicts: dict[int, str | None] = {}
         self._found: dict[str, Stored] = {}
 
+    @property
+    def impossible(self) -> list[int]:
+        """Sequences of the impossible events among the remembered verdicts."""
+        return [sequence for sequence, reason in self._verdicts.items() if reason]
+
     async def check(self, stored: Stored) -> None:
         """Raise MalformedEventError if the event is impossible. Its message says why, and what to do."""
         if reason := await self._why_impossible(stored):
-            raise MalformedEventError(f"{reason} (it has no effect: publish a corrected event on the same subject)")
+            raise MalformedEventError(reason)
 
     async def is_possible(self, stored: Stored) -> bool:
         """Return whether the event counts."""
@@ -76,12 +81,29 @@ class ForeignChecks:
         if not stored.event.is_foreign:
             return None
         if stored.sequence not in self._verdicts:
-            history = _HistoryBefore(self, stored.sequence)
-            reason = None
-            for rules in self._rules:
-                reason = reason or await rules.why_impossible(history, stored.event.data)
+            reason = await self._broken_rule(stored) or await self._conflict(stored)
             _keep(self._verdicts, stored.sequence, reason, VERDICTS_KEPT)
         return self._verdicts[stored.sequence]
+
+    async def _broken_rule(self, stored: Stored) -> str | None:
+        history = _HistoryBefore(self, stored.sequence)
+        for rules in self._rules:
+            if reason := await rules.why_impossible(history, stored.event.data):
+                # With the usual value of 0, the broker would refuse the correction.
+                header = f"Nats-Expected-Last-Subject-Sequence: {stored.sequence}"
+                return f"{reason} (publish a corrected event; its write-once header is {header})"
+        return None
+
+    async def _conflict(self, stored: Stored) -> str | None:
+        """Refuse an event that contradicts the one on its subject. Its publisher has left out the write-once header."""
+        subject = event_subject(stored.event.data)
+        first_message = await self.connection.next_message(EVENT_STREAM, subject, 1)
+        if first_message is None or first_message.seq == stored.sequence:
+            return None
+        first = await self.find_before(subject, stored.sequence)
+        if first is None or first.event.data == stored.event.data:
+            return None
+        return f"its subject has event {first.sequence} with other data (the first one counts, and cannot be changed)"
 
 
 @dataclass(frozen=True)

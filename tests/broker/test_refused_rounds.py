@@ -157,7 +157,9 @@ async def test_a_plain_publisher_finds_the_refusal_among_the_dead_letters(
         stop.clear()
     (letter,) = await bus.dead_letters()
     assert words in letter.reason
-    assert (letter.subject, letter.consumer) == (f"ev.{RUN}.round.started.{number}", "dispatcher")
+    # A round that the run does not have is impossible at any time, so no reader passes it on.
+    consumer = "" if "there is no round" in words else "dispatcher"
+    assert (letter.subject, letter.consumer) == (f"ev.{RUN}.round.started.{number}", consumer)
 
 
 async def test_a_round_that_was_asked_for_as_it_should_be_is_no_dead_letter(bus: Bus) -> None:

@@ -28,7 +28,7 @@ def label_problems(labels: Sequence[int | None], *, classes: int, examples: int 
 
 
 def labelling_problems(labelled: ImagesLabelled) -> Iterator[str]:
-    """Check what an event says besides its labels."""
+    """Check an event's dropped examples and its numbers of tokens."""
     unlabelled = {index for index, label in enumerate(labelled.labels) if label is None}
     for image in labelled.dropped:
         if image.index not in unlabelled:

@@ -650,7 +650,7 @@ class ModelEvaluated(RoundPayload):
     def _is_complete(self) -> Self:
         needed = (self.details, self.base.accuracy, self.base.loss, self.updated.accuracy, self.updated.loss)
         if not (self.users or self.by_code) and None in needed:
-            raise ValueError("only own code can leave out details, accuracy or loss")
+            raise ValueError("only own code can leave out details, accuracy or loss: add them, or set by_code")
         if self.unseen and self.unseen.images >= self.images:
             raise ValueError("unseen must count only some of the held-out examples")
         return self

@@ -177,6 +177,8 @@ async def verify_runs(bus: Bus, runs: Sequence[str]) -> dict[str, Verification]:
     # and events that were erased on purpose.
     dead = await bus.dead_letters()
     explained = [*(letter.sequence for letter in dead), *await erased_sequences(bus.connection)]
+    # An impossible event stays in the stream after its dead letter was removed.
+    explained += bus.checks.impossible
     gaps = check_sequence([stored.sequence for stored in stream] + explained, 1, last)
     by_run: dict[str, list[Stored]] = {run: [] for run in runs}
     for stored in stream:

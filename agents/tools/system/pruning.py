@@ -43,7 +43,7 @@ async def keep_pruning(settings: BusSettings, every_s: float = 300, older_than_s
 async def _prune(bus: Bus, every_s: float, older_than_s: float) -> None:
     retention = Retention()
     # One collector serves all passes, so that it reads each event only once.
-    collector = GarbageCollector(bus.connection, bus.objects, retention)
+    collector = GarbageCollector(bus.connection, bus.objects, retention, bus.checks.is_possible)
     endless_runs = _EndlessRuns(bus)
     while True:
         # Objects that an earlier pass released may have been too young to delete then.
