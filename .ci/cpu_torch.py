@@ -17,7 +17,7 @@ ANSWER_S = 15
 """Seconds for the index to list its versions. Behind a firewall that drops packets, pip would try for minutes."""
 PIP = [sys.executable, "-m", "pip", "--disable-pip-version-check", "--no-input"]
 OWN_SOURCE = re.compile(r"^\S+\.(index-url|extra-index-url|find-links|no-index)=", re.MULTILINE)
-"""Matches a line of `pip config list` that says where packages come from."""
+"""Matches a line of `pip config list` with a source of packages."""
 
 
 def pinned_version() -> str:

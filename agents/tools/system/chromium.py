@@ -321,7 +321,7 @@ def _reason(output: str, code: int) -> str:
 
 
 def _environment_of(program: Path, profile: Path) -> dict[str, str]:
-    # A snap keeps these files in folders of its own, and would not see a shorter TMPDIR of ours.
+    # A snap keeps these files in its own folders, and cannot read a TMPDIR below /tmp.
     return {} if snap_folder(program) else browser_environment(profile)
 
 

@@ -1,6 +1,6 @@
 """Recognise a program that is a snap, as Ubuntu's Chromium is.
 
-A snap has a ``/tmp`` of its own, and of the user's files it sees at most those in the home folder that are not hidden.
+A snap has its own ``/tmp``, and cannot read the hidden folders of the user's home.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ _STARTS_SNAP = re.compile(rb"^\s*exec \S*/snap/bin/([a-z0-9-]+)", re.MULTILINE)
 
 def snap_folder(program: Path) -> Path | None:
     """Create and return the folder that a snap shares with its user. Return None for other programs, or without one."""
-    # RuntimeError means that the account has no home. The snap then does not start, and says so itself.
+    # RuntimeError means that the account has no home. The snap then fails with its own message.
     with contextlib.suppress(OSError, RuntimeError):
         if name := _snap_name(program):
             snaps = Path.home() / "snap"
