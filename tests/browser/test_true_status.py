@@ -63,6 +63,10 @@ def command_of(name: str) -> str:
     return {"broker": "fedbus broker", "client": "fedbus client --native 1"}.get(name, f"fedbus agent {name}")
 
 
+def in_list(name: str) -> str:
+    return "waiting for a device" if name == "client" else command_of(name)
+
+
 @dataclass
 class Views:
     """All views of one run."""
@@ -76,14 +80,13 @@ class Views:
     async def name(self, victim: str, *, times: int = 1) -> None:
         """Wait until all views have the command that brings the victim back."""
         command = command_of(victim)
-        in_list = "waiting for a device" if victim == "client" else command
         await gather_or_cancel(
             [
                 self._python_names(command, expected=True),
                 self._show_names(victim),
                 wait_for(lambda: self.watch.said.count(command) >= times, within_s=DEADLINE_S),
                 expect(self.run_page.locator("#run-status")).to_contain_text(command, timeout=1000 * DEADLINE_S),
-                expect(self.list_page.locator("main")).to_contain_text(in_list, timeout=1000 * DEADLINE_S),
+                expect(self.list_page.locator("main")).to_contain_text(in_list(victim), timeout=1000 * DEADLINE_S),
             ]
         )
         assert {obstacle.command for obstacle in await self.run.obstacles() if obstacle.is_fault} <= {command}
@@ -94,8 +97,8 @@ class Views:
         """Wait until no view names the victim any more."""
         command = command_of(victim)
         await self._python_names(command, expected=False)
-        for page in (self.run_page.locator("#run-status"), self.list_page.locator("main")):
-            await expect(page).not_to_contain_text(command, timeout=1000 * DEADLINE_S)
+        await expect(self.run_page.locator("#run-status")).not_to_contain_text(command, timeout=1000 * DEADLINE_S)
+        await expect(self.list_page.locator("main")).not_to_contain_text(in_list(victim), timeout=1000 * DEADLINE_S)
         if victim != "client":
             await wait_for(lambda: self.watch.said.count("no longer held up") >= times, within_s=DEADLINE_S)
 
@@ -105,11 +108,13 @@ class Views:
                 await asyncio.sleep(0.2)
 
     async def _show_names(self, victim: str) -> None:
-        code = 1 if victim == "broker" else 0
+        if victim == "broker":
+            assert "start one with `fedbus up`" in await self.shell.run("run", "show", self.run.name, code=1)
+            return
         async with asyncio.timeout(DEADLINE_S):
             shown = ""
             while command_of(victim) not in shown:
-                shown = await self.shell.run("run", "show", self.run.name, code=code, COLUMNS="300")
+                shown = await self.shell.run("run", "show", self.run.name, COLUMNS="300")
 
 
 @contextlib.asynccontextmanager
@@ -144,7 +149,7 @@ async def viewed_run(server: Server, chromium: Browser, name: str = "shop") -> A
         for page, route in zip(pages, (f"runs/{name}", ""), strict=True):
             await page.goto(f"{gateway}/#/{route}?token={token}")
             await expect(page.locator("main")).to_contain_text(name)
-        await watch.says("started")
+        await watch.says(f"run {name}:")
         yield Views(server.shell, run, watch, *pages)
 
 

@@ -110,9 +110,9 @@ async def until_refused(federation: Federation, token: str) -> None:
 async def check_nothing_foreign_opens(http: httpx.AsyncClient, events: list) -> None:
     sums = next(it.sums for it in only(UserEvaluated, events) if it.sums)
     objects = (only(ModelPublished, events)[-1].model, only(UpdateSubmitted, events)[0].update, sums)
-    for path in ("/runs/heart/events", *map(path_of, objects)):
+    for path in ("/runs/heart/events", "/research/runs/heart/status", *map(path_of, objects)):
         assert (await http.get(path)).status_code == 404, path
-    for path in ("/runs", "/clients", "/data", "/site/runs", "/runs/heart/report.html", "/runs/own/model"):
+    for path in ("/runs", "/status", "/clients", "/data", "/site/runs", "/runs/heart/report.html", "/runs/own/model"):
         assert (await http.get(path)).status_code == 403, path
     for path in ("/runs", "/invitations", "/runs/heart/cancel"):
         assert (await http.post(path, json={})).status_code == 403, path

@@ -19,7 +19,7 @@ START_CLIENT = "fedbus client --native 1"
 NO_BROKER = Obstacle(
     kind="broker",
     problem="the broker does not answer",
-    advice="start it again, with fedbus up if that had started it, or else",
+    advice="restart either fedbus up or the broker alone",
     command="fedbus broker",
 )
 NO_GATEWAY = Obstacle(

@@ -119,22 +119,28 @@ function ConnectionBanner(): JSX.Element | null {
   const model = useModel();
   const { link } = model;
   // A token for one run belongs to a website's visitor, who can start nothing.
-  const isOperator = !model.me?.run;
+  const showsRemedy = !model.me?.run && !showsRunStatus(model);
   if (link.state === 'refused') return <Refused code={link.code} problem={link.problem} />;
   if (link.state !== 'lost') return null;
   return (
     <Banner role="alert" id="lost">
       <b>{asSentence(link.problem)}</b> The dashboard shows the last data it received. It tries to reconnect every few
-      seconds and then loads what it has missed. {isOperator && <Remedy obstacle={NO_GATEWAY} />}
+      seconds and then loads what it has missed. {showsRemedy && <Remedy obstacle={NO_GATEWAY} />}
     </Banner>
   );
 }
 
-/** A banner for each fault. The page of an open run has them in its status instead. */
+/** Return whether the page is that of an open run, whose status names faults and remedies itself. */
+function showsRunStatus(model: Model): boolean {
+  if (model.route.view !== 'run') return false;
+  const { view, isLive } = model.run(model.route.run).playback;
+  return isLive && view.started_at !== null && view.finished_at === null;
+}
+
+/** A banner for each fault. */
 function FaultBanners(): JSX.Element | null {
   const model = useModel();
-  const { route } = model;
-  if (route.view === 'run' && model.run(route.run).playback.view.finished_at === null) return null;
+  if (showsRunStatus(model)) return null;
   return (
     <>
       {model.faults.map((fault) => (

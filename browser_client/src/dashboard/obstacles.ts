@@ -5,7 +5,7 @@ export const NO_GATEWAY: Obstacle = {
   kind: 'agent',
   problem: 'the gateway does not answer',
   reason: '',
-  advice: 'check your network, or start it again, with fedbus up if that had started it, or else',
+  advice: 'check your network, and restart either fedbus up or the gateway alone',
   command: 'fedbus agent gateway',
 };
 

@@ -114,7 +114,7 @@ async def test_paths_show_only_its_run(gateway: Gateway) -> None:
                     else:
                         assert answer.status_code in (403, 404), path
         assert allowed == {"/me", "/runs", "events", "model", "preview", "schema", "standardisation", "photos"}
-        for path in ("/metrics", "/runs/shop/rounds/1/users/u0/audit"):
+        for path in ("/metrics", "/status", "/runs/shop/rounds/1/users/u0/audit"):
             assert (await http.get(path)).text.endswith("[one_run]\n")
 
 
