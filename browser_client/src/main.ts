@@ -1,5 +1,6 @@
 /** Page entry point: reads the settings, then opens the dashboard or, with `?headless=1`, only trains. */
 import { deleteUnboundedCache } from './objects/cache';
+import { CHUNK_MS, within } from './objects/stalls';
 import { readSettings } from './tab/settings';
 
 const settings = readSettings({
@@ -22,7 +23,19 @@ if (settings.headless) {
   const note =
     'This tab trains without drawing the dashboard. To see it, remove headless=1 (or unseen=1) from the address.';
   document.body.textContent = note;
-  void import('./tab/participation').then(({ trainHeadless }) => trainHeadless(settings));
+  void withNotice(import('./tab/participation')).then(({ trainHeadless }) => trainHeadless(settings));
 } else {
-  void import('./dashboard/start').then(({ start }) => start(settings));
+  void withNotice(import('./dashboard/start')).then(({ start }) => start(settings));
+}
+
+/** Advise a reload if a script fails or is late. A late one still counts when it arrives. */
+async function withNotice<Module>(loading: Promise<Module>): Promise<Module> {
+  const notice = document.createElement('p');
+  notice.className = 'banner';
+  notice.role = 'alert';
+  notice.textContent = 'A part of this page did not load. Please reload it.';
+  await within(CHUNK_MS, loading).catch(() => document.body.append(notice));
+  const module = await loading;
+  notice.remove();
+  return module;
 }

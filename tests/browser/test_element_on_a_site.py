@@ -7,6 +7,7 @@ import contextlib
 import re
 from collections.abc import AsyncIterator
 from pathlib import Path
+from typing import Any
 from urllib.parse import urlsplit
 
 import pytest
@@ -14,7 +15,7 @@ import pytest_asyncio
 from playwright.async_api import Browser, Request, expect
 
 from tests.browser.any_page import EXAMPLES, PERCEPTRON, School, school_with_site
-from tests.browser.test_element import check_accessibility, hinted, page_with, pictures
+from tests.browser.test_element import button, check_accessibility, hinted, page_with, pictures
 from tests.browser.test_visitors_in_any_page import part, start
 
 pytestmark = pytest.mark.asyncio(loop_scope="session")
@@ -167,3 +168,48 @@ async def test_a_blocked_request_is_not_taken_for_an_outage(school: School, chro
         await hinted(visitor, "[content_policy]")
         await expect(part(visitor.page, "error")).to_have_text("This is not available on this page at the moment.")
         visitor.errors.clear()
+
+
+@pytest.mark.large
+async def test_a_form_gets_the_topic_without_consent(school: School, chromium: Browser, tmp_path: Path) -> None:
+    model = await asyncio.to_thread(tiny_encoder, tmp_path)
+    other = await start(school, "form", model=model, classes=["won", "meet", "prize"], strategy="class-sums")
+    async with school.site.visit(chromium, "route.html", token=other.token) as visitor:
+        page, topic = visitor.page, visitor.page.locator("[name=topic]")
+        await page.evaluate("() => { indexedDB.open = () => { throw new Error('denied') } }")
+        await page.evaluate("addEventListener('fedbus-prediction', ({ detail }) => (window.predicted = detail))")
+
+        async def ask(text: str) -> Any:
+            await page.get_by_label("Your text").fill(text)
+            await part(page, "ask").click()
+            await expect(page.locator("[name=text]")).to_have_value(text)
+            return await page.evaluate("[predicted.label, predicted.pieces, predicted.isCut]")
+
+        assert await ask("prize") == ["prize", None, None]
+        await part(page, "wrong").click()
+        await part(page, "back").click()
+        await part(page, "wrong").click()
+        assert sorted(await part(page, "choices").locator("button").all_inner_texts()) == ["meet", "won"]
+        await button(page, "meet").click()
+        await expect(topic).to_have_value("meet")
+        await part(page, "decline").click()
+        await expect(part(page, "step")).to_contain_text("Your answer: meetIt is not used for training.")
+        await check_accessibility(page)
+
+        # The encoder is random, so only a mix of all class names favours none of them.
+        greeting = "won meet prize\n\n"
+        assert (await ask(greeting * 300 + "won"))[1:] == [32, True]
+        await expect(part(page, "cut")).to_contain_text("has not read its end")
+        await expect(topic).to_have_value("general")
+        for request in ("won", "prize"):
+            assert await ask(greeting * 10 + request) == [request, 11, False]
+            await part(page, "right").click()
+            await expect(part(page, "unshared")).to_be_visible()
+            await expect(topic).to_have_value(request)
+        assert not visitor.sockets
+
+        await part(page, "share").click()
+        await expect(part(page, "step")).to_contain_text("learns only from the beginning")
+        await part(page, "agree").click()
+        await expect(part(page, "done")).to_contain_text("Your answer has arrived.")
+        await expect(part(page, "kept")).to_contain_text("Kept only while this page is open")

@@ -1,6 +1,7 @@
 /** Start the dashboard with a gateway. The training code is loaded when the tab first needs it. */
 import { type FunctionComponent, render } from 'preact';
 import { GatewayApi } from '../gateway/api';
+import { CHUNK_MS, within } from '../objects/stalls';
 import { pageDemands } from '../tab/demands';
 import { PageVersion } from '../tab/page_version';
 import { type Settings, trainedBefore } from '../tab/settings';
@@ -28,7 +29,7 @@ class Tab implements LazyTab {
   }
 
   load(): Promise<Participation> {
-    this.#loading ??= import('../tab/participation').then((module) => {
+    this.#loading ??= within(CHUNK_MS, import('../tab/participation')).then((module) => {
       this.participation = new module.Participation(this.settings, this.demands, this.onChange);
       return this.participation;
     });
@@ -43,14 +44,14 @@ class Tab implements LazyTab {
   /** Load the page for the person's own examples. With `isVisit`, load the one for a run that learns from visitors. */
   loadOwnPage(isVisit: boolean): Promise<FunctionComponent> {
     const loading = isVisit
-      ? import('./pages/visit').then((module) => module.VisitPage)
-      : import('./pages/own').then((module) => module.OwnPage);
+      ? within(CHUNK_MS, import('./pages/visit')).then((module) => module.VisitPage)
+      : within(CHUNK_MS, import('./pages/own')).then((module) => module.OwnPage);
     loading.catch(reloadIfReplaced);
     return loading;
   }
 
   async loadConsent(): Promise<FunctionComponent> {
-    const loading = import('./parts/consent');
+    const loading = within(CHUNK_MS, import('./parts/consent'));
     loading.catch(reloadIfReplaced);
     return (await loading).OpenRunsConsent;
   }

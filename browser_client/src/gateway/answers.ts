@@ -1,4 +1,5 @@
 /** Reads the gateway's HTTP responses, for the dashboard and for fedbus-client. */
+import { isStall } from '../objects/stalls';
 import {
   type Check,
   type Checked,
@@ -42,10 +43,9 @@ export async function readAnswer<T>(request: () => Promise<Response>, check: Che
     response = await request();
     body = await response.text();
   } catch (error) {
-    const isTimeout = error instanceof DOMException && error.name === 'TimeoutError';
     throw new GatewayError(
       'unreachable',
-      isTimeout ? 'The gateway does not answer.' : 'The gateway cannot be reached.',
+      isStall(error) ? 'The gateway does not answer.' : 'The gateway cannot be reached.',
     );
   }
   if (!response.ok) throw errorOf(response.status, body);

@@ -1,12 +1,13 @@
 /** The gateway's HTTP API: the token's role, the lists of runs and clients, and operator commands. */
 import { authorizedFetch } from '../objects/requests';
+import { receive } from '../objects/stalls';
 import { anything, type Check, type Checked, integer, list, record, text } from '../schemas/checks';
 import { RunLine, SiteState } from '../schemas/generated/gateway';
 import { GatewayError, isOpen, Me, readAnswer } from './answers';
 
 export { GatewayError, type Me } from './answers';
 
-/** Milliseconds until a query fails, so that the page soon shows that the gateway does not respond. */
+/** Milliseconds of silence until a query fails, so that the page soon shows that the gateway does not respond. */
 const QUERY_TIMEOUT_MS = 5_000;
 /** Milliseconds until a command fails. Starting a run takes long if the gateway has to store the run's data first. */
 const COMMAND_TIMEOUT_MS = 120_000;
@@ -81,8 +82,8 @@ export class GatewayApi {
   /** Send a request and return its checked JSON. Each response also updates `ahead` from its Date header. */
   #request<T>(path: string, check: Check<T>, init: RequestInit = {}, timeoutMs = QUERY_TIMEOUT_MS): Promise<T> {
     const request = async (): Promise<Response> => {
-      const signal = AbortSignal.timeout(timeoutMs);
-      const response = await this.fetchFrom(new URL(path, this.base), { ...init, signal });
+      const send = (signal: AbortSignal) => this.fetchFrom(new URL(path, this.base), { ...init, signal });
+      const response = await receive(send, { silenceMs: timeoutMs });
       const date = response.headers.get('date');
       // The header lacks fractions of a second, which are half a second on average.
       if (date !== null) this.ahead = Date.parse(date) + 500 - Date.now();

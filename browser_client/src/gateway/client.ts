@@ -129,6 +129,8 @@ export class Client {
   readonly #tasks = new Map<string, ActiveTask>();
   readonly #connection: Connection;
   #isMeasureRequested = false;
+  /** Why the trainer's worker has ended, if it has. It cannot be started again. */
+  #crash: string | null = null;
   /** True from sending `ready` until a task arrives or the connection ends, so that only one request is open. */
   #isTaskRequested = false;
   /** The number of the latest upload. The gateway's `upload.offset` names an upload by its number. */
@@ -150,7 +152,10 @@ export class Client {
     private readonly mayUpload?: MayUpload,
   ) {
     trainer.onEvent = (event) => this.#onTrainerEvent(event);
-    trainer.onCrash = (reason) => this.#fail(`the training worker stopped, reload the page: ${reason}`);
+    trainer.onCrash = (reason) => {
+      this.#crash = `the training worker stopped, reload the page: ${reason}`;
+      this.#fail(this.#crash);
+    };
     this.#connection = open({
       engine: () => this.view.engine,
       speed: () => this.view.speed,
@@ -163,6 +168,7 @@ export class Client {
 
   /** Start training. The client connects and requests tasks once its engine is loaded and measured. */
   start(): void {
+    if (this.#crash !== null) return this.#fail(this.#crash);
     this.view.running = true;
     this.view.stuck = false;
     this.view.problem = '';
@@ -327,7 +333,8 @@ export class Client {
         this.#connect();
         break;
       case 'unable':
-        // No engine works in this browser.
+        // No engine works in this browser, or its download has stalled. The next start tries again.
+        this.#isMeasureRequested = false;
         this.#fail(event.reason);
         break;
       case 'guessed':

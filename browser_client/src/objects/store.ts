@@ -6,10 +6,13 @@
 import type { Ref } from '../schemas/generated/protocol';
 import type { ObjectCache } from './cache';
 import { sha256Hex } from './digest';
-import { MAX_RETRIES, retryDelayMs, sleep } from './requests';
+import { isWebPage, MAX_RETRIES, retryDelayMs, sleep } from './requests';
+import { isStall, within } from './stalls';
 
 /** Milliseconds without new bytes after which a download is aborted and resumed where it stopped. */
 const STALL_TIMEOUT_MS = 20_000;
+/** So many stalls without progress between them end a download. */
+const MAX_STALLS = 2;
 
 export type ObjectErrorCode = 'object_missing' | 'object_corrupt' | 'object_unreachable';
 
@@ -80,17 +83,26 @@ export class ObjectStore {
   /** Request the missing bytes until all have arrived. Throws ObjectError after too many attempts without progress. */
   async #download(url: string, ref: Ref): Promise<Uint8Array<ArrayBuffer>> {
     const partial = new PartialObject(ref, this.onDownload);
+    let furthest = 0;
+    let stalls = 0;
     for (let attempt = 0; ; attempt++) {
-      const before = partial.loaded;
+      let hasStalled = false;
       try {
         await this.#attempt(url, partial);
         if (partial.complete) return partial.bytes;
       } catch (error) {
         if (error instanceof ObjectError) throw error;
+        hasStalled = isStall(error);
       }
       // Count only attempts without progress: a large download may be interrupted often and still complete.
-      if (partial.loaded > before) attempt = 0;
-      if (attempt >= MAX_RETRIES) {
+      // A server without ranges starts over each time, so only bytes beyond all earlier attempts are progress.
+      if (partial.loaded > furthest) {
+        furthest = partial.loaded;
+        attempt = 0;
+        stalls = 0;
+      }
+      if (hasStalled) stalls += 1;
+      if (attempt >= MAX_RETRIES || stalls >= MAX_STALLS) {
         throw new ObjectError(
           'object_unreachable',
           `the download of object ${ref.sha256} stopped at byte ${partial.loaded} of ${ref.size}`,
@@ -105,15 +117,14 @@ export class ObjectStore {
    * ObjectError if a retry cannot help, and any other error if the connection is lost.
    */
   async #attempt(url: string, partial: PartialObject): Promise<void> {
-    const stalled = new AbortController();
-    const watch = () => setTimeout(() => stalled.abort(), STALL_TIMEOUT_MS);
-    let timer = watch();
+    const connection = new AbortController();
     try {
-      const response = await this.fetchFrom(url, {
+      const request = this.fetchFrom(url, {
         headers: partial.loaded > 0 ? { range: `bytes=${partial.loaded}-` } : {},
         cache: this.#isCaching ? 'no-store' : 'default',
-        signal: stalled.signal,
+        signal: connection.signal,
       });
+      const response = await within(STALL_TIMEOUT_MS, request);
       if ([401, 403, 404].includes(response.status)) {
         throw new ObjectError(
           'object_missing',
@@ -125,13 +136,18 @@ export class ObjectStore {
       // A server that ignores the range sends the object from its start.
       if (response.status !== 206) partial.loaded = 0;
       const reader = response.body.getReader();
-      for (let part = await reader.read(); !part.done; part = await reader.read()) {
-        clearTimeout(timer);
-        timer = watch();
+      for (;;) {
+        const part = await within(STALL_TIMEOUT_MS, reader.read());
+        if (part.done) break;
         partial.add(part.value);
       }
-    } finally {
-      clearTimeout(timer);
+      // The type alone proves nothing, because a server may also give it to the real file.
+      if (isWebPage(response) && !partial.complete) {
+        throw new ObjectError('object_missing', `the server sends a web page for object ${partial.ref.sha256}`);
+      }
+    } catch (error) {
+      connection.abort();
+      throw error;
     }
   }
 }

@@ -38,6 +38,10 @@ export interface Prediction {
   readonly score: number;
   /** The estimate, if the model estimates a quantity. It then makes one prediction, whose score is 1. */
   readonly value?: number;
+  /** Only for a text that is longer than the model takes at once: the number of pieces in which it was read. */
+  readonly pieces?: number;
+  /** Only for such a text: true if its end was not read. */
+  readonly isCut?: boolean;
 }
 
 export interface Evaluation {
@@ -171,6 +175,8 @@ export interface VisitorState {
   readonly status: VisitorStatus;
   /** The oldest first. */
   readonly examples: readonly KeptExample[];
+  /** False if the browser refuses storage, so that the examples last only until the page closes. */
+  readonly isStored: boolean;
   /** The number of visitors for whom the round is waiting. */
   readonly missing: number;
   /** The round that has made the newest model. */

@@ -5,12 +5,13 @@
  */
 import type { ClientState, Words } from './client';
 import { addStyle, h } from './element/dom';
+import type { ChoiceDetail, PredictionDetail } from './element/events';
 import STYLE from './element/front.css?inline';
 import { open } from './element/opening';
 import { wordingOf } from './element/owner_words';
 import type { ModelState } from './element/state';
 
-export type { ModelState, Words };
+export type { ChoiceDetail, ModelState, PredictionDetail, Words };
 
 const TAG = 'fedbus-client';
 /** A change of one of these starts the element anew. It reads the others when it needs them. */
@@ -99,13 +100,17 @@ export class FedbusClientElement extends Base {
     if (words.length === 0) box.dir = 'ltr';
     this.#root.replaceChildren(box);
     const attribute = (name: string): string | undefined => this.getAttribute(name)?.trim() || undefined;
+    const emit = (type: string, detail: unknown): void => {
+      if (!signal.aborted) this.dispatchEvent(new CustomEvent(type, { bubbles: true, composed: true, detail }));
+    };
     const report = (detail: ClientState | ModelState): void => {
       if (signal.aborted) return;
       this.#state = detail;
-      this.dispatchEvent(new CustomEvent('fedbus-change', { bubbles: true, composed: true, detail }));
+      emit('fedbus-change', detail);
     };
     const gateway = attribute('gateway') ?? OWN_GATEWAY;
-    void open({ root: this.#root, box, wording, gateway, attribute, report, signal }, this.hasAttribute('model'));
+    const host = { root: this.#root, box, wording, gateway, attribute, report, emit, signal };
+    void open(host, this.hasAttribute('model'));
   }
 }
 
@@ -115,6 +120,8 @@ declare global {
   }
   interface GlobalEventHandlersEventMap {
     'fedbus-change': CustomEvent<ClientState | ModelState>;
+    'fedbus-prediction': CustomEvent<PredictionDetail>;
+    'fedbus-choice': CustomEvent<ChoiceDetail>;
   }
 }
 

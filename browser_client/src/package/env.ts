@@ -1,5 +1,7 @@
 /** Starts the package's workers, wherever its files are served from: the website, a bundler's folder or a gateway. */
+import { CHUNK_MS, within } from '../objects/stalls';
 import { threadCounts } from '../tab/thread_counts';
+import { startWorker } from '../training/start_worker';
 import type { EngineSettings } from '../training/trainer';
 import type { Device, Env } from './api';
 import { FedbusError } from './errors';
@@ -72,9 +74,13 @@ export function makeWorker(name: 'model' | 'trainer' | 'ticker'): Worker {
       `()=>dispatchEvent(new MessageEvent('message',{data})),()=>{})`;
     importers.set(url, URL.createObjectURL(new Blob([code], { type: 'text/javascript' })));
   }
-  return new Worker(importers.get(url) ?? url, { type: 'module', name });
+  return startWorker(url, name, importers.get(url));
 }
 
 /** Return the error for a script that did not load. Browsers do not say why. */
-export const fileMissing = (file: string): FedbusError => new FedbusError('files', `${file} did not load`);
+const fileMissing = (file: string): FedbusError => new FedbusError('files', `${file} did not load`);
 export const workerMissing = (): FedbusError => fileMissing(fileUrls()[WORKER]!);
+
+/** Wait for the import of one of the package's scripts. Throws FedbusError. */
+export const imported = <Module>(file: string, loading: Promise<Module>): Promise<Module> =>
+  within(CHUNK_MS, loading).catch(() => Promise.reject(fileMissing(file)));

@@ -6,7 +6,8 @@ const RETRY_HINT = 'Check the connection, and try again.';
 const HINTS: Readonly<Record<string, string>> = {
   closed: 'Load the model again.',
   content_policy: 'Allow the sources in the README of fedbus-client.',
-  files: "Put the package's files beside client.js, or name their folder in `env.files`. Vite needs `optimizeDeps`.",
+  files:
+    "Try again. Or put the package's files beside client.js, or name their folder in `env.files`. Vite needs `optimizeDeps`.",
   local_network: "Allow the local network in the site's settings of the browser.",
   mixed_content: 'Serve it over HTTPS too.',
   no_run: 'Try again when the operator has started it.',

@@ -8,6 +8,7 @@
 import { gatewayBase } from '../gateway/address';
 import { type GatewayError, isOpen, Me, readAnswer } from '../gateway/answers';
 import { authorizedFetch } from '../objects/requests';
+import { receive } from '../objects/stalls';
 import {
   anything,
   type Check,
@@ -29,8 +30,6 @@ import { type Agreement, agreementFor, type OwnKind } from './offer';
 import { onlyOf } from './only_run';
 import type { RunSource } from './worker/messages';
 
-/** Milliseconds for a request. The browser may first ask the visitor for access to the local network. */
-const TIMEOUT_MS = 30_000;
 /** The fields of a run in the gateway's list that a client needs. */
 const RunLine = record({
   run: text(),
@@ -155,7 +154,7 @@ export class Gateway {
   }
 
   #get<T>(path: string, check: Check<T>, token = this.token): Promise<T> {
-    const request = () => authorizedFetch(token)(this.url + path, { signal: AbortSignal.timeout(TIMEOUT_MS) });
+    const request = () => receive((signal) => authorizedFetch(token)(this.url + path, { signal }));
     return readAnswer(request, check, path).catch(({ code, message }: GatewayError) => {
       throw new FedbusError(code, message);
     });

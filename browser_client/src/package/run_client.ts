@@ -17,7 +17,7 @@ import type { ClientOptions, Examples, Labels, Offer, Phase, StateWith } from '.
 import { watchPolicy } from './content_policy';
 import { convertForRun } from './conversion';
 import { downloadedArtifacts } from './downloaded';
-import { engineSettings, fileMissing, makeWorker } from './env';
+import { engineSettings, imported, makeWorker } from './env';
 import { FedbusError } from './errors';
 import { Gateway, onlyRun, type Survey } from './gateway';
 import { IDLE } from './idle';
@@ -195,7 +195,7 @@ export class Client {
       throw new FedbusError('options', `the run ${run} has no visitors`, 'Start it with `--visitors`, or call `use`.');
     }
     if (this.#visitor !== null) return this.#visitor;
-    const { Visitor } = await import('./visitor/visitor').catch(() => Promise.reject(fileMissing('client-visitor.js')));
+    const { Visitor } = await imported('client-visitor.js', import('./visitor/visitor'));
     // That script must not import this one, so it receives everything that it needs from here.
     const owner = {
       FedbusError,
@@ -283,7 +283,7 @@ export class Client {
 
       // 4. Load the script that trains, and connect.
       this.#set({ phase: 'connecting' });
-      const script = import('./visit').catch(() => Promise.reject(fileMissing('client-run.js')));
+      const script = imported('client-run.js', import('./visit'));
       const { Visit } = await inSession(script);
       // The visitor has not agreed to examples that were added in the meantime.
       if (own !== this.#own) continue;

@@ -188,7 +188,8 @@ export class Visit extends TabClient {
     const text = problem || `examples_unused: your examples are not used, because ${ownProblem}`;
     // The tab reports a problem as "code: message", or as a message alone.
     const [, statedCode, message] = /^(?:([a-z_]+): )?(.*)$/s.exec(text)!;
-    const code = statedCode ?? codeOf(problem);
+    // An engine without its files is reported as unavailable, which would blame the device.
+    const code = problem.includes('did not load') ? 'files' : (statedCode ?? codeOf(problem));
     return { code, message: message!, hint: HINTS[code] };
   }
 }
@@ -201,7 +202,6 @@ function phaseOf(state: TabClient['state']): VisitState['phase'] {
 
 /** Return the error code for a problem that the tab has reported without one. This depends on the tab's wording. */
 function codeOf(problem: string): string {
-  if (problem.endsWith('it did not load')) return 'files';
   if (problem.includes('has refused run')) return 'run_refused';
   return 'training';
 }

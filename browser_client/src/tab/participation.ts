@@ -4,6 +4,8 @@
  */
 import type { Ref } from '../schemas/generated/protocol';
 import type { Guess } from '../training/logits';
+import { startWorker } from '../training/start_worker';
+import WORKER_URL from '../training/worker.ts?worker&url';
 import { type Demands, pageDemands } from './demands';
 import { OwnGuesses } from './own_guesses';
 import { PageVersion } from './page_version';
@@ -21,7 +23,7 @@ export class Participation extends TabClient {
       ...settings,
       wasmFolder: new URL('./', document.baseURI).href,
       keepsScreenOn: true,
-      makeWorker: (name) => new Worker(new URL('../training/worker.ts', import.meta.url), { type: 'module', name }),
+      makeWorker: (name) => startWorker(WORKER_URL, name),
       onChange: () => {
         this.#reloadIfStuck();
         this.#guesses.receive(this.view.guesses);

@@ -1,4 +1,5 @@
 /** Converts texts into token ids: their bytes, or the tokens of a model's `tokenizer.json`. Mirrors data/tokens.py. */
+import { CHUNK_MS, within } from '../objects/stalls';
 import { PADDING } from '../schemas/generated/constants';
 import type { Rows } from '../training/shards';
 import { repaired } from './repairs';
@@ -14,7 +15,7 @@ export const encodeBytes: Encoder = (text, length) => [...new TextEncoder().enco
  * models such as BERT expect it to begin and end.
  */
 export async function encoderOf(json: string, addsSpecialTokens = true): Promise<Encoder> {
-  const { Tokenizer } = await import('@huggingface/tokenizers');
+  const { Tokenizer } = await within(CHUNK_MS, import('@huggingface/tokenizers'));
   // `repaired` adapts the description, so that the JavaScript library gives the same ids as Python's.
   const tokenizer = new Tokenizer(JSON.parse(repaired(json)) as object, {});
   return (text, length) => {

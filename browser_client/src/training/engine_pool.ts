@@ -16,6 +16,7 @@ import { FrozenLayers, nameLayers } from './frozen_layers';
 import { Interrupted } from './interruption';
 import { filesOf, offered } from './manifest';
 import { whyTooLarge } from './memory';
+import { isStalledFile } from './ort_binary';
 import { formatSpeed, whyCpuIsFaster } from './speed';
 import type { TrainerEvent } from './trainer';
 
@@ -77,7 +78,7 @@ export class EnginePool {
 
   /**
    * Measure the engine and report its speed. Unless the engine was requested, it is ruled out if it fails, or if it
-   * uses a GPU that is slower than the CPU. Then the next engine is measured.
+   * uses a GPU that is slower than the CPU. Then the next engine is measured. Throws if a download stalls.
    */
   async measure(): Promise<void> {
     const { wanted, engines } = this.options;
@@ -88,9 +89,10 @@ export class EnginePool {
       const choice = await choose(wanted, ANY_MODEL, this.#withFailures(engines)).catch(() => null);
       if (choice === null) break;
       // The result is a speed, or a text if the measurement has failed.
-      const result = await choice.maker
-        .measure(this.options)
-        .catch((error: unknown) => `it failed: ${messageOf(error)}`);
+      const result = await choice.maker.measure(this.options).catch((error: unknown) => {
+        if (isStalledFile(error)) throw error;
+        return `it failed: ${messageOf(error)}`;
+      });
       const obstacle = typeof result === 'string' ? result : whyCpuIsFaster(result);
       if (obstacle !== null && wanted === '') {
         this.#failed.set(choice.name, obstacle);
@@ -159,6 +161,8 @@ export class EnginePool {
         const layers = await nameLayers(manifest, new Map(files), label);
         this.#opened = { name: choice.name, artifacts, engine, layers };
       } catch (error) {
+        // A stall is not the engine's fault, and each further engine would make the person wait again.
+        if (isStalledFile(error)) throw error;
         this.#failed.set(choice.name, `it cannot open the model: ${messageOf(error)}`);
         continue;
       }

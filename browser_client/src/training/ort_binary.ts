@@ -3,29 +3,82 @@
  * the interchangeable runtimes that compute training steps.
  */
 import { withRetries } from '../objects/requests';
+import { isStall, receive, scriptLoaded } from '../objects/stalls';
 import type { Manifest } from '../schemas/generated/manifest';
-import { type Engine, EngineError, type EngineFiles, type EngineMaker, type EngineOptions } from './engine';
+import { type Engine, EngineError, type EngineFiles, type EngineMaker, type EngineOptions, messageOf } from './engine';
 import { measureGflops, type Runtime, threadCount } from './speed';
+import { isWholeWasm } from './wasm_file';
 
 /** The settings of onnxruntime-web that are used. Each of its versions declares its own types. */
 interface OrtEnv {
   readonly versions: { readonly web?: string };
-  readonly wasm: { wasmPaths?: unknown; numThreads?: number; wasmBinary?: ArrayBufferLike | Uint8Array };
+  readonly wasm: {
+    wasmPaths?: unknown;
+    numThreads?: number;
+    initTimeout?: number;
+    wasmBinary?: ArrayBufferLike | Uint8Array;
+  };
 }
+
+/** Milliseconds for onnxruntime-web to start. Each of its threads requests a script again, which can stall. */
+const START_MS = 120_000;
+
+/** A file of an engine did not load. */
+export class EngineFileError extends EngineError {
+  readonly code = 'files';
+
+  constructor(url: string, cause: unknown) {
+    super(`${url} did not load (${messageOf(cause)})`, { cause });
+  }
+}
+
+export const isStalledFile = (error: unknown): error is EngineFileError =>
+  error instanceof EngineFileError && isStall(error.cause);
+
+/** The new URLs of modules that have stalled. Another import of the same URL would only join the stalled one. */
+const freshUrls = new Map<string, string>();
+/** The binaries that have failed. The HTTP cache may have kept the wrong response. */
+const failedUrls = new Set<string>();
 
 /** Return the URL of a runtime file. A website's bundler may have moved it out of the folder, and `renamed` it. */
-const urlOf = (file: string, { wasmFolder, renamed }: EngineOptions): string => renamed?.[file] ?? wasmFolder + file;
-
-/** Load one of the engines' files, and retry after failures. */
-function loadFile<T>(file: string, options: EngineOptions, load: (url: string) => Promise<T>): Promise<T> {
-  const url = urlOf(file, options);
-  const attempt = (): Promise<T> => load(url);
-  return options.retry ? options.retry(attempt, url) : withRetries(attempt);
+function urlOf(file: string, { wasmFolder, renamed }: EngineOptions): string {
+  return freshUrls.get(file) ?? renamed?.[file] ?? wasmFolder + file;
 }
 
-/** Import one of the engines' own modules, and retry after failures. */
+/** Load one of the engines' files, and retry after failures. Throws EngineFileError. */
+async function loadFile<T>(file: string, options: EngineOptions, load: (url: string) => Promise<T>): Promise<T> {
+  const url = urlOf(file, options);
+  const attempt = (): Promise<T> => load(url);
+  try {
+    return await (options.retry ? options.retry(attempt, url) : withRetries(attempt));
+  } catch (error) {
+    throw new EngineFileError(url, error);
+  }
+}
+
+/** Import one of the engines' own modules, and retry after failures. Throws EngineFileError. */
 export function importFile<Module>(file: string, options: EngineOptions): Promise<Module> {
-  return loadFile(file, options, (url) => import(/* @vite-ignore */ url) as Promise<Module>);
+  return loadFile(file, options, async (url) => {
+    try {
+      return await scriptLoaded(url, import(/* @vite-ignore */ url) as Promise<Module>);
+    } catch (error) {
+      if (isStall(error)) {
+        const fresh = new URL(url);
+        fresh.searchParams.set('retry', String(Date.now()));
+        freshUrls.set(file, fresh.href);
+      }
+      throw error;
+    }
+  });
+}
+
+async function downloadWasm(url: string): Promise<ArrayBuffer> {
+  const cache = failedUrls.has(url) ? 'reload' : 'default';
+  const response = await receive((signal) => fetch(url, { cache, signal }));
+  const bytes = await response.arrayBuffer();
+  if (response.ok && isWholeWasm(new Uint8Array(bytes))) return bytes;
+  failedUrls.add(url);
+  throw new EngineError(response.ok ? 'it is cut off, or not WebAssembly' : `status ${response.status}`);
 }
 
 /**
@@ -36,16 +89,10 @@ export async function loadBinary(env: OrtEnv, binary: string, options: EngineOpt
   const wasm = urlOf(`${binary}.wasm`, options);
   env.wasm.wasmPaths = { mjs: urlOf(`${binary}.mjs`, options), wasm };
   env.wasm.numThreads = options.threads;
+  env.wasm.initTimeout = START_MS;
   // onnxruntime-web imports this module later, and then finds it loaded.
   await importFile(`${binary}.mjs`, options);
-  env.wasm.wasmBinary ??= await loadFile(`${binary}.wasm`, options, async (url) => {
-    const response = await fetch(url);
-    if (!response.ok) throw new EngineError(`the server did not provide ${binary}.wasm (${response.status})`);
-    const bytes = await response.arrayBuffer();
-    // Many servers answer with their start page if a file is missing.
-    if (new TextDecoder().decode(bytes.slice(0, 4)) !== '\0asm') throw new EngineError(`${url} is not WebAssembly`);
-    return bytes;
-  });
+  env.wasm.wasmBinary ??= await loadFile(`${binary}.wasm`, options, downloadWasm);
 }
 
 /** Opens a model's files with the loaded build of onnxruntime-web. */

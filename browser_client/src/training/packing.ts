@@ -2,6 +2,7 @@
  * Turns the result of a task into what leaves the device. In a plain run that is the encoded update. In a protected run
  * it is masked, and comes with seals: the seeds of the masks, encrypted for the helpers who later unmask the sum.
  */
+import { CHUNK_MS, within } from '../objects/stalls';
 import type { Terms } from '../privacy/policy';
 import type { Task, TaskProtection, TaskSpec, UpdateMetrics } from '../schemas/generated/protocol';
 import { encodeSums, encodeUpdate, withState } from './encoding';
@@ -40,9 +41,9 @@ const plain = (task: Task, { encoding }: TaskSpec): Packing => ({
 
 async function masked(task: Task, spec: TaskSpec, protection: TaskProtection): Promise<Packing> {
   // Only protected runs load the libraries for signatures and seals.
-  const { termsOfTask } = await import('../privacy/statements');
+  const { termsOfTask } = await within(CHUNK_MS, import('../privacy/statements'));
   const terms = termsOfTask(task, spec, protection);
-  const { maskSums, maskUpdate } = await import('../privacy/masked_upload');
+  const { maskSums, maskUpdate } = await within(CHUNK_MS, import('../privacy/masked_upload'));
   // A masked upload never reports predictions or losses openly, so `isOwn` makes no difference.
   const pack: Packing['pack'] = (result) => {
     if (result.sums) return maskSums(result.sums, task, terms.helpers);

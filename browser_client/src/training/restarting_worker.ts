@@ -3,6 +3,7 @@
  * not final.
  */
 import { MAX_RETRIES, retryDelayMs } from '../objects/requests';
+import { STALLED } from './start_worker';
 
 /** The members of Worker that are used, so that tests can supply a fake. */
 export type WorkerLike = Pick<Worker, 'postMessage' | 'terminate' | 'onmessage' | 'onerror'>;
@@ -46,8 +47,9 @@ export class RestartingWorker {
       this.onMessage(data);
     };
     worker.onerror = (error) => {
+      const hasWaitedEnough = this.#attempt >= MAX_RETRIES || error.message === STALLED;
       // A worker that has loaded is not restarted, because its state would be lost.
-      if (this.#unconfirmed === null || this.#attempt >= MAX_RETRIES) {
+      if (this.#unconfirmed === null || hasWaitedEnough) {
         // The browser gives no message for a script that could not be fetched.
         this.onCrash(error.message || 'it did not load');
         return;

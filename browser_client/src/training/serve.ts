@@ -6,7 +6,9 @@ import { ObjectStore } from '../objects/store';
 import type { Ref } from '../schemas/generated/protocol';
 import { EngineChoiceError, type Engines } from './choice';
 import type { PoolOptions } from './engine_pool';
+import { isStalledFile } from './ort_binary';
 import { TaskRunner } from './runner';
+import { LOADED } from './start_worker';
 import type { EngineSettings, TrainerCommand, TrainerEvent, TrainerSettings } from './trainer';
 import { servesAsThread } from './vit/threads';
 
@@ -24,6 +26,7 @@ const TICK_MS = 250;
 export function serve(engines: Engines): void {
   if (self.name === 'ticker') return void setInterval(() => self.postMessage(null), TICK_MS);
   if (servesAsThread()) return;
+  self.postMessage(LOADED);
   let runner: Promise<TaskRunner> | null = null;
   self.onmessage = ({ data }: MessageEvent<TrainerCommand>) => {
     if (data.type === 'settings') runner = open(data.settings, engines);
@@ -52,11 +55,31 @@ async function open(settings: TrainerSettings, engines: Engines): Promise<TaskRu
   const featureCache = cacheBytes === 0 ? new MemoryFeatures() : deviceFeatures();
   // A `headless` tab only trains, and shows no examples.
   const runner = new TaskRunner(poolOptions(settings, engines), objects, emit, featureCache, settings.headless);
-  await runner.engines.announce().catch((error: unknown) => {
-    if (!(error instanceof EngineChoiceError)) throw error;
-    emit({ type: 'unable', reason: `${error.code}: ${error.message}` });
+  await announce(runner).catch((error: unknown) => {
+    // The command `measure` tries a stalled download again, and reports it then.
+    if (!isStalledFile(error)) reportUnable(error);
   });
   return runner;
+}
+
+let isAnnounced = false;
+
+/** Name the engine to the page, which cannot connect before that. Do nothing after the first success. */
+async function announce({ engines }: TaskRunner): Promise<void> {
+  if (!isAnnounced) await engines.announce();
+  isAnnounced = true;
+}
+
+async function measure(runner: TaskRunner): Promise<void> {
+  await announce(runner);
+  await runner.engines.measure();
+}
+
+/** Tell the page that no engine works, or that the download of one has stalled. Throw any other error again. */
+function reportUnable(error: unknown): void {
+  const isExpected = error instanceof EngineChoiceError || isStalledFile(error);
+  if (!isExpected) throw error;
+  emit({ type: 'unable', reason: `${error.code}: ${error.message}` });
 }
 
 /**
@@ -74,7 +97,7 @@ async function open(settings: TrainerSettings, engines: Engines): Promise<TaskRu
  * - `settings` needs nothing here, because `serve` has already created the runner from it.
  */
 async function handle(command: TrainerCommand, runner: TaskRunner): Promise<void> {
-  if (command.type === 'measure') await runner.engines.measure();
+  if (command.type === 'measure') await measure(runner).catch(reportUnable);
   else if (command.type === 'open') await runner.open(command.artifacts);
   else if (command.type === 'prepare') await runner.prepare(command.task);
   else if (command.type === 'run') await runner.run(command.lease, command.task);

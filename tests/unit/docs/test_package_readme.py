@@ -16,6 +16,7 @@ EXAMPLES = ROOT / "docs" / "examples" / "any_page"
     "name",
     [
         "correct.html",
+        "route.html",
         "learn.html",
         "join.html",
         "element.html",

@@ -3,6 +3,7 @@
  * run's model and teach it.
  */
 import { h, type JSX } from 'preact';
+import { CHUNK_MS, within } from '../../objects/stalls';
 import { useDroppedFiles, useModel } from '../context';
 import { useLoaded } from '../loading';
 import { Problem } from '../parts/elements';
@@ -14,9 +15,8 @@ import { Problem } from '../parts/elements';
 export function ClientElement(attributes: { token: string; owner?: string; policy?: string }): JSX.Element {
   const { api } = useModel();
   // The script is not bundled with the dashboard, because it looks for its workers and engines beside its own URL.
-  const { problem } = useLoaded(
-    'element',
-    () => import(/* @vite-ignore */ new URL('client-element.js', document.baseURI).href),
+  const { problem } = useLoaded('element', () =>
+    within(CHUNK_MS, import(/* @vite-ignore */ new URL('client-element.js', document.baseURI).href)),
   );
   // Without a handler, the dashboard would try to open a dropped photo as a recording.
   useDroppedFiles(() => undefined, null);

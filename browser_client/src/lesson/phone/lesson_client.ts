@@ -16,7 +16,9 @@ import { type Target, targetOf, toImages } from '../../training/image_files';
 import type { Guess } from '../../training/logits';
 import type { WorkerLike } from '../../training/restarting_worker';
 import { writeImages } from '../../training/shards';
+import { startWorker } from '../../training/start_worker';
 import type { TrainerEvent } from '../../training/trainer';
+import WORKER_URL from '../../training/worker.ts?worker&url';
 
 const TICK_MS = 1_000;
 
@@ -51,10 +53,7 @@ export class LessonClient extends TabClient {
       cacheBytes: 0,
       isVisitor: true,
       keepsScreenOn: true,
-      makeWorker: (name) =>
-        name === 'ticker'
-          ? ticker()
-          : new Worker(new URL('../../training/worker.ts', import.meta.url), { type: 'module' }),
+      makeWorker: (name) => (name === 'ticker' ? ticker() : startWorker(WORKER_URL, name)),
       onChange,
     });
     this.#api = api;

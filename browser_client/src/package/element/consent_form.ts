@@ -25,6 +25,8 @@ export function policyLink({ attribute }: Host<never>, label: string): Node[] {
 
 export class ConsentForm {
   readonly node = h('div', 'terms', { tabIndex: -1 });
+  /** True after "No, thanks". It is not stored, because the visitor has not agreed to any storage. */
+  isDeclined = false;
   #resolve: (agrees: boolean) => void = () => undefined;
 
   constructor(private readonly host: Host<never>) {}
@@ -47,7 +49,7 @@ export class ConsentForm {
     );
     const summary = h('p', 'text consent', {}, consent.summary, ' ', ...policyLink(this.host, text('policy')));
     const agree = button(text('agree'), () => this.answer(true), 'primary agree');
-    const decline = button(text('decline'), () => this.answer(false), 'decline');
+    const decline = button(text('decline'), () => this.#decline(), 'decline');
     this.node.replaceChildren(
       h('strong', '', {}, text('consentTitle')),
       h('div', 'offer', {}, summary, details),
@@ -55,6 +57,11 @@ export class ConsentForm {
     );
     this.node.focus();
     return new Promise((resolve) => (this.#resolve = resolve));
+  }
+
+  #decline(): void {
+    this.isDeclined = true;
+    this.answer(false);
   }
 
   get isOpen(): boolean {

@@ -9,7 +9,7 @@
  * 4. When the run has a new model, the example is predicted again.
  */
 import type { ConsentFacts, Device, Example, Progress, VisitorStatus } from '../api';
-import { Client, type ClientState, type FedbusError, Model } from '../client';
+import { Client, type ClientState, FedbusError, Model } from '../client';
 import { CORRECTING, ERRORS, FORMS, FRONT, STATUS } from '../words/english';
 import { statusText } from '../words/status';
 import type { Wording } from '../words/wording';
@@ -20,7 +20,7 @@ import type { Host } from './host';
 import { pictureOrText, unreadable } from './example_view';
 import { KeptList } from './kept_list';
 import { despiteOutage, isOutage, restartAfterOutages } from './outage';
-import type { Preview } from './preview';
+import { isAccepted, type Preview } from './preview';
 import { asProblem, problemView } from './problems';
 import { type Label, MAX_CHOICES, Question } from './question';
 import { rowForm } from './row_form';
@@ -136,9 +136,11 @@ class Correcting {
    */
   async #load(): Promise<void> {
     const { front } = this;
-    const onOutage = (): void => front.showNotice('unavailable');
     try {
-      this.#model = await despiteOutage(() => this.#downloadModel(), onOutage, this.host.signal);
+      const download = () => this.#downloadModel().catch((error: unknown) => this.#onFailedDownload(error));
+      const result = await despiteOutage(download, () => undefined, this.host.signal);
+      if (result instanceof FedbusError) throw result;
+      this.#model = result;
     } finally {
       this.#loading = null;
       front.showNotice();
@@ -155,6 +157,20 @@ class Correcting {
       // The model takes another kind of example than the preview said, so the front needs another field.
       front.showField(about.input);
     }
+  }
+
+  /**
+   * Throw if the server is down, so that the download is repeated. Otherwise return the failure, and leave the retry to
+   * the visitor: a file that always breaks off would use up their data.
+   */
+  async #onFailedDownload(error: unknown): Promise<FedbusError> {
+    const problem = asProblem(error);
+    if (!isOutage(problem)) return problem;
+    this.front.showNotice('unavailable');
+    if (problem.code !== 'object_unreachable') throw problem;
+    // This small request throws during an outage.
+    await isAccepted(this.preview.gateway);
+    return problem;
   }
 
   async #downloadModel(): Promise<Model> {
@@ -176,6 +192,8 @@ class Correcting {
     // Through `teacher`, the question checks whether the run still takes answers, and hands over the visitor's one.
     const teacher = {
       isOpen: () => this.#client.state.visitor?.open ?? true,
+      isDeclined: () => this.#consent.isDeclined,
+      emit: this.host.emit,
       teach: this.#teach.bind(this),
     };
     const question = new Question(this.#wording, teacher, example, label);
@@ -199,8 +217,9 @@ class Correcting {
       const subject = question.subject.firstChild ?? (await pictureOrText(question.example, this.#wording, PHOTO_SIDE));
       if (subject === null) throw unreadable([question.example as Blob], this.#wording);
       question.subject.replaceChildren(subject);
-      const [predictions] = await model.predict([question.example], { top: MAX_CHOICES });
-      question.show(predictions!, model.about);
+      // One more than the choices, because the visitor may reject the first.
+      const [predictions] = await model.predict([question.example], { top: MAX_CHOICES + 1 });
+      if (question === this.#question) question.show(predictions!, model.about);
     } catch (error) {
       // Ignore the failure if the visitor has moved on to another example in the meantime.
       if (question !== this.#question) return;
@@ -211,6 +230,8 @@ class Correcting {
 
   /** Give an answer to the client, and repeat that during an outage. Call `onKept` unless the visitor declines. */
   async #teach(example: Example, label: Label, onKept: () => void): Promise<void> {
+    // After "No, thanks", only the visitor's own wish to share leads here.
+    this.#consent.isDeclined = false;
     const answer = { isOffline: false };
     this.#pending.add(answer);
     // "Delete all" also withdraws an answer that is waiting for the server.
@@ -226,7 +247,9 @@ class Correcting {
   }
 
   /** Show the consent form when the client asks for it, and return whether the visitor agrees. */
-  #askForConsent(facts: ConsentFacts): Promise<boolean> {
+  async #askForConsent(facts: ConsentFacts): Promise<boolean> {
+    // Several answers can have waited for the server, and one refusal covers them all.
+    if (this.#consent.isDeclined) return false;
     const agrees = this.#consent.ask(facts);
     this.#render();
     return agrees;
@@ -266,7 +289,7 @@ class Correcting {
     this.#showStatus();
     this.#showProblem(problem);
     say(this.#retry, isStuck ? text('retry') : '');
-    this.#kept.show(state.visitor?.examples ?? []);
+    this.#kept.show(state.visitor?.examples ?? [], state.visitor?.isStored ?? true);
     say(this.#learned, learnedAnswers ? text('learnedFrom', { count: learnedAnswers }) : '');
     say(this.#version, round ? text('version', { count: round }) : '');
     this.host.report(this.#error ? { ...state, error: this.#error } : state);
@@ -294,7 +317,7 @@ class Correcting {
     // The client stores examples only after consent.
     const hasAgreed = visitor.examples.length > 0 && !this.#consent.isOpen;
     if (hasAgreed && this.#pending.size > 0) return { ...status, answers: 'sending', model: null };
-    const isAnswering = this.#pending.size > 0 || this.#question?.isAnswered === false;
+    const isAnswering = this.#pending.size > 0 || this.#question?.isShared === false;
     if (isAnswering && status.answers === 'arrived') return { ...status, answers: null, model: null };
     return status;
   }

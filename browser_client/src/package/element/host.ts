@@ -3,6 +3,7 @@
  */
 import type { FRONT } from '../words/english';
 import type { Wording } from '../words/wording';
+import type { ResultDetails } from './events';
 
 export interface Host<State> {
   readonly root: ShadowRoot;
@@ -16,6 +17,8 @@ export interface Host<State> {
   readonly attribute: (name: string) => string | undefined;
   /** Send a new state to the page, as the event `fedbus-change`. */
   readonly report: (state: State) => void;
+  /** Send a result to the page. */
+  readonly emit: <Type extends keyof ResultDetails>(type: Type, detail: ResultDetails[Type]) => void;
   /** Aborts when the view must stop, because the element has left the page or its settings have changed. */
   readonly signal: AbortSignal;
 }

@@ -17,6 +17,7 @@ interface Actions {
 
 export class KeptList {
   readonly node = h('div', 'kept', { hidden: true });
+  readonly #title = h('strong', '');
   readonly #list = h('div', 'examples');
   /** The rows by id and label, so that another label makes a new row. Reused rows keep their focus and pictures. */
   readonly #rows = new Map<string, HTMLElement>();
@@ -25,13 +26,13 @@ export class KeptList {
     private readonly wording: Wording<keyof typeof CORRECTING>,
     private readonly actions: Actions,
   ) {
-    const title = h('strong', '', {}, wording.text('kept'));
     const remover = button(wording.text('deleteAll'), () => actions.forget(), 'quiet');
-    this.node.append(h('div', 'heading', {}, title, remover), this.#list);
+    this.node.append(h('div', 'heading', {}, this.#title, remover), this.#list);
   }
 
   /** Bring the rows in line with these examples, which come oldest first. */
-  show(examples: readonly KeptExample[]): void {
+  show(examples: readonly KeptExample[], isStored: boolean): void {
+    say(this.#title, this.wording.text(isStored ? 'kept' : 'keptInPage'));
     this.node.hidden = examples.length === 0;
     const wanted = new Map(examples.map((kept) => [kept.id + kept.label, kept]));
     for (const [key, row] of this.#rows) {

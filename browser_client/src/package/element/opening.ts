@@ -17,6 +17,7 @@ import type { ClientState } from '../client';
 import { watchPolicy } from '../content_policy';
 import { FedbusError } from '../errors';
 import { IDLE } from '../idle';
+import { h } from './dom';
 import { Front } from './front';
 import { type Host, tellOwner } from './host';
 import { despiteOutage } from './outage';
@@ -24,6 +25,9 @@ import { isAccepted, type Preview, previewOf } from './preview';
 import type { ModelState } from './state';
 
 type AnyHost = Host<ClientState | ModelState>;
+
+/** Milliseconds after which the second script counts as stalled. */
+const LATE_VIEWS_MS = 30_000;
 
 /** Show the view for a model of the page's own, or for the token's run. */
 export async function open(host: AnyHost, hasModel: boolean): Promise<void> {
@@ -43,7 +47,14 @@ export async function open(host: AnyHost, hasModel: boolean): Promise<void> {
 
 /** Load the second script, and add its styles to the element. Throws if the host's signal has aborted meanwhile. */
 async function loadViews(host: AnyHost): Promise<typeof import('./views')> {
-  const views = await import('./views');
+  // Only a reload repeats an import that has stalled. One that is merely slow still opens its view.
+  const notice = h('p', 'notice', { role: 'alert' }, host.wording.text('reload'));
+  const timer = setTimeout(() => {
+    host.box.hidden = false;
+    host.box.append(notice);
+  }, LATE_VIEWS_MS);
+  const views = await import('./views').finally(() => clearTimeout(timer));
+  notice.remove();
   host.signal.throwIfAborted();
   views.prepare(host);
   return views;

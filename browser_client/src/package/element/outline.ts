@@ -2,6 +2,7 @@
  * Finds out a model's type of input and its classes, if possible before the model is downloaded. teaching.ts needs them
  * to draw the fields in which a visitor gives examples.
  */
+import { receive } from '../../objects/stalls';
 import type { About, Model } from '../client';
 
 /**
@@ -16,7 +17,7 @@ export async function fetchOutline(address: string, signal: AbortSignal): Promis
     if (/\.zip$/i.test(url.pathname)) return null;
     // The address names either the model's folder or the manifest in it.
     url.pathname = url.pathname.replace(/(\/manifest\.json|\/*)$/, '/manifest.json');
-    const response = await fetch(url, { signal });
+    const response = await receive((stalled) => fetch(url, { signal: AbortSignal.any([signal, stalled]) }));
     const { model, base } = await response.json();
     const input = inputOf(model);
     if (model.quantity) return { input, classes: [] };

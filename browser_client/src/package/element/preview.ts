@@ -7,13 +7,14 @@
  */
 import { inStore, resultOf } from '../../objects/database';
 import { authorizedFetch } from '../../objects/requests';
+import { receive } from '../../objects/stalls';
 import type { About } from '../api';
 import { FedbusError } from '../errors';
 import type { RunLine } from '../gateway';
 import { onlyOf } from '../only_run';
 import type { Ledger } from '../visitor/kept';
 
-const TIMEOUT_MS = 15_000;
+const SILENCE_MS = 15_000;
 /** Where visitor/kept.ts stores a ledger for each run, which lists the examples that the visitor has labelled. */
 const DATABASE = 'fedbus-visitor';
 const STORE = 'kept';
@@ -28,6 +29,8 @@ interface RunPreview {
 
 /** A run with visitors. Gateways of earlier versions tell neither `input` nor `bytes`. */
 export interface Preview {
+  /** The base of the gateway's paths. */
+  readonly gateway: string;
   readonly input: About['input'] | undefined;
   readonly bytes: number | undefined;
   /** True if this browser has stored answers for the run, which are examples that the visitor has labelled. */
@@ -36,7 +39,8 @@ export interface Preview {
 
 /** Return the JSON at an address, or null if the server refuses. Throws FedbusError if it does not answer. */
 async function read<T>(url: string, token = ''): Promise<T | null> {
-  const response = await authorizedFetch(token)(url, { signal: AbortSignal.timeout(TIMEOUT_MS) }).catch(() => null);
+  const request = (signal: AbortSignal): Promise<Response> => authorizedFetch(token)(url, { signal });
+  const response = await receive(request, { silenceMs: SILENCE_MS }).catch(() => null);
   if (response === null || response.status >= 500) throw await silenceOf(url);
   return response.ok ? response.json().catch(() => null) : null;
 }
@@ -69,7 +73,7 @@ export async function previewOf(gateway: string, token?: string, device?: string
     keepsAnswers(gateway, line).catch(() => false),
     device !== 'wasm' && hasGpu().catch(() => false),
   ]);
-  return { input: preview?.input, bytes: usesGpu ? preview?.gpu_bytes : preview?.bytes, hasAnswers };
+  return { gateway, input: preview?.input, bytes: usesGpu ? preview?.gpu_bytes : preview?.bytes, hasAnswers };
 }
 
 async function hasGpu(): Promise<boolean> {

@@ -2,7 +2,8 @@
  * One example in the view for a run with visitors (correcting.ts). It has three nodes: `subject` shows the example,
  * `result` what the model says, and `step` the controls with which the visitor confirms or corrects that.
  *
- * The visitor's answer is the label that they give the example. The run trains on it, and publishes new models.
+ * The visitor's answer is the label that they give the example. The page always gets it. The run trains on it only
+ * if the visitor shares it.
  *
  * `h(tag, part, properties, ...children)` creates a node, which styles select by its part. `wording.text` returns a
  * phrase by its key, and `wording.name` the website's word for a class.
@@ -11,7 +12,8 @@ import type { About, Example, Prediction } from '../api';
 import type { CORRECTING, FORMS } from '../words/english';
 import type { Wording } from '../words/wording';
 import { button, form, h } from './dom';
-import { answerOf, verdict } from './verdict';
+import type { Host } from './host';
+import { answerOf, predictionDetail, verdict } from './verdict';
 
 /** Most classes that the visitor sees as buttons. With more, a field searches them. */
 export const MAX_CHOICES = 12;
@@ -25,10 +27,12 @@ interface Result {
   readonly about: About;
 }
 
-/** The connection to the run, which the surrounding view provides. */
-interface Teacher {
+/** The connection to the page and the run, which the surrounding view provides. */
+interface Teacher extends Pick<Host<never>, 'emit'> {
   /** Return whether the run takes answers. */
   isOpen(): boolean;
+  /** Return whether the visitor has declined to share their answers. */
+  isDeclined(): boolean;
   /**
    * Give the answer to the run, asking for consent if necessary. Call `onKept` if the browser has stored the answer.
    */
@@ -41,19 +45,18 @@ export class Question {
   readonly step = h('div', 'step', { tabIndex: -1 });
   #first: Result | undefined;
   #latest: Result | undefined;
+  /** True once the browser keeps the answer for the run. */
+  isShared: boolean;
 
-  /** `label` is the visitor's answer, if they have given one. */
+  /** `label` is the visitor's answer, if they have shared one earlier. */
   constructor(
     private readonly wording: Wording<keyof typeof CORRECTING | keyof typeof FORMS>,
     private readonly teacher: Teacher,
     readonly example: Example,
     private label?: Label,
   ) {
+    this.isShared = label !== undefined;
     this.result.append(h('progress', 'progress', { ariaLabel: wording.text('working') }));
-  }
-
-  get isAnswered(): boolean {
-    return this.label !== undefined;
   }
 
   /** Show the predictions of the first model, or of a later one. */
@@ -62,6 +65,8 @@ export class Question {
     if (this.#first === undefined) {
       this.#first = this.#latest;
       this.step.replaceChildren(...this.#firstStep());
+      // Later models and reopened examples send no event, which would overwrite the visitor's choice in a form.
+      if (!this.isShared) this.teacher.emit('fedbus-prediction', predictionDetail(this.example, predictions, about));
     }
     this.#showVerdict();
   }
@@ -69,9 +74,9 @@ export class Question {
   /** Show the prediction in `result`. If it comes from the model of a later round, add what the first model said. */
   #showVerdict(): void {
     const first = this.#first!;
-    // Keep the first prediction until the visitor has answered. If a new model replaced it, a click on "Right" could
+    // Keep the first prediction until the answer is final. If a new model replaced it, a click on "Right" could
     // confirm a class that they have not read.
-    const { predictions, about } = this.isAnswered ? this.#latest! : first;
+    const { predictions, about } = this.isShared ? this.#latest! : first;
     const earlierPrediction =
       about.round === first.about.round ? undefined : answerOf(first.predictions[0]!, this.wording);
     const nodes = verdict(predictions, about, earlierPrediction, this.wording);
@@ -86,15 +91,18 @@ export class Question {
     this.step.focus();
   }
 
-  /** Return the content of `step` at rest: the given answer, or else the controls to give one, if the run takes any. */
+  /** Return the content of `step` at rest: the given answer, or else the controls to give one. */
   #firstStep(): Node[] {
+    if (this.label === undefined) return this.#controls();
+    return this.isShared ? this.#sharedAnswer(this.label) : this.#unsharedAnswer(this.label);
+  }
+
+  #controls(): Node[] {
     const { text } = this.wording;
-    if (this.label !== undefined) return [this.#ownAnswer(this.label)];
-    if (!this.teacher.isOpen()) return [];
     const best = this.#first!.predictions[0]!;
     // Only a regression predicts a `value`. It is never exactly right, so the visitor is asked for the true number.
     if (best.value !== undefined) return [this.#numberField()];
-    const right = button(text('right'), () => this.#teach(best.label), 'right');
+    const right = button(text('right'), () => this.#choose(best.label), 'right');
     const wrong = button(text('wrong'), () => this.#showStep(this.#classField()), 'wrong');
     return [h('strong', '', {}, text('isRight')), h('div', 'buttons', {}, right, wrong)];
   }
@@ -103,11 +111,36 @@ export class Question {
     return h('p', 'text', {}, this.wording.text('yourAnswer', { answer: this.wording.name(label) }));
   }
 
-  /** Submit an answer. If it is not stored, for example without consent, the question appears again. */
-  async #teach(label: Label): Promise<void> {
+  #sharedAnswer(label: Label): Node[] {
+    const nodes = [this.#ownAnswer(label)];
+    const isLongText = this.#first!.predictions[0]!.pieces !== undefined;
+    if (isLongText) nodes.push(h('small', '', {}, this.wording.text('learnsStart')));
+    return nodes;
+  }
+
+  /** Return an answer that only the page has got, with buttons to change it, or to share it after all. */
+  #unsharedAnswer(label: Label): Node[] {
+    const { text } = this.wording;
+    const change = button(text('change'), () => this.#showStep(this.#controls()), 'change');
+    const buttons = h('div', 'buttons', {}, change);
+    if (this.teacher.isOpen()) buttons.append(button(text('share'), () => this.#share(label), 'quiet share'));
+    return [this.#ownAnswer(label), h('small', 'unshared', {}, text('notShared')), buttons];
+  }
+
+  /** Give the visitor's answer to the page at once, and then offer it to the run. */
+  async #choose(label: Label): Promise<void> {
+    const { teacher, example } = this;
+    this.label = label;
+    teacher.emit('fedbus-choice', { example, label, predicted: { ...this.#first!.predictions[0]! } });
+    if (teacher.isOpen() && !teacher.isDeclined()) await this.#share(label);
+    else this.#showStep(this.#firstStep());
+  }
+
+  /** Give an answer to the run. Without consent, or after a failure, it stays on the screen as not shared. */
+  async #share(label: Label): Promise<void> {
     const meter = h('progress', 'progress', { ariaLabel: this.wording.text('working') });
-    this.#showStep([this.#ownAnswer(label), h('small', 'pending', {}, this.wording.text('notSent')), meter]);
-    await this.teacher.teach(this.example, label, () => (this.label = label));
+    this.#showStep([...this.#sharedAnswer(label), h('small', 'pending', {}, this.wording.text('notSent')), meter]);
+    await this.teacher.teach(this.example, label, () => (this.isShared = true));
     this.#showVerdict();
     this.step.replaceChildren(...this.#firstStep());
     // Take back the focus if it was lost when the consent form closed, but not from a visitor who is typing elsewhere.
@@ -118,34 +151,34 @@ export class Question {
     const { text } = this.wording;
     const field = h('input', 'field', { type: 'number', step: 'any', required: true });
     const label = h('label', '', {}, text('rightValue'), field);
-    return form(() => this.#teach(field.valueAsNumber), label, h('button', 'button primary', {}, text('teach')));
+    return form(() => this.#choose(field.valueAsNumber), label, h('button', 'button primary', {}, text('teach')));
   }
 
-  /** Return a button for each of the likely classes, and a search if the model has more. */
+  /** Return a button for each likely class but the rejected one, and a search if the model has more. */
   #classField(): Node[] {
     const { text } = this.wording;
-    const [best, ...others] = this.#first!.predictions.map(({ label }) => label);
-    // The model's own answer comes last, for a visitor who has pressed "Wrong" by mistake.
-    const likely = [...others, best!];
+    const [rejected, ...likely] = this.#first!.predictions.map(({ label }) => label);
     const choices = h('div', 'buttons choices', { role: 'group', ariaLabel: text('whatIsRight') });
     const offer = (labels: readonly string[]): void => {
       choices.replaceChildren(...labels.slice(0, MAX_CHOICES).map((label) => this.#choice(label)));
       if (labels.length === 0) choices.append(h('small', '', {}, text('noMatch')));
     };
     offer(likely);
-    const title = h('strong', '', {}, text('whatIsRight'));
+    const back = button(text('back'), () => this.#showStep(this.#controls()), 'quiet back');
+    const title = h('div', 'heading', {}, h('strong', '', {}, text('whatIsRight')), back);
     if (this.#first!.about.classes.length <= MAX_CHOICES) return [title, choices];
     const placeholder = text('search', { count: this.#first!.about.classes.length });
     const field = h('input', 'field', { type: 'search', placeholder, ariaLabel: placeholder });
     field.oninput = () => {
       const word = field.value.trim();
-      offer(word ? this.#search(word) : likely);
+      const found = word ? this.#search(word) : likely;
+      offer(found.filter((label) => label !== rejected));
     };
     return [title, field, choices];
   }
 
   #choice(label: string): Node {
-    const choice = button(this.wording.name(label), () => this.#teach(label));
+    const choice = button(this.wording.name(label), () => this.#choose(label));
     choice.value = label;
     return choice;
   }

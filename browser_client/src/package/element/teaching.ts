@@ -17,7 +17,7 @@ import { fetchOutline, type Outline, outlineOf } from './outline';
 import { asProblem, problemView, VisitorMistake } from './problems';
 import { parseLine } from './row_form';
 import type { ModelState } from './state';
-import { answerOf, bar } from './verdict';
+import { answerOf, bar, cutWarning, predictionDetail } from './verdict';
 import { wordingFor } from './word_hints';
 
 /** A model with more classes gets no cards and can only be tested, unless the attribute `classes` names some. */
@@ -83,9 +83,10 @@ export function teaching(host: Host<ModelState>): void {
   box.append(title, h('div', 'buttons', {}, main, saveButton), status, progress, figures, problem);
 
   /** Return what the main button does now, which is also the key of its text. Null hides the button. */
-  function mainAction(): 'cancel' | 'train' | 'load' | null {
+  function mainAction(): 'cancel' | 'train' | 'load' | 'retry' | null {
     if (training) return 'cancel';
     if (cards === null) return 'load';
+    if (state.phase === 'failed') return 'retry';
     return cards.length > 0 ? 'train' : null;
   }
 
@@ -218,7 +219,8 @@ export function teaching(host: Host<ModelState>): void {
    */
   async function test(example: (about: About) => Example): Promise<void> {
     const { model } = await load();
-    const [predictions = []] = await model.predict([example(model.about)]);
+    const tested = example(model.about);
+    const [predictions = []] = await model.predict([tested]);
     // Order the bars like the cards instead of by probability, so that they do not jump between tests.
     const cardIndex = ({ label }: Prediction): number => cards!.findIndex(({ name }) => name === label);
     const rowOf = (prediction: Prediction): Node => {
@@ -231,7 +233,9 @@ export function teaching(host: Host<ModelState>): void {
     // Warn that the model has not yet been trained on the classes that the attribute names.
     const isUntrained = namedClasses && state.phase !== 'trained';
     bars.replaceChildren(...rows, isUntrained ? h('small', '', {}, text('untrained')) : '');
+    bars.append(...cutWarning(predictions[0]!, wording));
     set({ predictions });
+    host.emit('fedbus-prediction', predictionDetail(tested, predictions, model.about));
   }
 
   async function save(): Promise<void> {

@@ -1,8 +1,9 @@
 /** Shows a model's prediction in `<fedbus-client>`, worded by how sure the model is. */
-import type { About, Prediction } from '../api';
+import type { About, Example, Prediction } from '../api';
 import type { CORRECTING } from '../words/english';
 import type { Wording } from '../words/wording';
 import { h } from './dom';
+import type { PredictionDetail } from './events';
 
 /** Below this probability, a prediction is shown as a guess. The better of two classes always reaches 0.5. */
 const SURE_SCORE = 0.6;
@@ -44,6 +45,17 @@ export function doubtAbout(
   return score < SURE_SCORE ? 'unsure' : null;
 }
 
+/** Return the detail of the event `fedbus-prediction`. It has copies, since the page may sort or change them. */
+export function predictionDetail(example: Example, predictions: readonly Prediction[], about: About): PredictionDetail {
+  const best = predictions[0]!;
+  const isGuess = best.isCut || doubtAbout(best, about) !== null;
+  return { ...best, example, predictions: structuredClone(predictions), isGuess };
+}
+
+/** Return the warning that the end of a text was not read, if that is so. */
+export const cutWarning = ({ isCut }: Prediction, { text }: Wording<'textCut'>): Node[] =>
+  isCut ? [h('small', 'cut', {}, text('textCut'))] : [];
+
 /**
  * Return the nodes that show the predictions, of which the first is the best. `before` is what an earlier model said
  * about the same example.
@@ -70,5 +82,5 @@ export function verdict(
     const bars = predictions.slice(0, SHOWN_CLASSES).map((prediction) => bar(prediction, false, wording));
     nodes.push(h('div', 'predictions', {}, ...bars));
   }
-  return nodes;
+  return [...nodes, ...cutWarning(best, wording)];
 }

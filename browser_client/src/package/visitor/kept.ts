@@ -92,7 +92,7 @@ export class Kept {
   /** The examples by their id. They have records of their own, because the ledger changes in every round. */
   contents: Contents = new Map();
   /** False until the database has opened once. Without storage, the examples last until the page closes. */
-  #hasStorage = false;
+  hasStorage = false;
   readonly #otherTabs: BroadcastChannel | undefined;
 
   constructor(
@@ -118,12 +118,12 @@ export class Kept {
     let outcome: Outcome;
     try {
       outcome = await inStore(DATABASE, STORE, (store) => {
-        this.#hasStorage = true;
+        this.hasStorage = true;
         return this.#apply(edit, inMemory, store);
       });
     } catch (error) {
       // Fall back to memory only if storage has never worked. Any other failure, such as a full disk, is reported.
-      if (this.#hasStorage) throw error;
+      if (this.hasStorage) throw error;
       outcome = await this.#apply(edit, inMemory);
     }
     this.ledger = outcome.ledger;

@@ -45,6 +45,7 @@ export function describe(kept: Kept, rule: Rule, model: SharedModel, activity: A
     text: textOf(status),
     status,
     examples: entries.map((entry, index) => shown(kept, entry, arrivalRounds[index] !== null)),
+    isStored: kept.hasStorage,
     missing,
     model: model.round,
     open: status.end === null,

@@ -36,7 +36,14 @@ export const CORRECTING = {
   search: 'Search {count} answers',
   noMatch: 'The model has no such answer.',
   yourAnswer: 'Your answer: {answer}',
-  kept: 'Kept in this browser',
+  back: 'Back',
+  change: 'Change',
+  share: 'Share…',
+  notShared: 'It is not used for training.',
+  textCut: 'This text is too long. The model has not read its end.',
+  learnsStart: 'The model learns only from the beginning of a long text.',
+  kept: 'Kept in this browser, unless it clears its storage',
+  keptInPage: 'Kept only while this page is open',
   sent: '✓ arrived',
   notSent: 'not arrived yet',
   askAgain: 'Ask the model again',
@@ -100,9 +107,9 @@ export const CONSENT = {
     'Other visitors get each new model, which can reveal your {examples}. They see the counts and the data about ' +
     'your device under an alias, and the size and a fingerprint of what you sent, but not your address.',
   keeps:
-    'This browser keeps your {examples} and answers until you delete them. Until then it does not ask again, and may ' +
-    'send on later visits. Deleting does not take back what was sent. The random name and the counts stay until ' +
-    'you clear this site’s data.',
+    'This browser keeps your {examples} and answers until you delete them. It may delete them earlier, even when you ' +
+    'leave this page. While it has them, it does not ask again, and may send on later visits. Deleting does not take ' +
+    'back what was sent. The random name and the counts stay until this site’s data is cleared.',
 };
 
 /** The phrases of the consent that differ if a device trains, and sends a change of the weights. */

@@ -1,53 +1,38 @@
 /**
  * Downloads the files of a model from a static web server, with errors that tell a missing file from a lost connection.
  */
+import { isWebPage } from '../../objects/requests';
+import { receive } from '../../objects/stalls';
 import { ObjectError } from '../../objects/store';
 import type { Progress } from '../api';
 import { InputError } from './problems';
 
 /** 2 GiB. Browsers allocate no larger array, and a ZIP file is read as a whole. */
 export const MAX_FILE_BYTES = 2 ** 31 - 1;
-/** Milliseconds that a server may stay silent. */
-const SILENCE_MS = 30_000;
 
 type Bytes = Uint8Array<ArrayBuffer>;
 
-/** Many servers answer with their start page if a file is missing. No file of a model is a web page. */
-const isWebPage = ({ headers }: Response): boolean => /^text\/html/i.test(headers.get('content-type') ?? '');
-
 /** Download a file whose digest is not known. Throws InputError. */
 export async function download(url: string, onProgress: (bytes: Progress) => void = () => undefined): Promise<Blob> {
-  const silent = new AbortController();
-  /** Wait for one step of the request, and abort the request if the server stays silent for too long. */
-  const withTimeout = <T>(answer: Promise<T>): Promise<T> => {
-    const timer = setTimeout(() => silent.abort(), SILENCE_MS);
-    return answer
-      .catch(() => Promise.reject(new InputError('object_unreachable', `${url} did not load`)))
-      .finally(() => clearTimeout(timer));
+  const onBytes = (loaded: number, { ok, headers }: Response): void => {
+    // The size is 0 without the header, and too small for a compressed response. Progress is reported only below it.
+    const size = Number(headers.get('content-length'));
+    if (Math.max(size, loaded) > MAX_FILE_BYTES) throw new InputError('model_too_large', `${url} is larger than 2 GiB`);
+    if (ok && loaded < size) onProgress({ loaded, total: size });
   };
-  const response = await withTimeout(fetch(url, { cache: 'no-cache', signal: silent.signal }));
-  const { ok, status, headers, body } = response;
+  const request = (signal: AbortSignal): Promise<Response> => fetch(url, { cache: 'no-cache', signal });
+  const response = await receive(request, { onBytes }).catch((error: unknown) => {
+    throw error instanceof InputError ? error : new InputError('object_unreachable', `${url} did not load`);
+  });
+  const { ok, status } = response;
   if (status >= 500) throw new InputError('object_unreachable', `${url} did not load (status ${status})`, 'Try again.');
   if (!ok) throw new InputError('object_missing', `${url} is missing (status ${status})`);
-  // The size is 0 without the header, and too small for a compressed response. Progress is reported only below it.
-  const size = Number(headers.get('content-length'));
-  const parts: Bytes[] = [];
-  const reader = body?.getReader();
-  let loaded = 0;
-  while (reader) {
-    const part = await withTimeout(reader.read());
-    if (part.done) break;
-    parts.push(part.value);
-    loaded += part.value.length;
-    if (Math.max(size, loaded) > MAX_FILE_BYTES) throw new InputError('model_too_large', `${url} is larger than 2 GiB`);
-    if (loaded < size) onProgress({ loaded, total: size });
-  }
-  const file = new Blob(parts);
+  const file = await response.blob();
   // A server may also give a real file the type of a web page, so the content must begin like HTML, too.
   if (isWebPage(response) && /^\s*</.test(await file.slice(0, 100).text())) {
     throw new InputError('object_missing', `${url} is missing (the server sends a web page instead)`);
   }
-  onProgress({ loaded, total: loaded });
+  onProgress({ loaded: file.size, total: file.size });
   return file;
 }
 

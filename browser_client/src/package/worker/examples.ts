@@ -5,6 +5,7 @@
 import { CheckError } from '../../schemas/checks';
 import type { Manifest } from '../../schemas/generated/manifest';
 import type { Ref } from '../../schemas/generated/protocol';
+import type { Pieces } from '../../texts/pieces';
 import { targetOf, toImages } from '../../training/image_files';
 import { nearest } from '../../training/levels';
 import { inputShape, sizeOf } from '../../training/manifest';
@@ -59,6 +60,11 @@ export class Converter {
     const target = targetOf(this.manifest, model);
     const images = toImages(examples as ImageBitmapSource[], target, /* invertsLightImages */ false, proceed);
     return writeImages(await images.catch(refuseImage));
+  }
+
+  /** Return the pieces of each example that `shard` has accepted but cut, by its index. */
+  longTexts(examples: readonly SentExample[], proceed: () => Promise<void>): Promise<Map<number, Pieces>> {
+    return this.#texts.longOnes(examples as Text[], proceed);
   }
 
   /** Throw InputError unless the model takes so many examples of this type. Each becomes `size` values. */

@@ -12,6 +12,7 @@ import { EngineChoiceError, type Engines } from '../../training/choice';
 import { EnginePool, type Job } from '../../training/engine_pool';
 import { type TaskType, taskTypeOf } from '../../training/kind';
 import { filesOf, inputShape, offered } from '../../training/manifest';
+import { EngineFileError } from '../../training/ort_binary';
 import { poolOptions } from '../../training/serve';
 import type { EngineSettings } from '../../training/trainer';
 import type { About, Progress } from '../api';
@@ -88,11 +89,11 @@ export async function load(
 
   // 2. Set up the engines. Remember any runtime file that fails to load. If no engine starts, step 3 reports that file
   // as the cause.
-  let missingUrl: string | undefined;
+  let missing: EngineFileError | undefined;
   const retry = <T>(work: () => Promise<T>, url: string): Promise<T> =>
-    withRetries(work, waitBriefly).catch(() => {
-      missingUrl = url;
-      throw new Error(`${url} did not load`);
+    withRetries(work, waitBriefly).catch((error: unknown) => {
+      missing = new EngineFileError(url, error);
+      throw error;
     });
   const pool = new EnginePool({ ...poolOptions(settings, engines), retry }, files, (event) => {
     // The pool sends `ready` whenever it has settled on an engine.
@@ -116,7 +117,7 @@ export async function load(
   // `batch` of one example here, and `fit` checks again with its batch size.
   const job = { artifacts: manifest.name, manifest, batch: 1 };
   const [trainable, tokenizer] = await open().catch((error: unknown) => {
-    if (error instanceof EngineChoiceError && missingUrl) throw new InputError('files', `${missingUrl} did not load`);
+    if (error instanceof EngineChoiceError && missing) throw new InputError('files', missing.message);
     throw error;
   });
 

@@ -16,12 +16,13 @@ import { Converter } from './examples';
 import { exportModel } from './export';
 import { fit } from './fit';
 import type { FitRequest } from './fit_plan';
-import { dataOf, forward, shardOf } from './forward';
+import { dataOf, forward } from './forward';
 import { load, type Loaded, type LoadRequest } from './load';
 import type { Call, Converted, Keepable, Labelled, RunSource, SentExample } from './messages';
 import { ModelFiles } from './model_files';
 import { inputOf, quantityOf } from './model_traits';
 import { integerOption } from './options';
+import { predict } from './predict';
 import { hinting, InputError, WEIGHTS_HINT } from './problems';
 import { Table } from './rows';
 import { smallCopy } from './small_copy';
@@ -92,11 +93,9 @@ export class LocalModel {
     request: { examples: readonly SentExample[]; top: number | undefined },
     call: Call,
   ): Promise<Prediction[][]> {
-    const model = this.#model;
     const top = request.top === Infinity ? Infinity : integerOption('top', request.top ?? DEFAULT_TOP, 1, 2 ** 32);
     if (request.examples.length === 0) return [];
-    const shard = await shardOf(model, request.examples, call);
-    return forward(model, shard, call, (logits) => model.scores.predictions(logits, top));
+    return predict(this.#model, request.examples, top, call);
   }
 
   /** Compare each example's logits with its true label, and combine the results into one loss and accuracy. */

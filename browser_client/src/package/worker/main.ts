@@ -6,6 +6,7 @@ import { byPreference } from '../../training/choice';
 import type { EngineMaker } from '../../training/engine';
 import { Interrupted, yieldToEvents } from '../../training/interruption';
 import { serve } from '../../training/serve';
+import { LOADED } from '../../training/start_worker';
 import type { TrainerCommand } from '../../training/trainer';
 import { watchPolicy } from '../content_policy';
 import { LocalModel } from './local_model';
@@ -61,6 +62,7 @@ function serveModel(): void {
 
 if (self.name === 'model') {
   serveModel();
+  self.postMessage(LOADED);
 } else {
   // The page gets no event if its Content-Security-Policy blocks something inside a worker. So the worker watches the
   // URLs of the gateway's objects and of the package's files (`renamed`), and reports a violation itself.

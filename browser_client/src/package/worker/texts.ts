@@ -3,6 +3,7 @@ import { BYTES, PADDING, TOKENIZER } from '../../schemas/generated/constants';
 import type { Manifest, TextClassifierSpec, TextSpec } from '../../schemas/generated/manifest';
 import type { Ref } from '../../schemas/generated/protocol';
 import { encodeBytes, type Encoder, encoderOf } from '../../texts/encode';
+import { MAX_PIECES, type Pieces, piecesOf } from '../../texts/pieces';
 import type { Rows } from '../../training/shards';
 import { InputError } from './problems';
 
@@ -14,6 +15,8 @@ export type Text = string | ArrayLike<number>;
  * long. Real tokens are shorter, so enough of them remain.
  */
 const CHARACTERS_PER_TOKEN = 64;
+/** The same limit for all pieces of a long text together. An average over so many tokens needs less margin. */
+const CHARACTERS_PER_TOKEN_OF_PIECES = 8;
 /** Texts that are encoded before the page can interrupt. */
 const AT_ONCE = 100;
 
@@ -44,6 +47,31 @@ export class Texts {
       data.set(this.#classifies ? ids.slice(0, size) : ids.slice(-size), index * size);
     }
     return { count: texts.length, size, data };
+  }
+
+  /** Return the pieces of each text that is too long, by its index. Only a classifier of texts has any. */
+  async longOnes(texts: readonly Text[], proceed: () => Promise<void>): Promise<Map<number, Pieces>> {
+    const long = new Map<number, Pieces>();
+    if (!this.#classifies) return long;
+    for (const [index, text] of texts.entries()) {
+      if (index % AT_ONCE === 0) await proceed();
+      const pieces = await this.#piecesOf(text);
+      if (pieces !== null) long.set(index, pieces);
+    }
+    return long;
+  }
+
+  /** Return null if the model takes a text whole. Token ids are not divided, because they show no sentences. */
+  async #piecesOf(text: Text): Promise<Pieces | null> {
+    const { tokens } = this.#model;
+    if (typeof text !== 'string') return text.length > tokens ? { texts: [], isCut: true } : null;
+    const encode = (await this.#openEncoder())!;
+    const fits = (part: string): boolean =>
+      part.length <= CHARACTERS_PER_TOKEN * tokens && encode(part, Infinity).length <= tokens;
+    if (fits(text)) return null;
+    const most = MAX_PIECES * tokens * CHARACTERS_PER_TOKEN_OF_PIECES;
+    const { texts, isCut } = piecesOf(text.slice(0, most), fits);
+    return { texts, isCut: isCut || text.length > most };
   }
 
   /**

@@ -8,6 +8,7 @@
  * `manifest.prefix` has the names of the prefix's `input` and `output`, and the `shape` of one example's output.
  */
 import type * as Ort from 'onnxruntime-web-training/training';
+import { CHUNK_MS, within } from '../../objects/stalls';
 import { ORT_TRAINING } from '../../schemas/generated/constants';
 import type { Manifest } from '../../schemas/generated/manifest';
 import { checkBase, type Engine, EngineError, type EngineFiles, type EngineMaker, fileOf, runInParts } from '../engine';
@@ -27,7 +28,7 @@ export const ENGINE: EngineMaker = {
   preference: 0,
   // `onCpu` builds the other members from a loader of the runtime, the name of its binary, and a way to open a model.
   ...onCpu(
-    () => import('onnxruntime-web-training/training'),
+    () => within(CHUNK_MS, import('onnxruntime-web-training/training')),
     'ort-training-wasm-simd-threaded',
     async (ort, manifest, files) => {
       const prefix = files.get('prefix_model');
