@@ -77,7 +77,7 @@ async def long_tasks(page: Page, recording: Path) -> dict[str, list[float]]:
     await page.wait_for_timeout(500)
     tasks["the dashboard, before the run"] = await page.evaluate("window.longTasks.splice(0)")
     await page.locator("input[type=file]").set_input_files(recording)
-    await page.locator(".key").first.filter(has_text="10,000 accepted").wait_for()
+    await page.locator("#downloads").wait_for()
     tasks["opening the run"] = await page.evaluate("window.longTasks.splice(0)")
     for view in VIEWS:
         await page.evaluate("view => { location.hash = '#/' + view }", view)

@@ -318,6 +318,7 @@ async def test_no_view_has_a_serious_accessibility_problem(
     for view in (*VIEWS, *MORE_VIEWS):
         await go(page, view)
         await expect(page.locator("h1")).to_be_visible()
+        await page.locator(".card.folded").evaluate_all("cards => cards.forEach(card => card.open = true)")
         assert await problems_of(page) == [], view
         # Wide tables scroll on their own. The page itself must not.
         assert await page.evaluate("document.documentElement.scrollWidth") == width, view
@@ -462,7 +463,7 @@ async def test_thousands_of_users_are_shown_and_found(
     (tmp_path / "a.jsonl.gz").write_bytes(recording_of(*a_run(users=users, rounds=1)))
     await page.locator("input[type=file]").set_input_files(tmp_path / "a.jsonl.gz")
     await page.get_by_role("link", name="Round 1").click()
-    await expect(page.locator(".key").first).to_contain_text(f"{users:,} accepted")
+    await expect(page.locator(".key", has_text=f"{users:,} accepted")).to_be_visible()
     assert await page.locator("#users .fall").count() < 100, "only visible rows are in the document"
     await page.locator(".grid canvas").focus()
     for key in ("ArrowRight", "ArrowDown", "Enter"):

@@ -65,7 +65,12 @@ async def page(chromium: Browser) -> AsyncIterator[Page]:
         yield opened
 
 
+async def unfold(page: Page, card: str) -> None:
+    await page.locator(f"details{card}").evaluate("card => card.open = true")
+
+
 async def download(page: Page, button: str, folder: Path) -> Path:
+    await unfold(page, "#downloads")
     async with page.expect_download() as started:
         await page.locator("#downloads").get_by_role("button", name=button).click()
     file = await started.value
@@ -74,6 +79,7 @@ async def download(page: Page, button: str, folder: Path) -> Path:
 
 
 async def correction(page: Page) -> list[str]:
+    await unfold(page, ":has(.correction)")
     images = page.locator(".correction canvas[width='28']")
     await expect(images).to_have_count(7)
     return list(await images.evaluate_all(PIXELS))
@@ -97,6 +103,7 @@ async def test_dashboard_and_report_show_the_same_photos_and_table(
     await page.goto(f"{finished.url}/#/runs/shop?token={TOKEN}")
     await expect(page.locator(".outcomes h3 b")).to_have_text(counts)
     await expect(page.locator("#photos")).to_contain_text("the model of round 1 on 40 of")
+    await unfold(page, "#photos")
     await page.get_by_role("button", name="More photos").click()
     await expect(page.locator(".outcomes li")).to_have_count(sum(min(12, int(count)) for count in counts))
     images = await correction(page)

@@ -160,7 +160,7 @@ async def test_a_browser_corrects_a_vit_in_int8_up_to_the_report_and_a_replay(sh
     summary = demo.said[demo.said.index(f"{started.run}: completed") :]
     best = report["best"]
     assert len(summary.splitlines()) <= 20
-    assert re.findall(r"round \d+", summary) == [f"round {best['round']}"]
+    assert set(re.findall(r"round \d+", summary)) == {f"round {best['round']}"}
     assert best["model_sha256"] in (out / "README.md").read_text()
     groups = report["agreement"]["groups"]
     # No user has tried the last model.

@@ -19,7 +19,7 @@ from fedbus.agents.core.schemas.measures import ACCURACY, LOSS, R2, Measure
 Verdict = Literal["gain", "loss", "unclear"]
 NO_CLEAR_CHANGE = "no clear change"
 FEWEST_EXAMPLES = 5
-"""Even if four of four examples change in the same direction, a coin does that once in 16 times."""
+"""A clear change needs so many examples. Four of them all change in one direction by chance once in 16 times."""
 AXIS_MARGINS = 3
 """An axis spans at least so many margins of chance, so that noise fills only a small part of it."""
 
@@ -31,7 +31,9 @@ def chance_margin(measure: Measure, first: float, second: float, examples: int) 
     low, high = sorted((first, second))
     if measure.key == ACCURACY.key:
         # The interval above a share is the one below its complement.
-        return math.hypot(_width_of_share(high, examples), _width_of_share(1 - low, examples))
+        margin = math.hypot(_width_of_share(high, examples), _width_of_share(1 - low, examples))
+        # Half an example keeps rounding errors from deciding.
+        return max(margin, (FEWEST_EXAMPLES - 0.5) / examples)
     if measure.key == R2.key:
         # 1 - R² is a mean squared error.
         return chance_margin(LOSS, 1 - high, 1 - low, examples)

@@ -25,7 +25,7 @@ class RunResult(Frozen):
     round: int
     measure: str = Field(description="what texts call the main measure, such as accuracy, agreement or R²")
     score: Score
-    base: Score | None = Field(description="the base model on the same examples; null if that is no fair comparison")
+    base: Score | None = Field(description="the base model on the same examples; null if a comparison would mislead")
     examples: int = Field(description="number of held-out examples behind both scores")
     is_independent: bool = Field(description="true in a run with a stop rule: these are only the report half")
     change: Verdict | None = Field(description="of the main measure against the base model; unclear: within chance")
@@ -69,7 +69,9 @@ def result_model(scores: Collection[ScoredRound], *, has_ended: bool, shared: in
     if shared is not None:
         return next((scored for scored in scores if scored.round == shared), None)
     newest = max(scores, key=lambda scored: scored.round, default=None)
-    best = best_round(scored for scored in scores if scored.round > 0) if has_ended else None
+    if not has_ended:
+        return newest
+    best = best_round(scored for scored in scores if scored.round > 0)
     return best or newest
 
 

@@ -20,6 +20,7 @@ from fedbus.agents.runtime.run_control.run_lookup import RunUnknownError
 from fedbus.agents.tools.dashboard.data_jobs import DataJobs, JobRequest, run_process
 from fedbus.agents.tools.dashboard.run_control import RunControl
 from fedbus.agents.tools.dashboard.visitor_form import VisitorForm
+from fedbus.bus.errors import FedbusError
 from fedbus.bus.schemas.subjects import valid_token
 
 START_PROGRAM = "fedbus.agents.tools.dashboard.visitor_worker"
@@ -69,7 +70,7 @@ class VisitorRuns:
         problem = job.report.problem
         if job.is_over and problem:
             # ``as_labels`` replaces the names of settings by their labels in the form.
-            return "failed", as_labels(problem.with_hint)
+            return "failed", as_labels(FedbusError(problem.message, hint=problem.hint).with_hint)
         if job.is_over:
             return "started", ""
         if job.report.is_prepared:

@@ -20,8 +20,12 @@ export function chanceMargin(spread: Spread, first: number, second: number, exam
   // 1 - R² is a mean squared error.
   if (spread === 'r2') return chanceMargin('loss', 1 - high, 1 - low, examples);
   const width = (merit: number, criterion: string): number => merit - lowestMerit(merit, criterion, examples);
-  // The interval above a share is the one below its complement.
-  if (spread === 'share') return Math.hypot(width(high, 'accuracy'), width(1 - low, 'accuracy'));
+  if (spread === 'share') {
+    // The interval above a share is the one below its complement.
+    const margin = Math.hypot(width(high, 'accuracy'), width(1 - low, 'accuracy'));
+    // Half an example keeps rounding errors from deciding.
+    return Math.max(margin, (FEWEST_EXAMPLES - 0.5) / examples);
+  }
   return low < 0 ? null : Math.hypot(width(-low, 'loss'), width(-high, 'loss'));
 }
 

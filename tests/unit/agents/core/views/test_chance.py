@@ -18,6 +18,7 @@ from fedbus.agents.tools.cli.terminal_text import LEVELS, sparkline
         (ACCURACY, 54 / 60, 53 / 60, 60, "no clear change"),
         (AGREEMENT, 0.95, 0.955, 2_000, "no clear change"),
         (ACCURACY, 0.6984, 0.8166, 2_000, "+11.9 points"),
+        (ACCURACY, 2 / 6, 5 / 6, 6, "no clear change"),
         (ACCURACY, 1, 0, 4, "no clear change"),
         (ACCURACY, 1, 0, 5, "-100.0 points"),
         (R2, 0.5, 0.52, 100, "no clear change"),

@@ -238,7 +238,7 @@ sys.argv[1:] = "site join --data bern{ending} --show".split()
 import runpy; runpy.run_module("fedbus.agents.tools.cli", run_name="__main__")
 """
     done = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, check=False)
-    (line,) = done.stderr.splitlines()
+    line, _hint = done.stderr.splitlines()
     assert f"bern{ending} needs more memory than this site has" in line
 
 
