@@ -220,6 +220,15 @@ async def test_only_dead_letters_that_hold_the_run_up_are_named(bus: Bus, scene:
     assert await scene.lines() == []
 
 
+async def test_refused_scores_that_nothing_waits_for_are_named_until_valid_ones_come(bus: Bus, scene: Scene) -> None:
+    scene.apply(*OPEN_ROUND)
+    scene.all_beat()
+    await send_to_dlq(bus.connection, 1, event_subject(evaluated(99, 0.5)), "no such round", b"")
+    assert await scene.commands() == ["fedbus dlq show 1"]
+    await bus.publish(evaluated(0, 0.5))
+    assert await scene.lines() == []
+
+
 async def test_a_recent_view_keeps_the_labels_and_drops_earlier_rounds(bus: Bus) -> None:
     recent = RecentView(bus, "run")
     await bus.publish_many([run_started(config(users=3, rounds=2)), *OPEN_ROUND[1:]])

@@ -23,6 +23,7 @@ from tests.conftest import wait_for
 pytestmark = [pytest.mark.large, pytest.mark.timeout(300), pytest.mark.asyncio(loop_scope="session")]
 DEADLINE_S = 40.0
 """The promise is 15 seconds. The margin is for a loaded machine, and for the start of processes."""
+WAITS = {"client": "waiting for a device", "helper": "waiting for a helper"}
 
 
 @dataclass
@@ -60,11 +61,12 @@ def send(number: signal.Signals, processes: list[psutil.Process]) -> None:
 
 
 def command_of(name: str) -> str:
-    return {"broker": "fedbus broker", "client": "fedbus client --native 1"}.get(name, f"fedbus agent {name}")
+    others = {"broker": "fedbus broker", "client": "fedbus client --native 1", "helper": "fedbus helper --name own"}
+    return others.get(name, f"fedbus agent {name}")
 
 
 def in_list(name: str) -> str:
-    return "waiting for a device" if name == "client" else command_of(name)
+    return WAITS.get(name, command_of(name))
 
 
 @dataclass
@@ -99,7 +101,7 @@ class Views:
         await self._python_names(command, expected=False)
         await expect(self.run_page.locator("#run-status")).not_to_contain_text(command, timeout=1000 * DEADLINE_S)
         await expect(self.list_page.locator("main")).not_to_contain_text(in_list(victim), timeout=1000 * DEADLINE_S)
-        if victim != "client":
+        if victim not in WAITS:
             await wait_for(lambda: self.watch.said.count("no longer held up") >= times, within_s=DEADLINE_S)
 
     async def _python_names(self, command: str, *, expected: bool) -> None:
@@ -109,7 +111,7 @@ class Views:
 
     async def _show_names(self, victim: str) -> None:
         if victim == "broker":
-            assert "start one with `fedbus up`" in await self.shell.run("run", "show", self.run.name, code=1)
+            assert "broker_unavailable" in await self.shell.run("run", "show", self.run.name, code=1)
             return
         async with asyncio.timeout(DEADLINE_S):
             shown = ""
@@ -139,9 +141,12 @@ async def started_server(folder: Path, page: Path) -> AsyncIterator[Server]:
 
 
 @contextlib.asynccontextmanager
-async def viewed_run(server: Server, chromium: Browser, name: str = "shop") -> AsyncIterator[Views]:
+async def viewed_run(server: Server, chromium: Browser, name: str = "shop", *options: str) -> AsyncIterator[Views]:
     async with fedbus.connect() as session, await chromium.new_context() as context:
-        run = await session.start(name=name, users=20, examples_per_user=4, rounds=500)
+        size = ("--users", "20", "--images", "4", "--rounds", "500")
+        await server.shell.run("run", "start", "--name", name, *size, *options)
+        run = await session.get_run(name)
+        await run.start_round()
         watch = await server.shell.start("watch", name)
         gateway = server.shell.environment["FEDBUS_GATEWAY_URL"]
         token = session.dashboard.rpartition("token=")[2]
@@ -192,3 +197,18 @@ async def test_the_last_client_is_named_whenever_it_is_gone(
             await views.forget("client")
             async with server.outage("client", cause):
                 await views.name("client", times=number)
+
+
+@pytest.mark.full
+async def test_an_outage_during_training_replaces_the_estimate(
+    tmp_path: Path, client_page: Path, chromium: Browser
+) -> None:
+    async with started_server(tmp_path, client_page) as server:
+        await server.start("helper")
+        await server.start("client")
+        async with viewed_run(server, chromium, "shop", "--protect") as views:
+            for victim in ("aggregator", "helper"):
+                await expect(views.run_page.locator("#run-status")).to_contain_text("to go", timeout=1000 * DEADLINE_S)
+                async with server.outage(victim, signal.SIGKILL):
+                    await views.name(victim)
+                await views.forget(victim)

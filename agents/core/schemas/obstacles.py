@@ -10,22 +10,22 @@ from fedbus.bus.schemas.values import Frozen
 
 ObstacleKind = Literal["broker", "storage", "agent", "event", "labelling", "client", "helper", "edge", "site", "start"]
 FAULTS: tuple[ObstacleKind, ...] = ("broker", "storage", "agent", "event", "labelling")
-"""The kinds in which something is broken. In the others, the run waits for somebody."""
+"""The kinds in which something is broken. In the others, the run waits for a participant."""
 
 
 class Obstacle(Frozen):
     """One reason why a run cannot go on or cannot end. ``str`` gives the line that ``fedbus watch`` prints."""
 
-    kind: ObstacleKind = Field(description="what is broken, or whom the run waits for")
+    kind: ObstacleKind = Field(description="the broken part, or the awaited participant")
     who: str = Field(default="", description="the agent's role, or the name of the helper or edge site")
-    problem: str = Field(description="what is wrong, as one clause")
+    problem: str = Field(description="the problem, as one clause")
     reason: str = Field(default="", description="the error behind it, if one is known")
     advice: str = Field(default="", description="what to do")
     command: str = Field(default="", description="the command that does it, if there is one")
 
     @property
     def is_fault(self) -> bool:
-        """Whether something is broken. Otherwise, the run only waits for somebody."""
+        """Whether something is broken. Otherwise, the run only waits for a participant."""
         return self.kind in FAULTS
 
     def __str__(self) -> str:

@@ -31,7 +31,7 @@ class _Update(NamedTuple):
 
 
 def paused_s(round_: RoundView) -> float | None:
-    """Return the seconds between a round's plan and its latest update in which nobody worked.
+    """Return the seconds between a round's plan and its latest update in which no client worked.
 
     Return None if a long task cannot be told from a pause yet, because masked updates report no times.
     """

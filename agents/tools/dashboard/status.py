@@ -36,7 +36,7 @@ class _DiagnosedRun:
 
 
 class StatusPaths:
-    """The handler of ``/status``, and of the same path below a run. Events are read only when somebody asks."""
+    """The handler of ``/status``, and of the same path below a run. Events are read only on request."""
 
     def __init__(self, driver: CoreDriver, diagnosis: Diagnosis) -> None:
         self._driver = driver

@@ -122,7 +122,7 @@ def refused_event(letter: DeadLetter, event_type: str, sender: str) -> Obstacle:
         who=sender,
         problem=f"the {sender}'s event {event_type} was refused",
         reason=escaped(letter.reason),
-        advice="publish a corrected one; to see the refused one",
+        advice="see its dead letter",
         command=f"fedbus dlq show {letter.sequence}",
     )
 

@@ -1,4 +1,4 @@
-"""Compare what a run needs with who is there, and return the obstacles."""
+"""Compare a run's needs with the heartbeats, and return the obstacles."""
 
 from __future__ import annotations
 
@@ -40,7 +40,7 @@ class Diagnosis:
         no_client: what to report if no client is connected.
         logs: the log of each agent that the caller itself runs and restarts. Nobody is advised to start these.
         checks_sites: whether absent sites are named, which takes two seconds.
-        grace_s: seconds for which an agent may be unheard, or a run may wait for somebody, before that is reported.
+        grace_s: seconds for which an agent may be unheard, or a run may wait for a client, before that is reported.
     """
 
     def __init__(self, bus: Bus, pulse: Pulse) -> None:
@@ -59,7 +59,7 @@ class Diagnosis:
         self.logs = {role: logs / f"{role}.log" for role in AGENTS if role not in without}
 
     def of_server(self) -> list[Obstacle]:
-        """Return the faults that stop every run. They hide all others, because everybody would seem to be missing."""
+        """Return the faults that stop every run. They hide all others, because all agents would seem to be missing."""
         problems = {str(beat.state[STORAGE]) for beat in self.pulse.present() if STORAGE in beat.state}
         # A broker with a full disk may stop answering, but stays connected.
         if problems and self._bus.connection.is_up:

@@ -9,7 +9,7 @@ from fedbus.agents.core.schemas.events import RoundStarted
 from fedbus.agents.core.schemas.obstacles import Obstacle
 from fedbus.agents.core.views.run import RunView
 from fedbus.agents.tools.status import advice
-from fedbus.agents.tools.status.needs import REPLACEABLE, needed
+from fedbus.agents.tools.status.needs import REPLACEABLE, awaited, needed
 from fedbus.bus.client import Bus
 from fedbus.bus.schemas.subjects import events_of, events_of_type, matches
 from fedbus.bus.stream.dead_letters import DeadLetter
@@ -39,17 +39,19 @@ class BlockingLetters:
         expected = {role: result.TYPE for role, result in REPLACEABLE.items() if role in needed(view)}
         if not view.rounds:
             expected["operator"] = RoundStarted.TYPE
-        found = [await self._newest_of(role, event_type, view.run, of_run) for role, event_type in expected.items()]
+        found = [await self._newest_of(role, event_type, view, of_run) for role, event_type in expected.items()]
         return [obstacle for obstacle in found if obstacle]
 
-    async def _newest_of(self, role: str, event_type: str, run: str, letters: list[DeadLetter]) -> Obstacle | None:
-        results = events_of_type(event_type, run)
+    async def _newest_of(self, role: str, event_type: str, view: RunView, letters: list[DeadLetter]) -> Obstacle | None:
+        results = events_of_type(event_type, view.run)
         newest_result = await self._bus.newest(results)
         for letter in reversed(letters):
             has_worked_since = newest_result is not None and newest_result.time > letter.time
             if letter.consumer == role and letter.retry_at is None and not has_worked_since:
                 return advice.given_up(letter)
             is_refused = not letter.consumer and matches(results, letter.subject)
-            if is_refused and await self._bus.find(letter.subject) is None:
+            # An event about a round that does not exist is never corrected, and must not mark the run for good.
+            still_matters = role in awaited(view) or not has_worked_since
+            if is_refused and still_matters and await self._bus.find(letter.subject) is None:
                 return advice.refused_event(letter, event_type, role)
         return None
