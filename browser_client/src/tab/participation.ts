@@ -4,8 +4,7 @@
  */
 import type { Ref } from '../schemas/generated/protocol';
 import type { Guess } from '../training/logits';
-import { startWorker } from '../training/start_worker';
-import WORKER_URL from '../training/worker.ts?worker&url';
+import { startPageWorker } from '../training/page_worker';
 import { type Demands, pageDemands } from './demands';
 import { OwnGuesses } from './own_guesses';
 import { PageVersion } from './page_version';
@@ -23,7 +22,7 @@ export class Participation extends TabClient {
       ...settings,
       wasmFolder: new URL('./', document.baseURI).href,
       keepsScreenOn: true,
-      makeWorker: (name) => startWorker(WORKER_URL, name),
+      makeWorker: startPageWorker,
       onChange: () => {
         this.#reloadIfStuck();
         this.#guesses.receive(this.view.guesses);

@@ -16,9 +16,8 @@ import { type Target, targetOf, toImages } from '../../training/image_files';
 import type { Guess } from '../../training/logits';
 import type { WorkerLike } from '../../training/restarting_worker';
 import { writeImages } from '../../training/shards';
-import { startWorker } from '../../training/start_worker';
+import { startPageWorker } from '../../training/page_worker';
 import type { TrainerEvent } from '../../training/trainer';
-import WORKER_URL from '../../training/worker.ts?worker&url';
 
 const TICK_MS = 1_000;
 
@@ -53,7 +52,7 @@ export class LessonClient extends TabClient {
       cacheBytes: 0,
       isVisitor: true,
       keepsScreenOn: true,
-      makeWorker: (name) => (name === 'ticker' ? ticker() : startWorker(WORKER_URL, name)),
+      makeWorker: (name) => (name === 'ticker' ? ticker() : startPageWorker(name)),
       onChange,
     });
     this.#api = api;
